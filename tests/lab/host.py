@@ -148,8 +148,9 @@ class LabHost:
 
     @property
     def _environment(self) -> dict[str, str]:
-        """As in the units: nobody but the supervisor starts a watchdog."""
-        fixed = {"PYTHONPATH": str(ROOT), "QUORATE_NODE": self.name, "QUORATE_WATCHDOG": "unit", VARIABLE: f"{FROM_FILE}{self.crash_point}"}
+        """As in the units: nobody but the supervisor starts a watchdog. A version that a script has put in `installed` comes first."""
+        code = f"{self.folder / 'installed'}:{ROOT}"
+        fixed = {"PYTHONPATH": code, "QUORATE_NODE": self.name, "QUORATE_WATCHDOG": "unit", VARIABLE: f"{FROM_FILE}{self.crash_point}"}
         return fixed | (self.clock.environment if self.clock is not None else {})
 
     def watch_address(self, address: str) -> None:

@@ -106,7 +106,10 @@ class PostgresLab:
 
     def is_complete(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
         streaming = leader.psql("SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'")
-        return {stream_name(host.name) for host in members if host is not leader} <= set((streaming or "").split())
+        names = set((streaming or "").split())
+        if any((host.folder / "installed").exists() for host in members):  # the first release streams under the node's own name
+            names |= {stream_name(name) for name in names}
+        return {stream_name(host.name) for host in members if host is not leader} <= names
 
     def present(self, leader: LabHost, timeout_s: float) -> frozenset[int] | None:
         rows = leader.psql("SELECT id FROM lab_ledger", timeout_s)

@@ -18,7 +18,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO
@@ -42,7 +42,7 @@ class Tier:
 
     `also`: further folders in the same pytest. Those that mostly wait leave the processors to the others.
     `workers`: how many run side by side; more than there are processors where they mostly wait.
-    `is_patient`: however slow the machine is, it says the same. So it runs beside the others, at the lowest priority.
+    `is_patient`: however slow the machine is, it says the same. So it runs beside the others, at a low priority.
     `needs_built`: it does not begin before the parts are there that are built from their source.
     """
 
@@ -79,8 +79,8 @@ ALL = (
 )
 
 
-LOWEST = ("nice", "-n", "19", "sh", "-c", 'echo 19 2>/dev/null > /proc/self/autogroup; exec "$@"', "sh")
-"""Of a session: Linux shares the processors out among sessions first, and heeds `nice` only within one."""
+LOW = ("nice", "-n", "10", "sh", "-c", 'echo 10 2>/dev/null > /proc/self/autogroup; exec "$@"', "sh")
+"""Of a session: Linux shares the processors out among sessions first, and heeds `nice` only within one. Lower, a busy loop starves it."""
 
 
 @dataclass(frozen=True)
@@ -182,7 +182,7 @@ def run_tier(tier: Tier) -> Outcome:
 
 @contextmanager
 def beside(tier: Tier) -> Iterator[Callable[[], Outcome]]:
-    """Begin a tier at the lowest priority; the function waits for its end and prints what it said."""
+    """Begin a tier at a low priority; the function waits for its end and prints what it said."""
     say(f"\n== {tier.name} begins, beside the others")
     began: list[subprocess.Popen[bytes]] = []
     with tempfile.TemporaryFile() as output, ThreadPoolExecutor(1) as thread, _ended_at_last(began):
@@ -191,6 +191,9 @@ def beside(tier: Tier) -> Iterator[Callable[[], Outcome]]:
 
         def finish() -> Outcome:
             say(f"\n== {tier.name} ({tier.workers} at a time, beside the others)")
+            for process in began:  # nobody is left to give way to
+                with suppress(OSError):
+                    Path(f"/proc/{process.pid}/autogroup").write_text("0", encoding="ascii")
             outcome = running.result()
             output.seek(0)
             say(output.read().decode("utf-8", "replace"))
@@ -212,7 +215,7 @@ def _ended_at_last(began: Sequence[subprocess.Popen[bytes]]) -> Iterator[None]:
 
 def _selected(tier: Tier) -> list[str]:
     side_by_side = ["-n", str(tier.workers), "--dist", "worksteal"] if tier.workers > 1 else ["-p", "no:xdist"]
-    return [*side_by_side, *map(str, tier.folders)]
+    return ["-m", "not walk", *side_by_side, *map(str, tier.folders)]
 
 
 def _pytest(name: str, arguments: list[str], aside: Beside | None = None) -> Outcome:
@@ -225,7 +228,7 @@ def _pytest(name: str, arguments: list[str], aside: Beside | None = None) -> Out
         if aside is None:
             exit_code = _wait(subprocess.Popen(command, cwd=ROOT, env=environment))
         else:
-            command = [*LOWEST, *command]
+            command = [*LOW, *command]
             process = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=aside.output, stderr=aside.output, start_new_session=True)
             aside.began.append(process)
             exit_code = process.wait()

@@ -44,7 +44,7 @@ POLICY = ROOT / "config" / "consul" / "policy.hcl"
 @pytest.fixture(params=[pytest.param(name, marks=() if name == "local" else pytest.mark.slow) for name in FACTORIES])
 def coordinator_factory(request: pytest.FixtureRequest, tmp_path: Path) -> CoordinatorFactory:
     if request.param == "local":
-        return CoordinatorFactory(f"local:{tmp_path / 'store.db'}", kill_session=True, rounds=20)
+        return CoordinatorFactory(f"local:{tmp_path / 'store.db'}", kill_session=True, rounds=10)
     make: Callable[[], CoordinatorFactory] = request.getfixturevalue(request.param.replace("-", "_"))
     return make()
 

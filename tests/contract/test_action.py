@@ -91,7 +91,13 @@ SITUATIONS: Mapping[type[PostgresAction[object]], Situation] = {
     Rewind: Situation("primary", of(Rewind, "primary", the("standby")), part_ways, ("recover", "stop", "start", "follow")),
     Copy: Situation("primary", of(Copy, "primary", the("standby")), part_ways, ("stop", "fetch", "swap", "start", "follow")),
 }  # type: ignore[dict-item]
-DYING = [pytest.param(kind, step, id=f"{kind.__name__}-{step}") for kind, situation in SITUATIONS.items() for step in situation.steps]
+DYING = [
+    pytest.param(kind, step, id=f"{kind.__name__}-{step}")
+    for kind, situation in SITUATIONS.items()
+    for step in situation.steps
+    if kind is not Rewind
+]
+"""tests/integration/test_action_postgres_rejoin.py has each step of a rewind."""
 KINDS = [pytest.param(kind, id=kind.__name__) for kind in SITUATIONS]
 
 

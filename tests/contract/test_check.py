@@ -145,7 +145,7 @@ async def test_nonsense_and_silence_are_the_targets_fault(kind: str, level: Leve
     assert words in result.sentence
 
 
-@pytest.mark.parametrize("every_byte", range(0, 256, 5))
+@pytest.mark.parametrize("every_byte", b"\x00\n\x15$*+-:EHNRS{\x80\xff")  # those that mean something in one of the protocols
 @pytest.mark.parametrize("kind", sorted(set(OPTIONS) - ONLY_CONNECTS))
 async def test_whatever_the_first_byte_there_is_a_result_in_time(kind: str, every_byte: int) -> None:
     async with answering(bytes([every_byte]) * 64) as port:

@@ -189,7 +189,9 @@ async def test_a_host_that_says_nothing_any_more_has_its_power_switched_by_anoth
 
 async def test_a_node_that_falls_silent_during_its_step_is_given_up(tmp_path: Path) -> None:
     """Its step counts although nobody knows how it ended; what only it could do next is passed over; then a person has to look."""
-    slow = {"command": {"run": ["/bin/sh", "-c", f"echo slow >> {tmp_path}/steps; sleep 600"], "timeout": "15m"}}
+    slow = {
+        "command": {"run": ["/bin/sh", "-c", f"echo slow >> {tmp_path}/steps; while kill -0 $PPID; do sleep 1; done"], "timeout": "15m"}
+    }
     async with site(tmp_path, steps=[slow, {"command": {"run": ["/usr/bin/touch", f"{tmp_path}/healthy"]}}]) as one:
         await eventually_async(lambda: one.steps, READY_S)
         assert one.supervisor.send_signal("n2", signal.SIGSTOP)

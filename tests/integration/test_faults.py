@@ -23,6 +23,7 @@ async def test_killed_primary_fails_over_and_comes_back(group: TestGroup) -> Non
     group.cluster.kill_service(group.leader)
     heir = await group.new_leader()
     assert await group.whole() == heir
+    await eventually_async(lambda: heir in group.sampler.wrote(), what="the sampler has come round to it")
     assert group.sampler.wrote() == (group.leader, heir)
 
 

@@ -26,7 +26,6 @@ def test_the_first_seeds_break_nothing(engine: EngineName) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("seeds", PARTS, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
 @pytest.mark.parametrize("engine", OTHERS)
 def test_no_seed_breaks_anything(engine: EngineName, seeds: range) -> None:

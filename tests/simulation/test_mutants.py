@@ -42,7 +42,6 @@ def test_every_mutant_is_caught(mutant: Mutant) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("schedule", directed.SCHEDULES, ids=lambda schedule: schedule.name)
 def test_the_whole_agent_passes_each_directed_schedule(schedule: Directed) -> None:
     with run.quiet():

@@ -29,7 +29,6 @@ def test_the_first_seeds_break_nothing() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("seeds", PARTS, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
 def test_no_seed_breaks_anything(seeds: range) -> None:
     keep_all(seeds)

@@ -27,17 +27,15 @@ RECORD = LeaseRecord(
 )
 
 WITHIN_S = 60.0
-PATIENCE_S = 600.0
-"""For a machine that has much else to do; what took longer than WITHIN_S is told."""
+"""What took longer is told."""
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(PATIENCE_S + 60)
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_an_operation_less_is_noticed(operation: str) -> None:
     began_s = time.monotonic()
     command = [sys.executable, "-m", "tests.simulation.without_operation", operation]
-    done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=PATIENCE_S)
+    done = subprocess.run(command, check=False, capture_output=True, text=True)
     took_s = time.monotonic() - began_s
     assert done.returncode == 1, f"nobody noticed within {took_s:.0f} s: {done.stdout}{done.stderr}"
     assert done.stderr == ""

@@ -10,8 +10,10 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
 
 from actions.base import ActionError, ActionTooLate, Lifetime
+from actions.vip import netlink
 from actions.vip.address import NetlinkVip, Vip
 from tests.guards import GUARD
+from tests.polling import PATIENCE_S
 
 
 def lifetime_of(word: str) -> Lifetime:
@@ -64,4 +66,5 @@ async def main() -> None:
         sys.stdout.flush()
 
 
+netlink.TIMEOUT_S = PATIENCE_S  # an agent asks again; this one asks once, however busy the machine is
 asyncio.run(main())

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from functools import cache
 from itertools import takewhile
 from pathlib import Path
 
@@ -62,6 +63,11 @@ def shown(page: str) -> Iterator[str]:
 COMMANDS = sorted({command for page in PAGES for command in shown(page) if command.startswith("quorate ")})
 
 
+@cache
+def help_of(*verbs: str) -> str:
+    return subprocess.run([sys.executable, "-m", "agent", *verbs, "--help"], cwd=ROOT, check=True, capture_output=True, text=True).stdout
+
+
 @pytest.fixture
 def here(config: Path, face: Face, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mapping[str, str]:
     """The pages' files, as they are here: an agent's, with all that they speak of."""
@@ -88,8 +94,8 @@ def test_a_command_that_is_shown_works(command: str, quorate: Run, here: Mapping
     verbs = list(takewhile(str.islower, words[:2])) if words[0] in GROUPS else words[:1]
     options = {word for word in words if word.startswith("--")}
     if words[0] in LONG or {*words} == {*verbs, *options}:  # or it is only named
-        known = subprocess.run([sys.executable, "-m", "agent", *verbs, "--help"], cwd=ROOT, check=True, capture_output=True, text=True)
-        assert not {option for option in options if option not in known.stdout}
+        assert not {option for option in options if option not in help_of(*verbs)}
+        assert "usage" in help_of(*verbs).lower()
         return
     ran = quorate(*(here.get(word, STANDS_FOR.get(word, word)) for word in words))
     assert ran.code in (0, 1, 2), ran.err

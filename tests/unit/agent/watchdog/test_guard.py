@@ -91,9 +91,12 @@ def registration(data: Path, group: str = "g", budget_s: float = 0.5) -> Registe
 
 
 def hand_over(watch: Guard, ahead_s: float, epoch: int = 1, group: str = "g") -> Answer:
+    """It arrives in the moment in which it is sent, however busy the machine is."""
     now = host.moment()
     ahead = int(ahead_s * NANOSECONDS)
-    return watch.hand_over(HandOver(group, epoch, now.boot_ns + ahead, now.raw_ns + ahead, "n"))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(guard, "moment", lambda: now)
+        return watch.hand_over(HandOver(group, epoch, now.boot_ns + ahead, now.raw_ns + ahead, "n"))
 
 
 def phase(watch: Guard, group: str = "g") -> str:
@@ -114,7 +117,7 @@ def in_production(data: Path, pid: int) -> None:
 
 def turn_until(watch: Guard, condition: Callable[[], object]) -> None:
     """Turn as the loop does, but without its waits."""
-    end = time.monotonic() + 10
+    end = time.monotonic() + PATIENCE_S
     while not condition():
         assert time.monotonic() < end
         watch.turn()
@@ -190,10 +193,12 @@ def test_a_service_that_cannot_be_judged_is_neither_armed_nor_fenced(watch: Guar
 
 def test_a_pause_keeps_the_hold_off_until_it_is_armed_again(watch: Guard, data: Path, run: Run) -> None:
     watch.register(registration(data))
-    hand_over(watch, 0.2)
-    in_production(data, run(data))
-    assert watch.suspend(Suspend("g", 2)) == Refused("not_armed", "nothing is armed in this epoch")
-    assert watch.suspend(Suspend("g", 1)) == Done()
+    with pytest.MonkeyPatch.context() as patch:  # the pause comes before the deadline, however long a process takes to start
+        patch.setattr(guard, "moment", lambda now=host.moment(): now)  # noqa: B008 - this very moment
+        hand_over(watch, 0.2)
+        in_production(data, run(data))
+        assert watch.suspend(Suspend("g", 2)) == Refused("not_armed", "nothing is armed in this epoch")
+        assert watch.suspend(Suspend("g", 1)) == Done()
     end = time.monotonic() + 0.4
     turn_until(watch, lambda: time.monotonic() > end)
     assert phase(watch) == "paused"
@@ -463,29 +468,6 @@ def hungry(watch: Guard, timeout_ns: int, later_s: float) -> str:
     return watch.why_not_feed(host.Moment(now.boot_ns + later_ns, now.raw_ns + later_ns), timeout_ns)
 
 
-def test_a_device_is_fed_only_while_it_would_still_reset_before_the_lease_is_over(watch: Guard, data: Path) -> None:
-    assert hungry(watch, TWO_S, 0) == ""
-    watch.register(registration(data))
-    assert hungry(watch, TWO_S, 1000) == ""  # nothing was handed over: nothing here is writable
-    hand_over(watch, 3)
-    assert hungry(watch, TWO_S, 1.4) == ""
-    assert hungry(watch, TWO_S, 1.6) == "the lease of g is not renewed"
-    assert (watch.outlived_by(TWO_S), watch.outlived_by(TEN_S), hungry(watch, TEN_S, 1.6)) == ("", "g", "")
-    hand_over(watch, 5)
-    assert hungry(watch, TWO_S, 1.6) == ""
-    watch._watches["g"].span_ns = TEN_S
-    hand_over(watch, 5.1)
-    assert watch.outlived_by(TEN_S) == ""  # the longest of this epoch counts, not the last
-    hand_over(watch, 1, epoch=2)  # another epoch begins anew: now two seconds are longer than any lease
-    assert (watch.outlived_by(TWO_S), hungry(watch, TWO_S, 1.6)) == ("g", "")
-    hand_over(watch, 4, epoch=2)
-    watch.suspend(Suspend("g", 2))
-    assert hungry(watch, TWO_S, 1000) == ""
-    hand_over(watch, 6, epoch=2)
-    watch.release(Release("g"))
-    assert hungry(watch, TWO_S, 1000) == ""
-
-
 def test_a_fence_that_does_not_succeed_stops_the_food_until_it_does(
     watch: Guard, data: Path, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -493,8 +475,9 @@ def test_a_fence_that_does_not_succeed_stops_the_food_until_it_does(
     run(data)
     with monkeypatch.context() as stuck:
         stuck.setattr(process, "_kill", lambda *_: None)
+        began = host.moment()
         watch.fence_now("g")
-        assert (hungry(watch, TEN_S, 0), watch.is_fencing()) == ("", True)
+        assert (watch.why_not_feed(began, TEN_S), watch.is_fencing()) == ("", True)
         turn_until(watch, lambda: hungry(watch, TEN_S, 0) == "the fence of g does not succeed")
     turn_until(watch, lambda: phase(watch) == "held")
     assert (hungry(watch, TEN_S, 0), watch.is_fencing()) == ("", False)

@@ -1,0 +1,37 @@
+"""When the reset device is fed. Tenths of a second count, so the clock stands still."""
+
+from pathlib import Path
+
+import pytest
+
+from agent.watchdog import guard, host
+from agent.watchdog.guard import Guard
+from agent.watchdog.protocol import Release, Suspend
+from tests.unit.agent.watchdog.test_guard import TEN_S, TWO_S, Kept, hand_over, hungry, registration
+
+
+def test_a_device_is_fed_only_while_it_would_still_reset_before_the_lease_is_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    now, kept = host.moment(), Kept()
+    for reader in (host, guard):
+        monkeypatch.setattr(reader, "moment", lambda: now)
+    watch = Guard(kept.lines.append, kept)
+    assert hungry(watch, TWO_S, 0) == ""
+    watch.register(registration(tmp_path))
+    assert hungry(watch, TWO_S, 1000) == ""  # nothing was handed over: nothing here is writable
+    hand_over(watch, 3)
+    assert hungry(watch, TWO_S, 1.4) == ""
+    assert hungry(watch, TWO_S, 1.6) == "the lease of g is not renewed"
+    assert (watch.outlived_by(TWO_S), watch.outlived_by(TEN_S), hungry(watch, TEN_S, 1.6)) == ("", "g", "")
+    hand_over(watch, 5)
+    assert hungry(watch, TWO_S, 1.6) == ""
+    watch._watches["g"].span_ns = TEN_S
+    hand_over(watch, 5.1)
+    assert watch.outlived_by(TEN_S) == ""  # the longest of this epoch counts, not the last
+    hand_over(watch, 1, epoch=2)  # another epoch begins anew: now two seconds are longer than any lease
+    assert (watch.outlived_by(TWO_S), hungry(watch, TWO_S, 1.6)) == ("g", "")
+    hand_over(watch, 4, epoch=2)
+    watch.suspend(Suspend("g", 2))
+    assert hungry(watch, TWO_S, 1000) == ""
+    hand_over(watch, 6, epoch=2)
+    watch.release(Release("g"))
+    assert hungry(watch, TWO_S, 1000) == ""

@@ -1,8 +1,9 @@
-"""`quorate init`: the first quorate.yaml, out of what runs here, what other tools' files say, and what a person answers."""
+"""How a group begins: `quorate init` writes the first quorate.yaml, `quorate create` makes the first database where there is none."""
 
 from __future__ import annotations
 
 import os
+import pwd
 import socket
 import sys
 from dataclasses import replace
@@ -11,11 +12,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.options import DEFAULT_FILE, note, say
+from agent.cli.options import DEFAULT_FILE, ConfigOption, GroupArgument, NodeOption, load_configuration, note, own_node, refuse_unknown, say
 from agent.toolkit.errors import ConfigurationError
 
 if TYPE_CHECKING:
-    from agent.setup.assembly import Wishes
+    from agent.setup.assembly import Server, Wishes
     from agent.setup.draft import Draft
     from agent.setup.here import RunningPostgres
 
@@ -23,6 +24,9 @@ app = typer.Typer()
 
 NOT_WHOLE = 1
 FROM = "A file of another tool: patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, or variables. Again for more."
+CONSUL = "A Consul server or agent. Again for more."
+SERVERS = "Write a file for Consul servers on these hosts, too."
+POLICY = "Write the rules for quorate's token in Consul, too."
 ANSWERS = "Part of a quorate.yaml. What it says holds, whatever else is found."
 
 
@@ -36,12 +40,12 @@ def init(
     data_dir: Annotated[
         Path | None, typer.Option("--data-dir", metavar="FOLDER", help="Of several Postgres here, the one with this.")
     ] = None,
+    port: Annotated[int | None, typer.Option("--port", metavar="PORT", help="Of several servers here, the one with this.")] = None,
     members: Annotated[list[str] | None, typer.Option("--member", metavar="NAME=ADDRESS", help="One more host with the database.")] = None,
     witnesses: Annotated[list[str] | None, typer.Option("--witness", metavar="NAME=ADDRESS", help="A host that only votes.")] = None,
-    consul: Annotated[list[str] | None, typer.Option("--consul", metavar="URL", help="A Consul server or agent. Again for more.")] = None,
-    consul_config: Annotated[
-        Path | None, typer.Option("--consul-config", metavar="FILE", help="Write a file for Consul servers on these hosts, too.")
-    ] = None,
+    consul: Annotated[list[str] | None, typer.Option("--consul", metavar="URL", envvar="CONSUL_HTTP_ADDR", help=CONSUL)] = None,
+    consul_config: Annotated[Path | None, typer.Option("--consul-config", metavar="FILE", help=SERVERS)] = None,
+    consul_policy: Annotated[Path | None, typer.Option("--consul-policy", metavar="FILE", help=POLICY)] = None,
     vip: Annotated[str | None, typer.Option("--vip", metavar="ADDRESS/PREFIX", help="An address that the leader's host has.")] = None,
     *,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Ask nothing.")] = False,
@@ -53,13 +57,14 @@ def init(
 
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
-    from agent.setup import assembly  # noqa: PLC0415 - pydantic and a client library; --help does without
+    from agent.setup import assembly, here  # noqa: PLC0415 - pydantic and a client library; --help does without
     from agent.setup.reading import name_of  # noqa: PLC0415 - the same
 
     wishes = assembly.Wishes(
         node=node or name_of(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
         address=address,
         data_dir=data_dir,
+        port=port,
         sources=tuple(sources or ()),
         answers=answers,
         members=tuple(members or ()),
@@ -71,16 +76,38 @@ def init(
     if not yes and sys.stdin.isatty():
         wishes = _ask(draft, wishes)
     assembly.complete(draft, wishes, output.absolute().parent)
-    if all(group["engine"] != "postgres" for group in draft.groups().values()):
-        server = None  # it runs here, too, and has nothing to do with this
     for source, remark in draft.remarks:
         note(f"{source}: {remark.what}: {remark.sentence}")
-    is_whole = _write(draft, output, server)
-    if consul_config is not None:
-        _write_consul(draft, consul_config)
-    if server is not None:
+    for_consul = _for_consul(draft, consul_config, consul_policy)  # what it refuses, it refuses before anything is written
+    is_whole = _write(draft, output, _agents_user(draft, server))
+    for file, text in for_consul.items():
+        _put(file, text, 0o644)
+    if isinstance(server, here.RunningPostgres):
         _prepare_postgres(draft, output.absolute().parent, server, apply=apply)
+    elif apply and any(group["engine"] == "postgres" for group in draft.groups().values()):
+        note("left to do: no roles were made, for the group's Postgres does not run here: run this as root on the primary's host")
+        return NOT_WHOLE
     return 0 if is_whole else NOT_WHOLE
+
+
+@app.command()
+def create(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None:
+    """Make the first database of a new Postgres group, with quorate's roles.
+
+    It may run on every member before each start of its agent, as in a sidecar. Only the first member makes one, and only when the group
+    was never formed and the agents of all others say that they have no data.
+
+    Example: quorate create pg-main
+    """
+    import asyncio  # noqa: PLC0415 - slow; --help does without
+
+    from agent.configuration.engine_section import seen_from  # noqa: PLC0415 - the same
+    from agent.setup import first_postgres  # noqa: PLC0415 - the same
+
+    configuration = load_configuration(config)
+    refuse_unknown("group", group, configuration.groups)
+    name = own_node(configuration, node)
+    say(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, note)))
 
 
 def _ask(draft: Draft, wishes: Wishes) -> Wishes:
@@ -96,17 +123,36 @@ def _ask(draft: Draft, wishes: Wishes) -> Wishes:
     return replace(wishes, members=tuple(members), witnesses=tuple(witnesses), vip=vip or None)
 
 
-def _write_consul(draft: Draft, file: Path) -> None:
-    from agent.setup.consul_server import consul_configuration  # noqa: PLC0415 - only when it is wanted
-    from agent.setup.whole_files import put_whole  # noqa: PLC0415 - the same
+def _for_consul(draft: Draft, servers: Path | None, policy: Path | None) -> dict[Path, str]:
+    from agent.setup.consul_server import consul_configuration, consul_policy  # noqa: PLC0415 - --help does without
 
-    text = consul_configuration({name: str(node.get("address", "")) for name, node in draft.nodes().items()})
-    file.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-    copy = put_whole(file, text, mode=0o644) if not file.is_file() or file.read_text(encoding="utf-8") != text else None
-    say(f"{file}: for Consul's servers" + (f"; as it was: {copy}" if copy is not None else ""))
+    texts = {} if policy is None else {policy: consul_policy(draft.keys)}
+    if servers is not None:
+        texts[servers] = consul_configuration({name: str(node.get("address", "")) for name, node in draft.nodes().items()})
+    return texts
 
 
-def _write(draft: Draft, output: Path, server: RunningPostgres | None) -> bool:
+def _agents_user(draft: Draft, server: Server | None) -> int | None:
+    """That of the database which it starts; else that of the shipped units."""
+    if server is not None and all(group["engine"] != "sentinel" for group in draft.groups().values()):
+        return server.owner_uid
+    try:
+        return pwd.getpwnam("postgres").pw_uid
+    except KeyError:
+        return None
+
+
+def _put(file: Path, text: str, mode: int) -> None:
+    from agent.setup.whole_files import put_whole  # noqa: PLC0415 - --help does without
+
+    if os.access(file, os.R_OK) and file.is_file() and file.read_bytes() == text.encode():
+        say(f"{file}: stays as it is")
+        return
+    copy = put_whole(file, text, mode=mode)
+    say(f"{file}: written" + (f"; as it was: {copy}" if copy is not None else ""))
+
+
+def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
     """The secrets first, then the file that names them; whether it is whole."""
     from agent.configuration.loader import parse  # noqa: PLC0415 - pydantic
     from agent.setup.page import page  # noqa: PLC0415 - the same
@@ -114,19 +160,15 @@ def _write(draft: Draft, output: Path, server: RunningPostgres | None) -> bool:
 
     text, folder = page(draft.keys), output.absolute().parent
     made = [path for path in (folder, output) if not path.exists()]
-    folder.mkdir(mode=0o750, parents=True, exist_ok=True)
     for name, secret in draft.secrets.items():
         path = folder / name
         if not path.exists():
             put_whole(path, f"{secret}\n")
             made.append(path)
-        elif path.read_text(encoding="utf-8") != f"{secret}\n":
+        elif path.read_bytes().rstrip(b"\r\n") != secret.encode():
             note(f"{path}: is there already and holds something else: it stays")
-    before = output.read_text(encoding="utf-8") if output.is_file() else None
-    copy = put_whole(output, text, mode=0o640) if before != text else None
-    owned_by(None if server is None else server.owner_uid, made)
-    what = "stays as it is" if before == text else "written"
-    say(f"{output}: {what}" + (f"; as it was: {copy}" if copy is not None else ""))
+    _put(output, text, 0o640)
+    owned_by(owner_uid, made)
     try:
         parse(text, str(output), os.environ)
     except ConfigurationError as error:
@@ -143,13 +185,14 @@ def _prepare_postgres(draft: Draft, folder: Path, server: RunningPostgres, *, ap
     group = next(group for group in draft.groups().values() if group["engine"] == "postgres")
     section = group["postgres"]
     assert isinstance(section, dict)
-    wanted = postgres_rights.roles(section, folder)
+    wanted = postgres_rights.roles(section)
     addresses = [str(node.get("address", "127.0.0.1")) for node in draft.nodes().values()]
     lines = [*postgres_rights.lines(wanted, str(section.get("database", "postgres")), ("127.0.0.1", *addresses))]
     if apply:
         with here.session(server) as connection:
             for sentence in (*postgres_rights.make(connection, wanted), postgres_rights.let_in(connection, lines)):
                 say(sentence)
+        say("The other members need these lines of pg_hba.conf, too, and every node needs the files of " + str(folder))
         return
     say("\nOn the primary, as its superuser (or run this again with --apply):\n")
     for line in postgres_rights.script(wanted):

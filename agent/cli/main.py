@@ -31,7 +31,7 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     "simulation_commands": ("simulate",),
     "agent_commands": ("agent", "watchdog", "demo"),
     "config_commands": ("config",),
-    "init_command": ("init",),
+    "init_command": ("init", "create"),
 }
 """Which file has which commands, in the order of the help."""
 GROUPS = {"config_commands": "config", "remediation_commands": "remediation", "notify_command": "notify"}

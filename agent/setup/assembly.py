@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from agent.configuration.document import UnreadableDocument, read_document
 from agent.configuration.loader import lines_of, read_text
 from agent.setup import defaults, here, sources
 from agent.setup.draft import Draft, below, listed
-from agent.setup.reading import SECRETS_FOLDER, Keys, Value, host_and_port, name_of, node_at
+from agent.setup.reading import SECRETS_FOLDER, Keys, Remark, Value, host_and_port, name_of, node_at
+from agent.setup.redis_here import RunningRedis, read_redis, running_redis
 from agent.toolkit.errors import ConfigurationError, UsageError
+
+Server = here.RunningPostgres | RunningRedis
+_GROUP: Keys = {"members": {"*": {}}, "postgres": {login: {} for login in defaults.LOGINS}, "redis": {}, "sentinel": {}, "service": {}}
+SECTIONS: Mapping[str, Any] = {"coordination": {"*": {}}, "nodes": {"*": {}}, "checks": {}, "groups": {"*": _GROUP}}
+"""What is added to, and so has to hold keys. All else in the answers is judged with the whole file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +29,7 @@ class Wishes:
     node: str
     address: str | None = None
     data_dir: Path | None = None
+    port: int | None = None
     sources: tuple[Path, ...] = ()
     answers: Path | None = None
     members: tuple[str, ...] = ()
@@ -30,24 +38,53 @@ class Wishes:
     vip: str | None = None
 
 
-def found(wishes: Wishes) -> tuple[Draft, here.RunningPostgres | None]:
-    """What files say, or else the Postgres that runs here. Raises ConfigurationError or NotHere."""
+def found(wishes: Wishes) -> tuple[Draft, Server | None]:
+    """What files say, or else the server that runs here; and that server, if it is the group's. Raises ConfigurationError or NotHere."""
     draft = Draft()
     for path in wishes.sources:
-        draft.take(sources.read(path, wishes.node), str(path))
-    known = {str(wishes.data_dir)} if wishes.data_dir is not None else {str(place) for place in _values(draft.keys, "data_dir")}
-    servers = [server for server in here.running_postgres() if not known or str(server.data_dir) in known]
-    server = servers[0] if len(servers) == 1 else None
-    if not wishes.sources and wishes.answers is None:
-        if server is None:
-            if servers:
-                raise here.NotHere(f"say by --data-dir which Postgres: {', '.join(str(each.data_dir) for each in servers)}")
-            where = f" in {wishes.data_dir}" if wishes.data_dir is not None else ""
-            todo = "start the primary, run this as root, or say by --from or --answers what there is"
-            raise here.NotHere(f"no Postgres runs here{where} that this user may look at: {todo}")
-        draft.take(here.read_postgres(server, wishes.node, wishes.address), "the running Postgres")
+        draft.take(sources.read(path, wishes.node, wishes.address), str(path))
     draft.join_addresses()
-    return draft, server
+    said: Keys = {"files": draft.keys, "answers": {} if wishes.answers is None else _answers(wishes.answers)}
+    engines = [*_values(said, "engine")]
+    if not engines:
+        server = _the_one(wishes)
+        if isinstance(server, RunningRedis):
+            draft.take(read_redis(server, wishes.node, wishes.address), "the running Redis")
+        else:
+            draft.take(here.read_postgres(server, wishes.node, wishes.address), "the running Postgres")
+        return draft, server
+    named = {Path(str(place)).resolve() for place in ([wishes.data_dir] if wishes.data_dir else _values(said, "data_dir"))}
+    beside = next((each for each in here.running_postgres() if each.data_dir in named), None) if "postgres" in engines else None
+    if beside is not None:
+        beside = replace(beside, password=draft.secrets.get("admin.password"))
+        _add_places(draft, beside)
+    return draft, beside
+
+
+def _the_one(wishes: Wishes) -> Server:
+    """Postgres comes before Redis, and a Sentinel before the servers that it fails over."""
+    postgres = [each for each in here.running_postgres() if wishes.data_dir is None or each.data_dir == wishes.data_dir.resolve()]
+    redis = running_redis() if wishes.data_dir is None else ()
+    kinds: tuple[Sequence[Server], ...] = (postgres, [each for each in redis if each.is_sentinel], redis)
+    for kind in kinds:
+        servers = [each for each in kind if wishes.port in (None, each.port)]
+        if len(servers) > 1:
+            raise here.NotHere(f"several servers run here: say by --port which one: {', '.join(str(each.port) for each in servers)}")
+        if servers:
+            return servers[0]
+    where = (f" in {wishes.data_dir}" if wishes.data_dir else "") + (f" at port {wishes.port}" if wishes.port else "")
+    todo = "start the primary, run this as root, or say by --from or --answers what there is"
+    raise here.NotHere(f"no Postgres, Redis or Sentinel runs here{where} that this user may look at: {todo}")
+
+
+def _add_places(draft: Draft, server: here.RunningPostgres) -> None:
+    """What the files leave out, the server knows: repmgr.conf says nothing of a configuration in /etc."""
+    for name, group in draft.groups().items():
+        if group["engine"] == "postgres":
+            try:
+                group["postgres"] = {**here.places_of(server), **below(group, "postgres")}
+            except here.NotHere as error:
+                draft.remarks.append((name, Remark("config_file and socket_dir", f"see that they are right, for {error}")))
 
 
 def complete(draft: Draft, wishes: Wishes, folder: Path) -> None:
@@ -57,15 +94,19 @@ def complete(draft: Draft, wishes: Wishes, folder: Path) -> None:
     """
     _add_nodes(draft, wishes)
     if wishes.consul:
-        urls: list[Value] = [*wishes.consul]
+        urls: list[Value] = [url if "://" in url else f"http://{url}" for url in wishes.consul]
         overlay(draft.keys, {"coordination": {"consul": {"url": urls[0] if len(urls) == 1 else urls}}})
     if wishes.vip is not None:
         for group in draft.groups().values():
             group["follows_leader"] = [*listed(group, "follows_leader"), {"vip": {"address": wishes.vip}}]
     if wishes.answers is not None:
         overlay(draft.keys, _answers(wishes.answers))
-    if not draft.groups():
-        raise ConfigurationError(("nothing says what is to be failed over: name a group in --answers",))
+    for name, group in draft.groups().items():
+        if "engine" not in group or not group.get("members"):
+            others = ", ".join(other for other in draft.groups() if other != name) or "none"
+            raise ConfigurationError(
+                (f"{wishes.answers}: groups.{name}: a new group needs `engine` and `members`; the others are: {others}",)
+            )
     draft.say_once()
     defaults.add(draft, folder)
     draft.keys = _with_secrets_in(draft.keys, {f"{SECRETS_FOLDER}/{name}": f"{folder}/{name}" for name in draft.secrets})
@@ -117,7 +158,18 @@ def _answers(path: Path) -> Keys:
         raise ConfigurationError((f"{path}:{error.line}: {error.sentence}",)) from None
     if document.problems:
         raise ConfigurationError(lines_of(str(path), document, document.problems))
+    if (place := next(_no_sections(document.values, SECTIONS), None)) is not None:
+        raise ConfigurationError((f"{path}: {place or 'the file'}: expected keys and values below it, as in quorate.yaml",))
     return document.values  # type: ignore[return-value]  # a tree of texts, numbers, lists and mappings
+
+
+def _no_sections(value: object, shape: Mapping[str, Any], place: str = "") -> Iterator[str]:
+    if not isinstance(value, dict):
+        yield place
+        return
+    for key, each in value.items():
+        if (inner := shape.get(key, shape.get("*"))) is not None:
+            yield from _no_sections(each, inner, f"{place}.{key}".lstrip("."))
 
 
 def _pair(option: str, text: str) -> tuple[str, str]:

@@ -1,10 +1,12 @@
-"""The configuration of Consul's servers on the hosts of a first quorate.yaml: one file, the same on each."""
+"""The configuration of Consul's servers on the hosts of a first quorate.yaml: one file, the same on each. And its token's rules."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from ipaddress import ip_address
 
+from agent.setup.draft import below
+from agent.setup.reading import Keys
 from agent.toolkit.errors import UsageError
 
 MOST_SERVERS = 5
@@ -22,6 +24,20 @@ performance {{ raft_multiplier = 1 }}
 # A server that was dead for some seconds keeps its vote.
 autopilot {{ cleanup_dead_servers = false }}
 """
+POLICY = """\
+# What quorate may do in Consul; `quorate init` made it. `consul acl policy create -name quorate -rules @FILE`
+# Leases, votes, heartbeats and history, and the sessions that hold them:
+key_prefix "{prefix}/" {{ policy = "write" }}
+session_prefix "" {{ policy = "write" }}
+# Only for `quorate status`, which warns of settings that make Consul slow:
+agent_prefix "" {{ policy = "read" }}
+operator = "read"
+"""
+
+
+def consul_policy(keys: Keys) -> str:
+    """The rules for the token of this configuration."""
+    return POLICY.format(prefix=below(keys, "coordination").get("consul", {}).get("prefix", "quorate"))
 
 
 def consul_configuration(addresses: Mapping[str, str]) -> str:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from agent.setup.draft import Draft
-from agent.setup.reading import SECRETS_FOLDER, Keys
+from agent.setup.draft import Draft, below
+from agent.setup.reading import SECRETS_FOLDER, Keys, name_of
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.secrets import read_secret
 
@@ -21,7 +21,7 @@ def add(draft: Draft, folder: Path) -> None:
     """Add them; what is said already stays, and so does a secret that an earlier run left in `folder`."""
     engines = {str(group["engine"]) for group in draft.groups().values()}
     meets_here = engines == {"sentinel"}  # nobody is elected: only its history is kept
-    place: Keys = {"local": {"path": "/var/lib/quorate/coordination.sqlite"}} if meets_here else {"consul": {"url": CONSUL}}
+    place: Keys = {"local": {"path": "/var/lib/quorate/_coordination/local.sqlite"}} if meets_here else {"consul": {"url": CONSUL}}
     draft.keys.setdefault("coordination", place)
     draft.keys.setdefault("api", {"tokens_file": f"{SECRETS_FOLDER}/tokens.yaml", "peer_key_file": f"{SECRETS_FOLDER}/peer.key"})
     _add_secret(draft, folder, "peer.key", 32)
@@ -40,25 +40,26 @@ def _add_postgres(draft: Draft, name: str, group: Keys, folder: Path) -> None:
     if not all(isinstance(member, dict) and "socket_dir" in member for member in members.values()):
         section.setdefault("socket_dir", next((folder for folder in SOCKET_FOLDERS if os.path.isdir(folder)), SOCKET_FOLDERS[0]))  # noqa: PTH112
     for key, user in LOGINS.items():
-        login = section.setdefault(key, {"user": user})
+        login = section.setdefault(key, {})
         assert isinstance(login, dict)
+        login.setdefault("user", user)
         if "password" not in login and "password_file" not in login:
             _add_secret(draft, folder, f"{key}.password", 16)
             login["password_file"] = f"{SECRETS_FOLDER}/{key}.password"
     monitor = section["monitor"]
     assert isinstance(monitor, dict)
-    check: Keys = {
-        "type": "postgres",
-        "level": "liveness",
-        "dsn": f"host=127.0.0.1 port={section.get('port', 5432)} user={monitor['user']} dbname=postgres",
-        **{key: value for key, value in monitor.items() if key != "user"},
-        "on": [*members],
-        "every": "1s",
-        "fall": 1,
-    }
-    checks = draft.keys.setdefault("checks", {})
-    assert isinstance(checks, dict)
-    checks.setdefault(f"{name}-alive", check)
+    for member, own in below(group, "members").items():  # each at its own address: it may listen on no other, as under Patroni
+        host, port = draft.nodes().get(member, {}).get("address", "127.0.0.1"), own.get("port", section.get("port", 5432))
+        check: Keys = {
+            "type": "postgres",
+            "level": "liveness",
+            "dsn": f"host={host} port={port} user={monitor['user']} dbname={section.get('database', 'postgres')}",
+            **{key: value for key, value in monitor.items() if key != "user"},
+            "on": [member],
+            "every": "1s",
+            "fall": 1,
+        }
+        below(draft.keys, "checks").setdefault(name_of(f"{member}-{name}-alive"), check)
 
 
 def _add_secret(draft: Draft, folder: Path, name: str, length_bytes: int) -> str:

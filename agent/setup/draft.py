@@ -26,6 +26,7 @@ class Draft:
 
     def take(self, reading: Reading, source: str) -> None:
         """Add what another source says. Raises ConfigurationError where it contradicts an earlier one."""
+        self._part_namesakes(reading.keys)
         self.keys = self._united(self.keys, reading.keys, (), source)
         for name, secret in reading.secrets.items():
             if self.secrets.setdefault(name, secret) != secret:
@@ -33,6 +34,15 @@ class Draft:
                 raise ConfigurationError((f"{name}: {first} and {source} have different passwords: all members need the same",))
             self._said_by.setdefault(("secret", name), source)
         self.remarks += [(source, remark) for remark in reading.remarks]
+
+    def _part_namesakes(self, other: Keys) -> None:
+        """Keepalived's instance is often called as the database whose address it moves."""
+        if "groups" in self.keys and "groups" in other:
+            both = (self.groups(), below(other, "groups"))
+            for name in both[0].keys() & both[1].keys():
+                addresses = [groups for groups in both if groups[name].get("engine") == "service"]
+                if len(addresses) == 1:
+                    addresses[0][f"{name}-address"] = addresses[0].pop(name)
 
     def _united(self, one: Keys, other: Keys, place: Place, source: str) -> Keys:
         whole = dict(one)
@@ -79,6 +89,9 @@ class Draft:
                 database["follows_leader"] = followers
                 del self.groups()[name]
                 self._forget_strangers()
+                for check in listed(dict(below(group, "service")), "health"):
+                    below(self.keys, "checks").pop(str(check), None)
+                    self.remarks.append((name, Remark(str(check), "left out: no script has to find the leader any more")))
                 self.remarks.append((name, Remark(name, f"its addresses follow the leader of {databases[0]}")))
 
     def _forget_strangers(self) -> None:

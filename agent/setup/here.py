@@ -8,8 +8,7 @@ import pwd
 import re
 import socket
 from collections.abc import Iterator
-from dataclasses import dataclass
-from ipaddress import ip_address
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import psycopg
@@ -37,6 +36,8 @@ class RunningPostgres:
     port: int
     socket_dir: str
     owner_uid: int
+    password: str | None = field(default=None, repr=False)
+    """Its superuser's, where a file of another tool has it."""
 
 
 def running_postgres() -> tuple[RunningPostgres, ...]:
@@ -49,7 +50,8 @@ def running_postgres() -> tuple[RunningPostgres, ...]:
                 lines = (data_dir / "postmaster.pid").read_text().splitlines()
                 if lines[0] == process.name:
                     program = Path(os.readlink(process / "exe"))  # noqa: PTH115
-                    found[data_dir] = RunningPostgres(data_dir, program.parent, int(lines[3]), lines[4], process.stat().st_uid)
+                    sockets = str(data_dir / lines[4]) if lines[4] else "localhost"
+                    found[data_dir] = RunningPostgres(data_dir, program.parent, int(lines[3]), sockets, process.stat().st_uid)
     return tuple(found[data_dir] for data_dir in sorted(found))
 
 
@@ -62,7 +64,13 @@ def session(server: RunningPostgres) -> Iterator[psycopg.Connection]:
             if own == 0:
                 os.seteuid(server.owner_uid)  # for `peer`, which asks the kernel who connects
             connection = psycopg.connect(
-                host=server.socket_dir, port=server.port, user=user, dbname="postgres", connect_timeout=ANSWER_S, autocommit=True
+                host=server.socket_dir,
+                port=server.port,
+                user=user,
+                password=server.password,
+                dbname="postgres",
+                connect_timeout=ANSWER_S,
+                autocommit=True,
             )
         except psycopg.Error as error:
             why = why or " ".join(str(error).split())
@@ -76,15 +84,27 @@ def session(server: RunningPostgres) -> Iterator[psycopg.Connection]:
     raise NotHere(f"Postgres in {server.data_dir} lets nobody in over {server.socket_dir}: {why}")
 
 
+def places_of(server: RunningPostgres) -> Keys:
+    """Where its data, its socket, its programs and its configuration are. Raises NotHere."""
+    with session(server) as connection:
+        ((config_file,),) = connection.execute("SHOW config_file").fetchall()
+    keys: Keys = {"data_dir": str(server.data_dir), "socket_dir": server.socket_dir}
+    if server.bin_dir is not None:
+        keys["bin_dir"] = str(server.bin_dir)
+    if Path(config_file).parent != server.data_dir:
+        keys["config_file"] = config_file
+    return keys
+
+
 def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Reading:
     """The primary and the standbys that stream from it. Raises NotHere, also on a standby: only the primary knows the others."""
     with session(server) as connection:
         row = connection.execute(
-            "SELECT pg_is_in_recovery(), current_setting('config_file'), current_setting('listen_addresses'),"
+            "SELECT pg_is_in_recovery(), current_setting('listen_addresses'),"
             " current_setting('wal_log_hints') = 'on' OR current_setting('data_checksums') = 'on'"
         ).fetchone()
         assert row is not None
-        is_standby, config_file, listens, can_rewind = row
+        is_standby, listens, can_rewind = row
         if is_standby:
             leader = connection.execute("SELECT sender_host FROM pg_stat_wal_receiver").fetchone()
             raise NotHere(
@@ -95,11 +115,7 @@ def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Re
             " WHERE state = 'streaming' AND client_addr IS NOT NULL AND application_name NOT IN ('pg_basebackup', 'pg_receivewal')"
         ).fetchall()
     reading = Reading()
-    keys: Keys = {"data_dir": str(server.data_dir), "socket_dir": server.socket_dir, "port": server.port}
-    if server.bin_dir is not None:
-        keys["bin_dir"] = str(server.bin_dir)
-    if Path(config_file).parent != server.data_dir:
-        keys["config_file"] = config_file
+    keys: Keys = {**places_of(server), "port": server.port}
     reading.put(("groups", GROUP, "engine"), "postgres")
     own_address = address or own_address_towards(standbys[0][1] if standbys else None)
     for name, host in ((node, own_address), *((_name_of_standby(*each), each[1]) for each in standbys)):
@@ -122,11 +138,10 @@ def _name_of_standby(application: str, address: str) -> str:
 
 def own_address_towards(other: str | None) -> str:
     """By which this host reaches another one, and so is reached; nothing is sent. Raises NotHere."""
-    target = other or "192.0.2.1"
-    family = socket.AF_INET6 if ip_address(target).version == 6 else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as tried:
-        try:
-            tried.connect((target, 9))
-        except OSError:
-            raise NotHere("this host's own address is not known: say it with --address") from None
-        return str(tried.getsockname()[0])
+    try:
+        family, kind, _, _, target = socket.getaddrinfo(other or "192.0.2.1", 9, type=socket.SOCK_DGRAM)[0]
+        with socket.socket(family, kind) as tried:
+            tried.connect(target)
+            return str(tried.getsockname()[0])
+    except OSError:
+        raise NotHere("this host's own address is not known: say it with --address") from None

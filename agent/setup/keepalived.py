@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 
-from agent.setup.reading import Keys, Reading, Value, name_at, name_of, node_at
+from agent.setup.reading import NO_EQUAL, Keys, Reading, Value, name_at, name_of, node_at
 from agent.setup.words import without_comment, words_of
 from agent.toolkit.errors import ConfigurationError
 
@@ -19,19 +19,23 @@ INSTEAD: Mapping[str, str] = {
     "global_defs": "messages to people are `notifications`; addresses are announced by themselves",
     "virtual_server": "quorate balances no load: keep it in keepalived, or have haproxy or nginx follow the leader",
     "virtual_server_group": "quorate balances no load",
-    "virtual_router_id": "",
-    "authentication": "",
-    "state": "",
-    "unicast_src_ip": "",
-    "nopreempt": "",
+    "virtual_router_id": "there is no VRRP: members know one another by the group's name",
+    "authentication": "there is no VRRP: agents know one another by the peer key",
+    "state": "the first leader is chosen by priority",
+    "include": "not read: give that file by a --from of its own",
+    "virtual_routes": "write them as `routes` of the vip",
     "smtp_alert": "say whom to tell in `notifications`",
     "use_vmac": "the address stands on the interface itself; neighbours are told of its new place",
     "garp_master_delay": "neighbours are told as soon as the address stands",
     "track_interface": "the leader gives up when it loses Consul and the other agents",
     "notify": "`hook` has a list of words for each occasion, and no state as argument: write on_elected and on_defeated",
 }
-
-
+READ = {
+    *("vrrp_instance", "vrrp_script", "vrrp_sync_group", "group", "interface", "priority", "advert_int", "nopreempt", "preempt_delay"),
+    *("unicast_src_ip", "unicast_peer", "virtual_ipaddress", "virtual_ipaddress_excluded", "track_script"),
+}
+"""With HOOKS all that has its equal. Everything else is named."""
+HOOKS = {"notify_master": "on_elected", "notify_backup": "on_defeated", "notify_fault": "on_error"}
 MOST_ADDRESSES = 16
 """Of one `vip`."""
 
@@ -98,9 +102,9 @@ def read(text: str, here: str) -> Reading:
         if members:
             _read_group(reading, name_of(name), members, here)
             _read_checks(reading, name_of(name), members, scripts)
-    for each in whole.inside:
-        if each.name in INSTEAD:
-            reading.remark(" ".join(each.words), INSTEAD[each.name])
+    for each in (*whole.inside, *(line for group in whole.all("vrrp_sync_group") for line in group.inside)):
+        if each.name not in READ:
+            reading.remark(" ".join(each.words), INSTEAD.get("notify" if each.name in HOOKS else each.name, NO_EQUAL))
     return reading
 
 
@@ -125,17 +129,13 @@ def _read_group(reading: Reading, group: str, instances: Sequence[Block], here: 
         section |= {"preempt": True, "preempt_after": f"{max(float(first.value('preempt_delay') or 0), 1):g}s"}
     reading.put((*place, "service"), section)
     followers: list[Value] = [each for instance in instances for each in _vips(instance)]
-    hook: Keys = {
-        ours: [*shlex.split(command)]
-        for ours, theirs in (("on_elected", "notify_master"), ("on_defeated", "notify_backup"), ("on_error", "notify_fault"))
-        if (command := first.value(theirs))
-    }
+    hook: Keys = {ours: [*shlex.split(command)] for theirs, ours in HOOKS.items() if (command := first.value(theirs))}
     if hook:
         followers.append({"hook": hook})
     reading.put((*place, "follows_leader"), followers)
     for name in dict.fromkeys(each.name for instance in instances for each in instance.inside):
-        if INSTEAD.get(name):
-            reading.remark(f"{name} of {group}", INSTEAD[name])
+        if name not in READ and name not in HOOKS:
+            reading.remark(f"{name} of {group}", INSTEAD.get(name, NO_EQUAL))
 
 
 def _vips(instance: Block) -> Iterator[Value]:

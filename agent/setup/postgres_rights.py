@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import hashlib
+import hmac
+import re
+from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -11,14 +15,22 @@ from typing import LiteralString
 import psycopg
 from psycopg import sql
 
+from actions.instance import Login
 from agent.setup.here import NotHere
 from agent.setup.whole_files import put_whole
+from agent.toolkit.secrets import read_secret
 
 BEGIN, END = "# quorate init: begin", "# quorate init: end"
 READS_FILES = (
     "pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),"
     " pg_read_binary_file(text, bigint, bigint, boolean)"
 )
+RIGHTS: Mapping[str, tuple[LiteralString, tuple[LiteralString, ...]]] = {
+    "monitor": ("LOGIN", ("GRANT pg_monitor TO {}",)),
+    "replication": ("LOGIN REPLICATION", ()),
+    "rewind": ("LOGIN", (f"GRANT EXECUTE ON FUNCTION {READS_FILES} TO {{}}",)),
+}
+"""The `options` and `grants` of each login of a group."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,17 +43,13 @@ class Role:
     grants: tuple[LiteralString, ...] = ()
 
 
-def roles(section: Mapping[str, object], folder: Path) -> tuple[Role, ...]:
-    """Those that the group's section names, each with its password file in `folder`."""
+def roles(section: Mapping[str, object]) -> tuple[Role, ...]:
+    """Those that the group's section names, each with its password file."""
     made = []
-    for key, options, grants in (
-        ("monitor", "LOGIN", ("GRANT pg_monitor TO {}",)),
-        ("replication", "LOGIN REPLICATION", ()),
-        ("rewind", "LOGIN", (f"GRANT EXECUTE ON FUNCTION {READS_FILES} TO {{}}",)),
-    ):
+    for key, (options, grants) in RIGHTS.items():
         login = section.get(key)
         if isinstance(login, dict) and "password_file" in login:
-            made.append(Role(str(login["user"]), folder / Path(str(login["password_file"])).name, options, grants))
+            made.append(Role(str(login["user"]), Path(str(login["password_file"])), options, grants))
     return tuple(made)
 
 
@@ -55,17 +63,42 @@ def script(wanted: Iterable[Role]) -> Iterator[str]:
 
 
 def make(connection: psycopg.Connection, wanted: Iterable[Role]) -> Iterator[str]:
-    """Make those that are missing, and give each its rights and its password; a sentence for each."""
-    for role in wanted:
-        name, password = sql.Identifier(role.user), sql.Literal(role.password_file.read_text().removesuffix("\n"))
-        is_there = connection.execute("SELECT 1 FROM pg_roles WHERE rolname = %s", (role.user,)).fetchone() is not None
-        verb = sql.SQL("ALTER" if is_there else "CREATE")
-        with connection.transaction():
-            connection.execute("SET LOCAL log_statement = 'none'")
-            connection.execute(sql.SQL("{} ROLE {} {} PASSWORD {}").format(verb, name, sql.SQL(role.options), password))
-            for grant in role.grants:
-                connection.execute(sql.SQL(grant).format(name))
-        yield f"role {role.user}: {'has its rights and its password' if is_there else 'made'}"
+    """Make those that are missing, and give each its rights; a sentence for each.
+
+    Raises NotHere, before any change, for one that has another password: standbys and backups may log in by it.
+    """
+    logins = {role: Login(role.user, read_secret(role.password_file)) for role in wanted}
+    for role, login in logins.items():
+        row = connection.execute("SELECT rolpassword FROM pg_authid WHERE rolname = %s", (role.user,)).fetchone()
+        if row is not None and row[0] is not None and not is_stored_as(login, row[0]):
+            todo = f"write that into {role.password_file}, or name another role in --answers, and run this again"
+            raise NotHere(f"role {role.user} has a password already, which others may use: {todo}")
+    for role, login in logins.items():
+        yield make_role(connection, login, role.options, role.grants)
+
+
+def is_stored_as(login: Login, stored: str) -> bool:
+    """Whether pg_authid's text is that of this password: SCRAM-SHA-256$ROUNDS:SALT$STORED_KEY:SERVER_KEY (RFC 5803), or md5HASH."""
+    password = (login.password or "").encode()
+    if stored.startswith("md5"):
+        return stored[3:] == hashlib.md5(password + login.user.encode(), usedforsecurity=False).hexdigest()
+    _, rounds, salt, _, server_key = re.split("[$:]", stored)
+    salted = hashlib.pbkdf2_hmac("sha256", password, b64decode(salt), int(rounds))
+    return hmac.digest(salted, b"Server Key", "sha256") == b64decode(server_key)
+
+
+def make_role(connection: psycopg.Connection, login: Login, options: LiteralString, grants: Iterable[LiteralString]) -> str:
+    """One of them."""
+    name = sql.Identifier(login.user)
+    is_there = connection.execute("SELECT 1 FROM pg_roles WHERE rolname = %s", (login.user,)).fetchone() is not None
+    verb = sql.SQL("ALTER" if is_there else "CREATE")
+    with connection.transaction():
+        connection.execute("SET LOCAL log_statement = 'none'")
+        connection.execute("SET LOCAL password_encryption = 'scram-sha-256'")  # as its lines of pg_hba.conf ask for it
+        connection.execute(sql.SQL("{} ROLE {} {} PASSWORD {}").format(verb, name, sql.SQL(options), sql.Literal(login.password)))
+        for grant in grants:
+            connection.execute(sql.SQL(grant).format(name))
+    return f"role {login.user}: {'has its rights and its password' if is_there else 'made'}"
 
 
 def lines(wanted: Iterable[Role], database: str, addresses: Iterable[str]) -> Iterator[str]:

@@ -28,8 +28,8 @@ class _Master:
     sentinels: list[tuple[str, int]] = field(default_factory=list)
 
 
-def read(text: str) -> Reading:
-    """What it says. Raises ConfigurationError with one line."""
+def read(text: str, address: str | None = None, node: str | None = None) -> Reading:
+    """What it says. `address` and `node`: of its host, where they are known. Raises ConfigurationError with one line."""
     masters: dict[str, _Master] = {}
     own: dict[str, list[str]] = {}
     others: dict[str, list[str]] = {}
@@ -44,16 +44,20 @@ def read(text: str) -> Reading:
                 masters[name].replicas.append((host, int(port)))
             case ["sentinel", "known-sentinel", name, host, port, *_] if name in masters and port.isdecimal():
                 masters[name].sentinels.append((host, int(port)))
+            case ["sentinel", "announce-ip", announced]:
+                address = announced
             case ["sentinel", what, *_]:
                 others.setdefault(what, []).append(f"sentinel {what}")
             case [key, *values]:
                 own[key] = values
     if not masters:
         raise ConfigurationError(("there is no `sentinel monitor`: a sentinel.conf says it",))
-    return _reading(masters, own, others)
+    return _reading(masters, own, others, address or _bound(own), node)
 
 
-def _reading(masters: Mapping[str, _Master], own: Mapping[str, list[str]], others: Mapping[str, list[str]]) -> Reading:
+def _reading(
+    masters: Mapping[str, _Master], own: Mapping[str, list[str]], others: Mapping[str, list[str]], here: str | None, own_name: str | None
+) -> Reading:
     reading = Reading()
     tls_port = _port(own, "tls-port")
     port = tls_port or _port(own, "port") or SENTINEL_PORT
@@ -61,11 +65,10 @@ def _reading(masters: Mapping[str, _Master], own: Mapping[str, list[str]], other
         group = ("groups", name_of(name))
         reading.put((*group, "engine"), "sentinel")
         for host, own_port in (master.address, *master.replicas):
-            node = name_at(host, "redis")
+            node = own_name if own_name and host == here else name_at(host, "redis")
             reading.put(("nodes", node), node_at(host))
             reading.put((*group, "members", node), {"port": own_port})
         sentinels: list[Value] = [with_port(*each) for each in master.sentinels]
-        here = (own.get("sentinel announce-ip") or [""])[0] or _bound(own)
         reading.put((*group, "sentinel", "sentinels"), [with_port(here or "127.0.0.1", port), *sentinels])
         reading.put((*group, "sentinel", "master"), name)
         if tls_port:

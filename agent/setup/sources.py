@@ -17,22 +17,22 @@ BYTE_ORDER_MARK = "\ufeff"
 _VARIABLE = re.compile(r"\s*(?:export\s+)?([A-Z][A-Z0-9_]*)=(.*)")
 
 
-def read(path: Path, here: str) -> Reading:
-    """What the file says. `here`: this node's name. Raises ConfigurationError with one line that names the file."""
+def read(path: Path, here: str, address: str | None = None) -> Reading:
+    """What the file says. `here` and `address`: this node's. Raises ConfigurationError with one line that names the file."""
     text = read_text(path).removeprefix(BYTE_ORDER_MARK)
     try:
-        return _read(text, here)
+        return _read(text, here, address)
     except ConfigurationError as error:
         raise ConfigurationError(tuple(f"{path}: {problem}" for problem in error.problems)) from None
     except ValueError as error:
         raise ConfigurationError((f"{path}: holds a number, an address or a command that cannot be read: {error}",)) from None
 
 
-def _read(text: str, here: str) -> Reading:
+def _read(text: str, here: str, address: str | None) -> Reading:
     if re.search(r"^\s*vrrp_instance\b", text, re.MULTILINE):
         return keepalived.read(text, here)
     if re.search(r"^\s*sentinel\s+monitor\b", text, re.MULTILINE | re.IGNORECASE):
-        return sentinel.read(text)
+        return sentinel.read(text, address, here if address else None)
     if re.search(r"^\s*conninfo\s*=", text, re.MULTILINE):
         return repmgr.read(text)
     if re.search(r"^scope\s*:", text, re.MULTILINE):

@@ -23,6 +23,7 @@ def put_whole(path: Path, text: str, *, mode: int = 0o600, keeps_copy: bool = Tr
     """Have `text` at `path`, with the owner and the mode that the file had; where the earlier text is now. Raises NotWritten."""
     copy = None
     try:
+        path.parent.mkdir(mode=0o755 if mode & 0o004 else 0o750, parents=True, exist_ok=True)
         before = path.stat() if path.exists() else None
         if before is None:
             like = path.parent.stat()

@@ -11,9 +11,15 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from agent.configuration.engine_section import redis_of
 from agent.configuration.loader import load
-from tests.servers.postgres import PostgresServer, oldest_and_newest
+from agent.engines.instances import login_of
+from tests.plugins.left_out import require_part
+from tests.polling import eventually
+from tests.servers.postgres import PASSWORDS, PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import new_server
+from tests.servers.redis import RedisServer, replica_of
+from tests.servers.sentinel import SentinelServer
 
 pytestmark = pytest.mark.slow
 
@@ -33,6 +39,13 @@ def init(*words: object) -> subprocess.CompletedProcess[str]:
 def test_a_running_primary_is_found_and_made_ready(primary: PostgresServer, tmp_path: Path) -> None:
     output = tmp_path / "etc" / "quorate.yaml"
     words = ("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--member", "pg2=192.0.2.12", "--output", output)
+    primary.psql("DROP OWNED BY quorate; DROP ROLE quorate; ALTER ROLE quorate_rewind PASSWORD NULL")
+    stored = primary.psql("SELECT array_agg(rolpassword ORDER BY rolname) FROM pg_authid")
+    refused = init(*words, "--apply")
+    assert refused.returncode == 1
+    assert "role replicator has a password already" in refused.stderr
+    assert primary.psql("SELECT array_agg(rolpassword ORDER BY rolname) FROM pg_authid") == stored
+    output.with_name("replication.password").write_text(PASSWORDS["replicator"])
     done = init(*words, "--apply")
     assert done.returncode == 0, done.stderr
     configuration = load(output, {})
@@ -62,3 +75,36 @@ def test_without_apply_it_prints_what_is_to_do(primary: PostgresServer, tmp_path
     assert 'host  replication  "replicator"  127.0.0.1/32  scram-sha-256' in done.stdout
     assert "quorate init" not in Path(primary.psql("SHOW hba_file")).read_text()
     assert tmp_path.stat().st_uid == os.geteuid(), "a folder that was there stays whose it was"
+
+
+@pytest.mark.parametrize("part", ["Redis", "Valkey"])
+def test_a_master_and_a_sentinel_are_found_and_a_replica_is_refused(part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program, output, answers = require_part(part), tmp_path / "etc" / "quorate.yaml", tmp_path / "answers.yaml"
+    answers.write_text("state_dir: /srv/quorate")
+    words = ("--node", "one", "--address", "192.0.2.11", "--output", output, "--answers", answers, "--port")
+    with (
+        RedisServer(program, password="hunter2") as master,
+        RedisServer(program, password="hunter2", settings=replica_of(master) | {"replica-announce-ip": "192.0.2.12"}) as replica,
+    ):
+        master.start()
+        replica.start()
+        eventually(lambda: "slave0" in master.do("INFO", "replication"))
+        assert "REDISCLI_AUTH has to hold the password" in init(*words, master.port).stderr
+        monkeypatch.setenv("REDISCLI_AUTH", "hunter2")
+        assert "is a replica of 127.0.0.1" in init(*words, replica.port).stderr
+        assert not output.parent.exists()
+        done = init(*words, master.port)
+    assert done.returncode == 0, done.stderr
+    group = load(output, {}).groups["redis-main"]
+    assert {name: redis_of(group, name).port for name in group.members} == {"one": master.port, "redis-192-0-2-12": replica.port}
+    assert (redis_of(group, "one").data_dir, redis_of(group, "one").socket) == (master.directory, master.socket)
+    assert login_of(redis_of(group, "one").replication).password == "hunter2"
+    monkeypatch.delenv("REDISCLI_AUTH")
+    with RedisServer(program) as master, SentinelServer(program, master, 1) as sentinel:
+        master.start()
+        sentinel.start()
+        done = init("--node", "one", "--output", output, "--port", sentinel.port)
+    assert done.returncode == 0, done.stderr
+    (group,) = load(output, {}).groups.values()
+    assert (group.engine, [*group.members]) == ("sentinel", ["one"])
+    assert f"127.0.0.1:{sentinel.port}" in output.read_text()

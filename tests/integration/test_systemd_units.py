@@ -114,6 +114,7 @@ def test_one_word_ends_both_and_none_the_watchdog_alone(tmp_path: Path) -> None:
 
 def test_both_mean_the_same_folder_and_user() -> None:
     agent, watchdog = keys_of(AGENT), keys_of(WATCHDOG)
-    for key in ("User", "Group", "StateDirectory", "StateDirectoryMode"):
+    assert agent["Service.StateDirectory"].split() == [watchdog["Service.StateDirectory"], "quorate/_coordination"]
+    for key in ("User", "Group", "StateDirectoryMode"):
         assert agent[f"Service.{key}"] == watchdog[f"Service.{key}"]
     assert watchdog["Service.ExecStart"].endswith(f"/var/lib/{watchdog['Service.StateDirectory']}")

@@ -27,6 +27,7 @@ NO_UNIT_FILE: Mapping[str, str] = {
     "agent/notifications/apprise_child.py": "a program of its own, which test_notice_ways.py beside it has run with the real Apprise",
     "agent/notifications/notifications.py": "wiring; tests/integration/test_notifications.py goes through it with real agents",
     "agent/alerts/remediations.py": "wiring; tests/integration/test_alerts.py goes through it with real agents",
+    "agent/setup/redis_here.py": "it only asks a server; tests/integration/test_init.py has real ones",
     "agent/toolkit/errors.py": "names; the one field it sets is used in every test of the loader",
     **{
         f"agent/simulation/mutants_{part}.py": "each mutant is hunted in tests/simulation/test_mutants.py, until it is caught"

@@ -8,7 +8,7 @@
 #   sentinel client-reconfig-script mymaster /usr/local/bin/quorate-event
 # The user of the sentinels needs what config/catalog/sentinel.yaml says, and `+subscribe allchannels +sentinel|failover` (for switchovers).
 coordination:
-  local: {path: /var/lib/quorate/coordination.sqlite}
+  local: {path: /var/lib/quorate/_coordination/local.sqlite}   # the agent's unit makes this folder
 nodes:
   redis1: {address: 192.0.2.21, api: 192.0.2.21:8480}
   redis2: {address: 192.0.2.22, api: 192.0.2.22:8480}

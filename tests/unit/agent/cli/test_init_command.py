@@ -67,3 +67,22 @@ def test_a_postgres_beside_has_nothing_to_do_with_sentinels_file(quorate: Run, t
     source.write_text("sentinel monitor cache 192.0.2.31 6379 2\n")
     ran = quorate("init", "--from", source, "--output", tmp_path / "quorate.yaml", "--yes", "--apply")
     assert (ran.code, ran.out) == (0, f"{tmp_path}/quorate.yaml: written\n")
+
+
+@pytest.mark.parametrize(
+    ("answers", "sentence"),
+    [
+        ("groups: [shop]", "groups: expected keys and values"),
+        ("groups: {shop: {members: [a, b]}}", "groups.shop.members: expected keys and values"),
+        ("groups: {shpo: {durability: sync}}", "groups.shpo: a new group needs `engine` and `members`; the others are: shop"),
+        ("state_dir: /srv/quorate", "Consul's servers need three hosts"),
+    ],
+)
+def test_what_is_refused_is_one_line_and_leaves_nothing(quorate: Run, tmp_path: Path, answers: str, sentence: str) -> None:
+    (tmp_path / "patroni.yml").write_text(PATRONI)
+    (tmp_path / "answers.yaml").write_text(answers)
+    files = ("--from", tmp_path / "patroni.yml", "--answers", tmp_path / "answers.yaml", "--consul-config", tmp_path / "etc" / "consul.hcl")
+    ran = quorate("init", *files, "--output", tmp_path / "etc" / "quorate.yaml", "--yes")
+    assert ran.code in (64, 78)
+    assert sentence in ran.err.splitlines()[-1]
+    assert not (tmp_path / "etc").exists()

@@ -77,3 +77,12 @@ def test_a_person_may_call_a_node_otherwise() -> None:
     draft.call("192.0.2.1", "pg1")
     assert [*draft.nodes()] == [*draft.groups()["pg"]["members"]] == ["pg1"]  # type: ignore[misc]
     assert draft.groups()["pg"]["witnesses"] == ["pg1", "w"]
+
+
+def test_the_address_may_be_called_as_its_database_and_its_script_goes() -> None:
+    group: Keys = {"engine": "service", "service": {"health": ["is-primary"]}, "follows_leader": ["vip"]}
+    draft = Draft()
+    draft.take(Reading({"checks": {"is-primary": {}}, "groups": {"pg": group}}), "keepalived.conf")
+    draft.take(member("pg1"), "patroni.yml")
+    draft.join_addresses()
+    assert (draft.groups()["pg"]["follows_leader"], draft.keys["checks"]) == (["vip"], {})

@@ -71,3 +71,10 @@ def test_instances_that_move_together_are_one_group() -> None:
 def test_a_broken_file_is_one_line(text: str, sentence: str) -> None:
     with pytest.raises(ConfigurationError, match=sentence):
         keepalived.read(text, "lb1")
+
+
+def test_nothing_is_passed_over_in_silence() -> None:
+    said = keepalived.read(
+        "include more.conf\nvrrp_instance a {\n virtual_routes { 0.0.0.0/0 via 192.0.2.1 }\n notify_stop /bin/x\n}", "here"
+    ).remarks
+    assert {"include more.conf", "virtual_routes of a", "notify_stop of a"} <= {remark.what for remark in said}

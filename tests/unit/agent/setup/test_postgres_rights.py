@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from agent.setup.postgres_rights import BEGIN, END, lines, roles, script, with_lines
 
 SECTION = {
-    "monitor": {"user": 'o"dd', "password_file": "/etc/quorate/monitor.password"},
-    "replication": {"user": "repl", "password_file": "/etc/quorate/replication.password"},
+    "monitor": {"user": 'o"dd', "password_file": "/x/monitor.password"},
+    "replication": {"user": "repl", "password_file": "/x/replication.password"},
     "rewind": {"user": "r", "password": "said elsewhere"},
 }
 
 
 def test_psql_reads_the_passwords_from_their_files() -> None:
-    wanted = roles(SECTION, Path("/x"))
+    wanted = roles(SECTION)
     assert [*script(wanted)] == [
         "\\set p1 `cat /x/monitor.password`",
         'CREATE ROLE "o""dd" LOGIN PASSWORD :\'p1\';',
@@ -25,7 +23,7 @@ def test_psql_reads_the_passwords_from_their_files() -> None:
 
 
 def test_each_node_may_log_in_by_its_address_or_its_name() -> None:
-    wanted = roles({"replication": SECTION["replication"]}, Path("/x"))
+    wanted = roles({"replication": SECTION["replication"]})
     assert [*lines(wanted, "postgres", ("192.0.2.1", "2001:db8::1", "pg1.example.test"))] == [
         'host  replication  "repl"  192.0.2.1/32  scram-sha-256',
         'host  replication  "repl"  2001:db8::1/128  scram-sha-256',

@@ -1,0 +1,131 @@
+"""The first database of a Postgres group that begins from nothing. Never a second one: a member that lost its data gets a copy instead."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
+
+import psycopg
+
+from actions.base import ActionError
+from actions.postgres.commands import run
+from actions.postgres.instance import PostgresInstance
+from agent.configuration.engine_section import postgres_of
+from agent.configuration.instances import Postgres
+from agent.configuration.model import Configuration
+from agent.coordination.coordinator import Coordinator
+from agent.coordination.values import ConsentValue, decode
+from agent.decision.lease import formation_key, group_folder, lease_key
+from agent.decision.transaction import Entry
+from agent.engines.instances import login_of
+from agent.engines.postgres.adapter import instance_and_upstreams
+from agent.setup import postgres_rights
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
+from agent.toolkit.files import sync_folder
+from agent.watchdog.process import kill_tree
+from agent.wiring import open_coordinator
+
+WAIT_S = 300
+LOOK_S = 0.5
+ANSWER_S = 10
+SETTINGS = """
+listen_addresses = '*'
+port = {port}
+unix_socket_directories = '{sockets}'
+unix_socket_permissions = 0700  # pg_hba.conf trusts whoever may use the socket: the server's own user
+"""
+LOGINS = """\
+local  all          all       trust
+host   all          all  all  scram-sha-256
+host   replication  all  all  scram-sha-256
+"""
+
+
+async def create(configuration: Configuration, group: str, node: str, tell: Callable[[str], None]) -> str:
+    """Make it, if this is the group's first member and nobody has data; what was done, or why nothing. Raises QuorateError."""
+    section = configuration.groups[group]
+    if section.engine != "postgres" or node not in section.members:
+        raise UsageError(f"{node} runs no Postgres for {group}")
+    instance, upstreams = instance_and_upstreams(configuration, group, node)
+    first = next((name for name, member in section.members.items() if member.priority and not member.nofailover), node)
+    try:
+        if instance.data_dir.exists() and any(instance.data_dir.iterdir()):
+            return f"{instance.data_dir} is not empty, and stays as it is"
+        if node != first:
+            return f"nothing to make here: {first} makes the first database, and {node} copies the leader's"
+        if instance.config_file is not None or os.geteuid() == 0:
+            raise UsageError("it is made by Postgres' own user, with its configuration in data_dir; on Debian use pg_createcluster")
+        async with contextlib.AsyncExitStack() as ends:
+            coordinator = await open_coordinator(configuration, SystemClock())
+            ends.push_async_callback(coordinator.close)
+            if why := await _ask(coordinator, group, upstreams, tell):
+                return f"nothing to make here: {why}, and {node} copies the leader's database"
+        await _make(instance, postgres_of(section, node))
+    except (ActionError, OSError, psycopg.Error) as error:
+        raise QuorateError(f"no database was made in {instance.data_dir}: {' '.join(str(error).split())}") from None
+    return f"{instance.data_dir}: made, with quorate's roles"
+
+
+def why_not_new(entries: Mapping[str, Entry], group: str, others: Collection[str]) -> str:
+    """Empty: there never was a lease, and each other member says that it has no data. Raises CoordinationError while one is silent."""
+    if lease_key(group) in entries:
+        return f"{group} was formed before"
+    said = {name: decode(ConsentValue, entries[key].value) for name in others if (key := formation_key(group, name)) in entries}
+    if owner := next((name for name, word in said.items() if word is not None and word.system_identifier), None):
+        return f"{owner} has data"
+    if silent := [name for name in others if said.get(name) is None]:
+        raise CoordinationError(f"the agent of {' and of '.join(silent)} has not said whether it has data")
+    return ""
+
+
+async def _ask(coordinator: Coordinator, group: str, others: Collection[str], tell: Callable[[str], None]) -> str:
+    hindrance = ""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(WAIT_S):
+            while True:
+                try:
+                    return why_not_new((await coordinator.read(group_folder(group), ANSWER_S)).entries, group, others)
+                except CoordinationError as error:
+                    if str(error) != hindrance:
+                        tell(f"waiting: {(hindrance := str(error))}")
+                await asyncio.sleep(LOOK_S)
+    raise CoordinationError(f"no database was made: after {WAIT_S} s still {hindrance}")
+
+
+async def _make(final: PostgresInstance, section: Postgres) -> None:
+    """Beside its place, where nobody reaches it, and moved there when it is whole."""
+    draft = final.data_dir.with_name(f"{final.data_dir.name}.quorate.new")
+    instance, where = replace(final, data_dir=draft), ("-D", str(draft))
+    await asyncio.to_thread(kill_tree, str(draft), os.geteuid(), ANSWER_S)  # of a run that was cut short
+    shutil.rmtree(draft, ignore_errors=True)
+    await _run(instance, "initdb", *where, "-U", instance.admin.user, "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums")
+    with (draft / "postgresql.conf").open("a", encoding="utf-8") as file:
+        file.write(SETTINGS.format(port=instance.port, sockets=str(instance.socket_dir).replace("'", "''")))
+    (draft / "pg_hba.conf").write_text(LOGINS, encoding="utf-8")
+    await _run(instance, "pg_ctl", "start", "-w", *where, "-l", str(instance.log_file), "-o", "-c listen_addresses=")
+    try:
+        await asyncio.to_thread(_make_roles, instance, section)
+    finally:
+        await _run(instance, "pg_ctl", "stop", "-w", *where)
+    await _run(instance, "initdb", "--sync-only", *where)
+    draft.rename(final.data_dir)
+    sync_folder(draft.parent)
+
+
+def _make_roles(instance: PostgresInstance, section: Postgres) -> None:
+    with psycopg.connect(instance.local_conninfo, autocommit=True, connect_timeout=ANSWER_S) as connection:
+        postgres_rights.make_role(connection, instance.admin, "LOGIN", ())
+        for key, rights in postgres_rights.RIGHTS.items():
+            if (login := getattr(section, key)) is not None:
+                postgres_rights.make_role(connection, login_of(login), *rights)
+
+
+async def _run(instance: PostgresInstance, program: str, *arguments: str) -> None:
+    done = await run(instance, program, *arguments, timeout_s=WAIT_S)
+    if done.code != 0:
+        raise ActionError(done.last_words)

@@ -1,0 +1,102 @@
+"""What runs on this host of Redis or Valkey: a master with its replicas, or a Sentinel. It only asks."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from actions.instance_process import all_pids
+from agent.configuration.loader import read_text
+from agent.setup import sentinel
+from agent.setup.here import ANSWER_S, NotHere, own_address_towards
+from agent.setup.reading import Keys, Reading, name_at, node_at
+from agent.watchdog.process import title_of
+
+GROUP = "redis-main"
+PASSWORD_VARIABLE = "REDISCLI_AUTH"  # noqa: S105 - the variable that redis-cli reads
+TITLE = re.compile(r"(?:\S*/)?(?:redis|valkey)-(?:server|sentinel) -?(\S+):([0-9]+)( \[sentinel\])?\s*")
+EVERYWHERE = {"*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1", "::*": "::1"}  # noqa: S104 - read, not bound
+
+
+@dataclass(frozen=True, slots=True)
+class RunningRedis:
+    """As its process calls itself."""
+
+    host: str
+    port: int
+    is_sentinel: bool
+    owner_uid: int
+
+
+def running_redis() -> tuple[RunningRedis, ...]:
+    """Each server and each Sentinel of this host."""
+    found = []
+    for pid in all_pids():
+        if title := TITLE.fullmatch(title_of(pid)):
+            with contextlib.suppress(OSError):
+                owner = Path(f"/proc/{pid}").stat().st_uid
+                found.append(RunningRedis(EVERYWHERE.get(title[1], title[1]), int(title[2]), bool(title[3]), owner))
+    return tuple(sorted(found, key=lambda server: server.port))
+
+
+def read_redis(server: RunningRedis, node: str, address: str | None) -> Reading:
+    """A master and its replicas, or all that a Sentinel watches. Raises NotHere, also on a replica."""
+    password = os.environ.get(PASSWORD_VARIABLE) or None
+    facts = _ask(server, password)
+    if not facts["config_file"]:
+        raise NotHere(f"Redis at port {server.port} was started without a configuration file: quorate needs one to start it by")
+    if server.is_sentinel:  # it writes down what it has learnt
+        own = address or own_address_towards(_first_master(facts))
+        return sentinel.read(read_text(Path(facts["config_file"])), own, node)
+    if facts["role"] != "master":
+        raise NotHere(f"Redis here is a replica of {facts['master_host']}: run `quorate init` on the master's host")
+    replicas = [facts[f"slave{number}"] for number in range(facts["connected_slaves"])]
+    own = address or own_address_towards(replicas[0]["ip"] if replicas else None)
+    reading = Reading()
+    reading.put(("groups", GROUP, "engine"), "redis")
+    for name, host, port in ((node, own, server.port), *((name_at(each["ip"], "redis"), each["ip"], each["port"]) for each in replicas)):
+        reading.put(("nodes", name), node_at(host))
+        reading.put(("groups", GROUP, "members", name), {"port": port})
+    section: Keys = {"data_dir": facts["dir"], "config_file": facts["config_file"]}
+    if Path(facts["executable"]).is_file():  # one that was found on PATH says a path that is not there
+        section["bin_dir"] = str(Path(facts["executable"]).parent)
+    if facts["unixsocket"]:
+        section["socket"] = str(Path(facts["dir"], facts["unixsocket"]))
+    if password is not None:
+        file = reading.keep_secret("redis.password", password)
+        section |= {login: {"user": "default", "password_file": file} for login in ("admin", "monitor", "replication")}
+    reading.put(("groups", GROUP, "redis"), section)
+    if {each.lstrip("-") for each in facts["bind"].split()} <= {"127.0.0.1", "::1"}:
+        reading.remark("bind", f"no other host reaches this Redis: add {own} to it in {facts['config_file']}")
+    reading.remark("user", "agent and watchdog have to run as Redis' user, and nobody else may start it: docs/install.md#redis")
+    return reading
+
+
+def _first_master(facts: dict[str, Any]) -> str | None:
+    return facts["master0"]["address"].rpartition(":")[0] if "master0" in facts else None
+
+
+def _ask(server: RunningRedis, password: str | None) -> dict[str, Any]:
+    """Its INFO, and of a server the settings that say where it is."""
+    try:
+        import redis  # noqa: PLC0415 - an extra
+    except ImportError:
+        raise NotHere("a Redis runs here, and asking it needs the Python package redis: install quorate with the extra `redis`") from None
+    where = f"{'Sentinel' if server.is_sentinel else 'Redis'} at port {server.port}"
+    pool = redis.ConnectionPool(host=server.host, port=server.port, password=password, socket_timeout=ANSWER_S, decode_responses=True)
+    try:
+        client: Any = redis.Redis(connection_pool=pool)
+        facts: dict[str, Any] = client.info()
+        for name in () if server.is_sentinel else ("dir", "unixsocket", "bind"):
+            facts[name] = client.config_get(name).get(name) or ""
+    except redis.AuthenticationError:
+        raise NotHere(f"{where} lets nobody in so: the variable {PASSWORD_VARIABLE} has to hold the password of its default user") from None
+    except redis.RedisError as error:
+        raise NotHere(f"{where} cannot be asked ({error}): say by --from or --answers what there is") from None
+    finally:
+        pool.disconnect()
+    return facts

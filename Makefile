@@ -6,7 +6,7 @@ VENV := .venv/bin
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help install demo fast test sim lab bench check package
+.PHONY: help install demo fast test walks sim lab bench check package
 
 help:  ## print these words
 	@awk -F':.*## ' '/^[a-z]+:.*## / {printf "make %-9s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -24,6 +24,10 @@ fast: install  ## tests for while you work: unit, scenarios, contract, tidy; a f
 
 test: install  ## all tests; gets what they need and says what and why; the last line says what was left out
 	@$(VENV)/python -m tests.run all
+
+walks: install  ## the manual's other ways of installing: containers, from Patroni, repmgr and keepalived, pipx and uv; as root, 15 minutes
+	@$(VENV)/python -m tests.install.needs
+	@$(VENV)/python -m pytest -m walk tests/lab
 
 sim: install  ## 50,000 simulated runs (N=50000 SEED=0) and every mutant; a clean one is noted in docs/measurements.md
 	@$(VENV)/python -m tests.simulation.tally $(if $(N),--runs $(N)) $(if $(SEED),--seed $(SEED)) $(ARGS)

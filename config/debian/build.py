@@ -41,6 +41,7 @@ def main() -> int:
     parser.add_argument("--output", type=Path, default=ROOT / "build")
     parser.add_argument("--pythons", default=" ".join(PYTHONS), help="versions of Python, with a blank between two")
     parser.add_argument("--architecture", choices=MACHINES, default=_said("dpkg", "--print-architecture").strip())
+    parser.add_argument("--compression", choices=("xz", "gzip", "none"), default="xz")
     wanted = parser.parse_args()
     pythons = tuple(wanted.pythons.split())
     wanted.output.mkdir(parents=True, exist_ok=True)
@@ -53,7 +54,7 @@ def main() -> int:
         for path in (tree, *tree.rglob("*")):  # whatever the builder's umask is
             if not path.is_symlink():
                 path.chmod(0o755 if path.is_dir() or path.stat().st_mode & 0o100 else 0o644)
-        _said("dpkg-deb", "--root-owner-group", "-Zxz", "-z3", "--build", str(tree), str(package))
+        _said("dpkg-deb", "--root-owner-group", f"-Z{wanted.compression}", "-z3", "--build", str(tree), str(package))
     sys.stdout.write(f"{package}: {package.stat().st_size >> 20} MB, for Python {', '.join(pythons)}\n")
     return 0
 

@@ -79,6 +79,23 @@ def make_tree(place: Path, *packages: str) -> None:
         shutil.rmtree(half, ignore_errors=True)
 
 
+def extend_tree(tree: Path, place: Path, *packages: str) -> None:
+    """A copy of such a tree with more packages. This machine's apt fetches them, for the tree has no index."""
+    half = place.with_name(f".{place.name}.{os.getpid()}")
+    try:
+        run("cp", "-a", str(tree), str(half))
+        (half / "fetched/partial").mkdir(parents=True)
+        there = (f"-oDir::State::status={half}/var/lib/dpkg/status", f"-oDir::Cache::archives={half}/fetched", "-oAPT::Sandbox::User=")
+        run("apt-get", "-q", "update", environment=QUIET)
+        run(*INSTALL, *there, "--download-only", *packages, environment=QUIET)
+        install = "mkdir -p /var/lib/apt/lists/partial /var/cache/apt/archives/partial && apt-get -y install /fetched/*.deb"
+        run("chroot", str(half), "sh", "-c", install, environment=QUIET)
+        shutil.rmtree(half / "fetched")
+        half.rename(place)
+    finally:
+        shutil.rmtree(half, ignore_errors=True)
+
+
 @contextmanager
 def _no_service_starts() -> Iterator[None]:
     if POLICY.exists():  # the machine has a policy of its own; it stands

@@ -7,14 +7,16 @@ cache (${XDG_CACHE_HOME:-~/.cache}/quorate/bin), then taken from Debian (debian.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import sys
 import time
+import tomllib
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from tests.install.conda import install_program
-from tests.install.debian import install_package, make_tree, unpack_programs
+from tests.install.debian import extend_tree, install_package, make_tree, unpack_programs
 from tests.install.golang import build
 from tests.install.parts import CannotObtain, Missing, Part, Say, cache_bin, find_program, run
 
@@ -23,7 +25,12 @@ TRAEFIK_VERSION = "3.6.12"
 FAKETIME = "libfaketime"
 PROMETHEUS_COST = "taking it out of Debian's package prometheus (35 MB to fetch, about 10 s; nothing is installed)"
 DEBIAN_TREE = cache_bin().parent / "debian-tree"
+OTHERS_TREE = cache_bin().parent / "debian-tree-with-others"
+OTHERS = "patroni python3-consul postgresql-15-repmgr redis-server redis-sentinel keepalived haproxy nginx libnginx-mod-stream pgbouncer"
 OLDEST_CLIENT = cache_bin().parent / "redis-py-6.0.0"
+ROOT = Path(__file__).resolve().parents[2]
+LOCK = ROOT / "requirements.lock"
+WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes()).hexdigest()[:12]}"
 NGINX_STREAM = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 SQLITE_SCHEMA = Path("/usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql")
 
@@ -92,6 +99,16 @@ def _find_oldest_client() -> Path | None:
 def _obtain_oldest_client(_: Say) -> None:
     client = ("--no-deps", "--target", str(OLDEST_CLIENT), "redis==6.0.0")
     run(sys.executable, "-m", "pip", "install", "--quiet", *client, error_mark="ERROR:")
+
+
+def _obtain_wheels(_: Say) -> None:
+    """All that users install, for the Python of the Debian tree."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    extras = [each for name, extra in project["optional-dependencies"].items() if name != "test" for each in extra]
+    half = WHEELS.with_name(f".{WHEELS.name}")
+    which = ("--python-version=3.11", "--only-binary=:all:", f"--constraint={LOCK}", "pip", "setuptools", *project["dependencies"], *extras)
+    run(sys.executable, "-m", "pip", "download", "--quiet", f"--dest={half}", *which, error_mark="ERROR:")
+    half.rename(WHEELS)
 
 
 def _package(*names: str) -> Callable[[Say], None]:
@@ -226,6 +243,22 @@ PARTS: Mapping[str, Part] = {
             cost="apt-get install docker.io (70 MB to fetch, about 20 s; its service does not start)",
         ),
         Part(
+            name="Compose",
+            purpose="bring compose.yaml up",
+            how="put docker-compose 2 on PATH, or micromamba, which gets it from conda-forge",
+            find=lambda: find_program("docker-compose", "Docker Compose version"),
+            obtain=lambda _: install_program("docker-compose", "docker-compose=2"),
+            cost="micromamba create docker-compose (60 MB into the cache, about 10 s)",
+        ),
+        Part(
+            name="wheels",
+            purpose="install quorate where no package index is reached",
+            how="let make test fetch them from PyPI",
+            find=lambda: WHEELS if WHEELS.is_dir() else None,
+            obtain=_obtain_wheels,
+            cost="pip download (70 MB into the cache, about 20 s)",
+        ),
+        Part(
             name="Redis",
             purpose="check a real Redis",
             how="as root: apt-get install redis-server",
@@ -307,6 +340,15 @@ PARTS: Mapping[str, Part] = {
         ),
     )
 }
+TREE_WITH_OTHERS = Part(
+    name="Debian tree with other tools",
+    purpose="move from them to quorate",
+    how="as root, on Debian: make walks",
+    find=lambda: OTHERS_TREE if OTHERS_TREE.is_dir() else None,
+    obtain=lambda _: extend_tree(DEBIAN_TREE, OTHERS_TREE, *OTHERS.split()),
+    cost="a copy of the Debian tree with their packages (600 MB into the cache, about a minute)",
+)
+"""Only `make walks` needs it."""
 
 
 def _tell(line: str) -> None:

@@ -45,6 +45,15 @@ def share_of_the_processor() -> Iterator[bool]:
         _remove(own)
 
 
+def group_for_containers() -> str:
+    """The same share for what a Docker Engine starts, which is born elsewhere."""
+    group = CONTROLLER / "q-containers"
+    with contextlib.suppress(OSError):
+        group.mkdir(exist_ok=True)
+        (group / "cpu.shares").write_text(str(SHARES), encoding="ascii")
+    return f"/{group.name}"
+
+
 def be_modest(*, modest: bool) -> None:
     """Take a smaller share while the lab itself wants all there is, or the usual one again; nothing where there is no share to be had."""
     own = CONTROLLER / f"{PREFIX}{os.getpid()}"

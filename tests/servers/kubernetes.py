@@ -32,8 +32,8 @@ from tests.servers.one_process import OneProcess
 
 ADMIN, READER, STRANGER = "admin-hunter2", "reader-hunter2", "stranger-hunter2"
 """Tokens: of who may do anything, of who may see nodes and pods, of who may see nothing."""
-ACCOUNT = Path(__file__).parents[2] / "config" / "kubernetes" / "account.yaml"
-"""What users install in their clusters: READER has exactly its rights."""
+MANIFESTS = Path(__file__).parents[2] / "config" / "kubernetes"
+"""What users install in their clusters. READER has exactly the rights of account.yaml."""
 RIGHTS = "/apis/rbac.authorization.k8s.io/v1"
 PLACES = {
     "ServiceAccount": "/api/v1/namespaces/kube-system/serviceaccounts",
@@ -42,6 +42,11 @@ PLACES = {
     "ClusterRoleBinding": f"{RIGHTS}/clusterrolebindings",
 }
 POOL = "example.test/pool"
+
+
+def manifests(*files: str) -> list[dict[str, Any]]:
+    """The objects in these files of config/kubernetes."""
+    return [thing for file in files for thing in yaml.safe_load_all((MANIFESTS / file).read_text(encoding="utf-8"))]
 
 
 class KubernetesServer:
@@ -116,7 +121,7 @@ class KubernetesServer:
             return False
 
     def _install_account(self) -> None:
-        for each in yaml.safe_load_all(ACCOUNT.read_text(encoding="utf-8")):
+        for each in manifests("account.yaml"):
             self.ask("POST", PLACES[each["kind"]], each)
             if each["kind"] == "ClusterRoleBinding":
                 reader = {"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "reader"}

@@ -1,6 +1,6 @@
 """Hosts of the lab that are Debian machines of their own: a tree that debootstrap made, with nothing of quorate, and no package index.
 
-    with debian_hosts({"pg1": 11, "pg2": 12}, {"pg1", "pg2"}) as hosts:
+    with debian_hosts({"pg1": 11, "pg2": 12}, tree) as hosts:
         hosts.shell('ssh pg1 "dpkg -i /tmp/quorate.deb"')
 
 A person's desk reaches them by `ssh` and `scp`. What each writes is in its own memory, and gone with it. Needs root.
@@ -9,15 +9,17 @@ A person's desk reaches them by `ssh` and `scp`. What each writes is in its own 
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 import tempfile
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.install import needs
 from tests.lab.network import Host, Network
+from tests.lab.priority import share_of_the_processor
+from tests.plugins.left_out import require_part
 
 HERE = Path(__file__).parent
 ROOT = "/mnt/root"
@@ -37,6 +39,8 @@ chmod 755 {ROOT}/usr/bin/systemctl
 install -m 755 "$CONSUL" {ROOT}/usr/bin/consul
 install -m 644 "$UNIT" {ROOT}/lib/systemd/system/consul.service
 hostname > {ROOT}/etc/hostname
+echo "127.0.0.1 localhost $(hostname)" > {ROOT}/etc/hosts
+chroot {ROOT} sh -c 'install -d -o postgres -g postgres /run/postgresql; useradd --system consul'
 """
 SSH = f"""#!/bin/sh
 host=$1
@@ -56,30 +60,39 @@ class DebianHosts:
     hosts: Mapping[str, Host]
     desk: Path
 
-    def shell(self, script: str, folder: Path = Path("/"), timeout_s: float = 600) -> str:
+    def shell(self, script: str, folder: Path = Path("/"), timeout_s: float = 400) -> str:
         """Run a person's script at the desk; what it printed. AssertionError with all of it when it failed."""
         environment = os.environ | {"PATH": f"{self.desk}:{os.environ['PATH']}"}
         done = subprocess.run(
-            ["/bin/sh", "-c", script],
+            ["/usr/bin/timeout", "-s", "KILL", str(timeout_s), "/bin/sh", "-c", script],
             check=False,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=timeout_s,
+            timeout=timeout_s + 60,
             cwd=folder,
             env=environment,
         )
-        assert done.returncode == 0, done.stdout
+        assert done.returncode == 0, f"{script}\n{done.stdout[-6000:]}\n{self._last_words()}"
         return done.stdout
+
+    def until(self, host: str, command: str) -> None:
+        """Run it there again and again, until it succeeds."""
+        self.shell(shlex.join(("ssh", host, f"until {command}; do sleep 1; done")))
+
+    def sql(self, host: str, statement: str) -> str:
+        return self.shell(shlex.join(("ssh", host, f"runuser -u postgres -- psql -qAtc {shlex.quote(statement)}"))).strip()
+
+    def _last_words(self) -> str:
+        logs = ["sh", "-c", f"hostname; tail -n 12 {ROOT}/var/log/quorate-agent.log"]
+        return "\n".join(host.run(logs).stdout for host in self.hosts.values() if host.is_up)
 
 
 @contextmanager
-def debian_hosts(numbers: Mapping[str, int], with_postgres: Collection[str]) -> Iterator[DebianHosts]:
-    """Hosts by name, at 192.0.2.NUMBER. Those without Postgres lack its user, too."""
-    tree, consul = needs.find("Debian tree"), needs.find("Consul")
-    assert tree is not None
-    assert consul is not None
+def debian_hosts(numbers: Mapping[str, int], tree: Path) -> Iterator[DebianHosts]:
+    """Hosts by name, at 192.0.2.NUMBER. Nothing runs on them."""
+    consul = require_part("Consul")
     places = {
         "OUTER": str(Path("/proc/self/ns/mnt").readlink()),
         "TREE": str(tree),
@@ -87,7 +100,7 @@ def debian_hosts(numbers: Mapping[str, int], with_postgres: Collection[str]) -> 
         "SYSTEMCTL": str(HERE / "systemctl.py"),
         "UNIT": str(HERE / "consul.service"),
     }
-    with tempfile.TemporaryDirectory(prefix="q-desk-") as name, Network() as network:
+    with tempfile.TemporaryDirectory(prefix="q-desk-") as name, share_of_the_processor(), Network() as network:
         desk = Path(name)
         for program, text in (("ssh", SSH), ("scp", SCP)):
             (desk / program).write_text(text, encoding="utf-8")
@@ -98,8 +111,4 @@ def debian_hosts(numbers: Mapping[str, int], with_postgres: Collection[str]) -> 
             (desk / host_name).write_text(str(host.space.pid), encoding="ascii")
             booted = host.run(["env", *(f"{key}={value}" for key, value in places.items()), "sh", "-c", BOOT])
             assert booted.returncode == 0, booted.stderr
-        reached = DebianHosts(hosts, desk)
-        for host_name in numbers:
-            first = "pg_ctlcluster 15 main start" if host_name in with_postgres else "apt-get -y -q purge postgresql* && userdel postgres"
-            reached.shell(f"ssh {host_name} '{first}'")
-        yield reached
+        yield DebianHosts(hosts, desk)

@@ -26,6 +26,7 @@ LIMITS = {"LimitMEMLOCK": resource.RLIMIT_MEMLOCK, "LimitRTPRIO": resource.RLIMI
 OURS = {
     *("Type", "ExecStart", "ExecReload", "Environment", "User", "Group", "StateDirectory", "StateDirectoryMode", "Restart", "RestartSec"),
     *("KillMode", "AmbientCapabilities", "CapabilityBoundingSet", "NoNewPrivileges", "OOMScoreAdjust", "TimeoutStopSec", *LIMITS),
+    *("RuntimeDirectory", "RuntimeDirectoryPreserve"),
 }
 NOT_HERE = {"OOMPolicy", "TasksMax", "WatchdogSec"}
 """They need systemd's own control groups, or its patience."""
@@ -39,7 +40,8 @@ class Unit:
         file = next((path for folder in FOLDERS if (path := folder / f"{self.name}.service").is_file()), None)
         if file is None:
             sys.exit(f"Failed: Unit {self.name}.service not found.")
-        text = file.read_text(encoding="utf-8").replace("%H", socket.gethostname())
+        more = sorted(FOLDERS[0].glob(f"{self.name.partition('-')[0]}-.service.d/*.conf"))
+        text = "".join(each.read_text(encoding="utf-8") for each in (file, *more)).replace("%H", socket.gethostname())
         section, self.keys = "", dict[str, str]()
         for line in text.splitlines():
             if line.startswith("["):
@@ -114,10 +116,10 @@ class Unit:
 
     def _launch(self, notify: str) -> subprocess.Popen[bytes]:
         user = pwd.getpwnam(self.keys.get("User", "root"))
-        if state := self.keys.get("StateDirectory"):
-            mode = self.keys.get("StateDirectoryMode", "755")
-            owner = ("-o", str(user.pw_uid), "-g", str(user.pw_gid))
-            subprocess.run(["/usr/bin/install", "-d", *owner, "-m", mode, f"/var/lib/{state}"], check=True)
+        for key, below in (("StateDirectory", "/var/lib"), ("RuntimeDirectory", "/run")):
+            for folder in self.keys.get(key, "").split():
+                owner = ("-o", str(user.pw_uid), "-g", str(user.pw_gid), "-m", self.keys.get(f"{key}Mode", "755"))
+                subprocess.run(["/usr/bin/install", "-d", *owner, f"{below}/{folder}"], check=True)
         ambient = ",".join(f"+{name.removeprefix('CAP_').lower()}" for name in self.keys.get("AmbientCapabilities", "").split())
         rights = [f"--inh-caps={ambient}", f"--ambient-caps={ambient}"] if ambient else []
         rights += [f"--bounding-set=-all,{ambient}"] if "CapabilityBoundingSet" in self.keys else []
@@ -146,6 +148,12 @@ def enable(unit: Unit, words: list[str]) -> None:
         unit.start()
 
 
+def disable(unit: Unit, words: list[str]) -> None:
+    (ENABLED / f"{unit.name}.service").unlink(missing_ok=True)
+    if "--now" in words:
+        unit.stop()
+
+
 def restart(unit: Unit, _: list[str]) -> None:
     unit.stop()
     unit.start()
@@ -158,6 +166,7 @@ def try_restart(unit: Unit, words: list[str]) -> None:
 
 VERBS = {
     "enable": enable,
+    "disable": disable,
     "start": lambda unit, _: unit.start(),
     "stop": lambda unit, _: unit.stop(),
     "restart": restart,
@@ -182,6 +191,8 @@ def main(words: list[str]) -> int:
         return 0
     if names[0].startswith("postgresql@"):
         return of_postgres(verb, names[0].removeprefix("postgresql@").removesuffix(".service"))
+    if names[0].endswith(".target"):
+        names = sorted(file.name for file in FOLDERS[1].glob("*.service") if f"PartOf={names[0]}" in file.read_text(encoding="utf-8"))
     units = [Unit(name) for name in names]
     if verb == "is-active":
         return 0 if any(unit.pid for unit in units) else 3

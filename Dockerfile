@@ -1,0 +1,27 @@
+# quorate alone, without a database. docs/containers.md says how it runs beside one.
+ARG PYTHON_IMAGE=python:3.11-slim-bookworm
+
+FROM ${PYTHON_IMAGE} AS build
+ARG EXTRAS=net,redis,dns
+COPY . /source
+RUN python3 -m venv --without-pip /opt/quorate \
+ && python3 -m pip --python /opt/quorate/bin/python3 install --no-cache-dir --constraint /source/requirements.lock "/source[${EXTRAS}]" \
+ && install -m 755 /source/config/container/* /opt/quorate/bin/ \
+ && mkdir /opt/quorate/database \
+ && for program in postgres initdb pg_ctl pg_controldata pg_waldump pg_rewind pg_basebackup wind-down; do \
+      ln -s ../bin/quorate-call "/opt/quorate/database/$program"; \
+    done
+
+FROM ${PYTHON_IMAGE}
+# That of the database's own image: only its user may see and end its processes.
+ARG USER_ID=999
+RUN groupadd --non-unique --gid "$USER_ID" quorate \
+ && useradd --non-unique --uid "$USER_ID" --gid quorate --home-dir /var/lib/quorate quorate \
+ && install -d -o quorate -g quorate /var/lib/quorate /etc/quorate/secrets
+COPY --from=build /opt/quorate /opt/quorate
+ENV PATH=/opt/quorate/bin:$PATH
+USER $USER_ID:$USER_ID
+EXPOSE 8480
+HEALTHCHECK --interval=5s --timeout=3s --start-period=2m CMD ["quorate-container", "health"]
+ENTRYPOINT ["quorate-container"]
+CMD ["agent"]

@@ -1,0 +1,121 @@
+# Three Postgres with their sidecars, three Consul, HAProxy in front, Prometheus and Alertmanager: docs/containers.md.
+# All on one Docker host, so it survives the loss of any container, but not of the host.
+name: quorate
+
+x-consul: &consul
+  image: ${CONSUL_IMAGE:-hashicorp/consul:1.19}
+  entrypoint: [consul, agent, -config-file=/etc/consul.hcl]
+  user: consul
+  restart: unless-stopped
+
+x-postgres: &postgres
+  image: ${POSTGRES_IMAGE:-postgres:17-bookworm}
+  entrypoint: [bash, /quorate-database]
+  user: "999:999"
+  environment: {PGDATA: /var/lib/postgresql/data/main}
+  shm_size: 256m
+  stop_grace_period: 1m
+  restart: unless-stopped
+
+x-quorate: &quorate
+  image: ${QUORATE_IMAGE:-quorate:local}
+  pull_policy: never
+
+x-sidecar: &sidecar
+  <<: *quorate
+  command: [sidecar, pg-main]
+  user: root                  # only to hand NET_ADMIN on, for the fence `kernel`: agent and watchdog run as 999
+  cap_drop: [ALL]
+  cap_add: [NET_ADMIN, SETUID, SETGID, DAC_OVERRIDE]   # the last one lets `docker compose exec` read the token
+  environment:
+    NET: ${NET:-192.0.2}
+    QUORATE_TOKEN_FILE: /etc/quorate/secrets/operator.token
+  volumes:
+    - ./config/compose/quorate.yaml:/etc/quorate/quorate.yaml:ro
+    - secrets:/etc/quorate/secrets:ro
+  depends_on:
+    secrets: {condition: service_completed_successfully}
+    consul1: {condition: service_started}
+    consul2: {condition: service_started}
+    consul3: {condition: service_started}
+  stop_grace_period: 1m
+  restart: unless-stopped
+
+services:
+  secrets:                    # makes passwords, keys and tokens once, and ends
+    <<: *quorate
+    build:
+      context: .
+      args: {PYTHON_IMAGE: "${PYTHON_IMAGE:-python:3.11-slim-bookworm}"}
+    command: [secrets]
+    network_mode: none
+    volumes: ["secrets:/etc/quorate/secrets"]
+
+  pg1:
+    <<: *postgres
+    hostname: pg1
+    networks: {default: {ipv4_address: "${NET:-192.0.2}.11"}}
+    volumes: ["pg1:/var/lib/postgresql/data", "pg1-run:/run/postgresql", "./config/container/quorate-database:/quorate-database:ro"]
+  quorate1: {<<: *sidecar, pid: "service:pg1", network_mode: "service:pg1", volumes_from: [pg1]}
+  consul1:
+    <<: *consul
+    hostname: consul1
+    networks: {default: {ipv4_address: "${NET:-192.0.2}.21"}}
+    volumes: ["consul1:/consul/data", "./config/compose/consul.hcl:/etc/consul.hcl:ro"]
+
+  pg2:
+    <<: *postgres
+    hostname: pg2
+    networks: {default: {ipv4_address: "${NET:-192.0.2}.12"}}
+    volumes: ["pg2:/var/lib/postgresql/data", "pg2-run:/run/postgresql", "./config/container/quorate-database:/quorate-database:ro"]
+  quorate2: {<<: *sidecar, pid: "service:pg2", network_mode: "service:pg2", volumes_from: [pg2]}
+  consul2:
+    <<: *consul
+    hostname: consul2
+    networks: {default: {ipv4_address: "${NET:-192.0.2}.22"}}
+    volumes: ["consul2:/consul/data", "./config/compose/consul.hcl:/etc/consul.hcl:ro"]
+
+  pg3:
+    <<: *postgres
+    hostname: pg3
+    networks: {default: {ipv4_address: "${NET:-192.0.2}.13"}}
+    volumes: ["pg3:/var/lib/postgresql/data", "pg3-run:/run/postgresql", "./config/container/quorate-database:/quorate-database:ro"]
+  quorate3: {<<: *sidecar, pid: "service:pg3", network_mode: "service:pg3", volumes_from: [pg3]}
+  consul3:
+    <<: *consul
+    hostname: consul3
+    networks: {default: {ipv4_address: "${NET:-192.0.2}.23"}}
+    volumes: ["consul3:/consul/data", "./config/compose/consul.hcl:/etc/consul.hcl:ro"]
+
+  haproxy:
+    image: ${HAPROXY_IMAGE:-haproxy:3.0}
+    entrypoint: [haproxy, -W, -db, -f, /etc/haproxy.cfg]
+    environment: {NET: "${NET:-192.0.2}"}
+    volumes: ["./config/compose/haproxy.cfg:/etc/haproxy.cfg:ro"]
+    ports: ["127.0.0.1:${WRITE_PORT:-15432}:5432", "127.0.0.1:${READ_PORT:-15433}:5433", "127.0.0.1:${PAGE_PORT:-8480}:8480"]
+    restart: unless-stopped
+  prometheus:
+    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v2.53.4}
+    entrypoint: [prometheus, --config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus]
+    volumes:
+      - ./config/compose/prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ./alerts/quorate.rules.yml:/etc/prometheus/quorate.rules.yml:ro
+    ports: ["127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"]
+    restart: unless-stopped
+  alertmanager:
+    image: ${ALERTMANAGER_IMAGE:-prom/alertmanager:v0.27.0}
+    entrypoint: [alertmanager, --config.file=/etc/alertmanager/alertmanager.yml, --storage.path=/alertmanager, --cluster.listen-address=]
+    volumes:
+      - ./config/compose/alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro
+      - secrets:/etc/quorate/secrets:ro
+    depends_on:
+      secrets: {condition: service_completed_successfully}
+    ports: ["127.0.0.1:${ALERTMANAGER_PORT:-9093}:9093"]
+    restart: unless-stopped
+
+networks:
+  default:                    # fixed addresses: the fence `kernel` knows the other members by them
+    ipam:
+      config: [{subnet: "${NET:-192.0.2}.0/24", ip_range: "${NET:-192.0.2}.128/25", gateway: "${NET:-192.0.2}.1"}]
+
+volumes: {secrets: {}, pg1: {}, pg2: {}, pg3: {}, pg1-run: {}, pg2-run: {}, pg3-run: {}, consul1: {}, consul2: {}, consul3: {}}

@@ -1,0 +1,12 @@
+# The three Consul servers of compose.yaml. No port of theirs is published; on hosts take config/consul/secure.hcl, too.
+server               = true
+bootstrap_expect     = 3
+retry_join           = ["consul1", "consul2", "consul3"]
+retry_interval       = "1s"
+data_dir             = "/consul/data"
+bind_addr            = "{{ GetAllInterfaces | include \"name\" \"eth0\" | include \"type\" \"IPv4\" | attr \"address\" }}"
+client_addr          = "0.0.0.0"
+disable_update_check = true
+log_level            = "warn"
+performance { raft_multiplier = 1 }
+autopilot { cleanup_dead_servers = false }

@@ -1,0 +1,40 @@
+# yaml-language-server: $schema=../schema.json
+# The sidecars of compose.yaml. Each has the host name of its database's container, and so knows which node it is.
+state_dir: /var/lib/postgresql/data/quorate   # on the database's volume: what a node remembers stays and goes with its data
+coordination:
+  consul:
+    url: ["http://${NET}.21:8500", "http://${NET}.22:8500", "http://${NET}.23:8500"]
+api:
+  tokens_file: /etc/quorate/secrets/tokens.yaml
+  peer_key_file: /etc/quorate/secrets/peer.key
+nodes:
+  pg1: {address: "${NET}.11", api: "${NET}.11:8480", listen: "0.0.0.0:8480"}
+  pg2: {address: "${NET}.12", api: "${NET}.12:8480", listen: "0.0.0.0:8480"}
+  pg3: {address: "${NET}.13", api: "${NET}.13:8480", listen: "0.0.0.0:8480"}
+checks:
+  postgres:
+    type: postgres
+    level: deep
+    dsn: host=127.0.0.1 user=quorate dbname=postgres
+    password_file: /etc/quorate/secrets/monitor.password
+groups:
+  pg-main:
+    engine: postgres
+    members: {pg1: {}, pg2: {}, pg3: {}}
+    durability: sync
+    postgres:
+      data_dir: /var/lib/postgresql/data/main
+      bin_dir: /opt/quorate/database          # these programs run in the database's container
+      socket_dir: /run/postgresql
+      admin: {user: postgres, password_file: /etc/quorate/secrets/admin.password}
+      monitor: {user: quorate, password_file: /etc/quorate/secrets/monitor.password}
+      replication: {user: replicator, password_file: /etc/quorate/secrets/replication.password}
+      rewind: {user: quorate_rewind, password_file: /etc/quorate/secrets/rewind.password}
+alerts:
+  alertmanagers: ["http://alertmanager:9093"]
+remediations:
+  unwell-leader:                              # a dry run: it only tells what it would do
+    matchers: [alertname=QuorateCheckUnhealthy, check=postgres]
+    node: "{instance}"
+    confirm: {postgres: there}
+    steps: [{switchover: pg-main}]

@@ -1,0 +1,56 @@
+"""config/kubernetes: a real API server takes each object and each pod that would come of it. tests/lab/test_containers.py runs the pods."""
+
+from __future__ import annotations
+
+import subprocess
+import urllib.error
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from agent.configuration.loader import parse
+from tests.plugins.left_out import require_part
+from tests.servers.kubernetes import MANIFESTS, KubernetesServer, manifests
+
+pytestmark = pytest.mark.slow
+
+
+def dry_run(kubernetes: KubernetesServer, thing: dict[str, Any]) -> str:
+    """Why it is refused, in a namespace with the strictest standard for pods; empty: it is not."""
+    version = f"/{'apis' if '/' in thing['apiVersion'] else 'api'}/{thing['apiVersion']}"
+    kind = next(each for each in kubernetes.ask("GET", version)["resources"] if each["kind"] == thing["kind"])
+    space = f"/namespaces/{thing['metadata'].get('namespace', 'strict')}" if kind["namespaced"] else ""
+    try:
+        kubernetes.ask("POST", f"{version}{space}/{kind['name']}?dryRun=All&fieldValidation=Strict", thing)
+    except urllib.error.HTTPError as error:
+        with error:
+            return error.read().decode()
+    return ""
+
+
+def test_an_api_server_takes_them_and_their_pods(kubernetes: KubernetesServer) -> None:
+    strict = {"name": "strict", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
+    kubernetes.ask("POST", "/api/v1/namespaces", {"metadata": strict})
+    files = yaml.safe_load((MANIFESTS / "kustomization.yaml").read_text())["resources"]
+    assert {*files, "kustomization.yaml"} == {file.name for file in MANIFESTS.glob("*.yaml")}
+    for thing in manifests(*(file for file in files if file != "account.yaml")):  # that one it has installed already
+        assert dry_run(kubernetes, thing) == ""
+        if template := thing.get("spec", {}).get("template"):
+            claims = [claim["metadata"]["name"] for claim in thing["spec"].get("volumeClaimTemplates", ())]
+            spec = template["spec"]
+            spec.setdefault("volumes", []).extend({"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims)
+            pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "one"}, "spec": spec}
+            assert dry_run(kubernetes, pod) == ""
+            assert "unknown field" in dry_run(kubernetes, pod | {"spec": spec | {"volume": []}})
+            assert "restricted" in dry_run(kubernetes, pod | {"spec": spec | {"hostPID": True, "shareProcessNamespace": False}})
+
+
+def test_what_they_hold_for_quorate_and_prometheus_is_right(tmp_path: Path) -> None:
+    files = [thing["data"]["quorate.yaml"] for thing in manifests("postgres.yaml", "nodes.yaml") if thing["kind"] == "ConfigMap"]
+    assert [[*parse(text, "quorate.yaml", {"HOST_IP": "192.0.2.11"}).nodes] for text in files] == [["pg-0", "pg-1", "pg-2"], ["node"]]
+    scrape = yaml.safe_load((MANIFESTS / "prometheus.yml").read_text())
+    del scrape["scrape_configs"][0]["kubernetes_sd_configs"]  # Debian builds Prometheus without it
+    (tmp_path / "prometheus.yml").write_text(yaml.safe_dump(scrape))
+    subprocess.run([require_part("promtool"), "check", "config", tmp_path / "prometheus.yml"], check=True, timeout=240)

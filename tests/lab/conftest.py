@@ -1,0 +1,29 @@
+"""What several ways of installing begin with."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.lab.network import ROOT, why_impossible
+from tests.plugins.left_out import left_out, require_part
+
+
+@pytest.fixture(scope="session")
+def namespaces() -> None:
+    if (why := why_impossible()) is not None:
+        left_out(why, "run as root")
+
+
+@pytest.fixture(scope="session")
+def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """For the Python of the hosts alone."""
+    folder = tmp_path_factory.mktemp("package")
+    command = [sys.executable, "-m", "config.debian.build", "--pythons", "3.11", "--compression", "none", "--output", str(folder)]
+    offline = os.environ | {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(require_part("wheels"))}
+    subprocess.run(command, check=True, cwd=ROOT, env=offline, timeout=600)
+    return next(folder.glob("quorate_*.deb"))

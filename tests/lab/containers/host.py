@@ -1,0 +1,80 @@
+"""A host of the lab with a Docker Engine, and with images that stand in for the public ones. It reaches nobody, and takes all along."""
+
+from __future__ import annotations
+
+import shlex
+import signal
+import subprocess
+import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.lab.network import ROOT, Host, Network
+from tests.lab.priority import group_for_containers, share_of_the_processor
+from tests.plugins.left_out import require_part
+from tests.polling import eventually
+from tests.servers.docker import LIBRARY
+
+PATIENCE_S = 600
+SERVERS = ("Consul", "HAProxy", "Prometheus", "Alertmanager")
+IMAGES = {"PYTHON_IMAGE": "python", **{f"{name.upper()}_IMAGE": "servers" for name in ("Postgres", *SERVERS)}}
+UNUSED = ("./usr/share/doc", "./usr/share/locale", "./usr/share/man", "./var/lib/postgresql/15", "*/libLLVM*", "*/libz3*", "*/llvmjit*")
+
+
+@dataclass(frozen=True)
+class DockerHost:
+    host: Host
+    settings: Path
+    """Of Docker's command line, with Compose as its plugin."""
+
+    def entered(self, *command: str) -> list[str]:
+        """As typed there, in the checkout."""
+        variables = IMAGES | {"DOCKER_CONFIG": self.settings, "DOCKER_BUILDKIT": 0, "PATH": "/usr/local/bin:/usr/sbin:/usr/bin"}
+        return self.host.enter(["env", "-i", "-C", str(ROOT), *(f"{name}={value}" for name, value in variables.items()), *command])
+
+    def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
+        command = self.entered("bash", "-eo", "pipefail", "-c", script)
+        return subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE_S)
+
+    def shell(self, script: str) -> str:
+        done = self.attempt(script)
+        assert done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}"
+        return done.stdout.strip()
+
+
+@contextmanager
+def docker_host() -> Iterator[DockerHost]:
+    with share_of_the_processor(), Network() as network:
+        host, folder = network.add("docker", 2), network.folder
+        host.space.ip("addr flush dev eth0")  # the containers' network has these addresses
+        (folder / "cli-plugins").mkdir()
+        (folder / "cli-plugins" / "docker-compose").symlink_to(require_part("Compose"))
+        docker = DockerHost(host, folder)
+        docker.shell("mount -t tmpfs none /run")  # its own socket, and no other engine's
+        options = (f"--data-root={folder}/data", "--bip=198.51.100.1/24", f"--cgroup-parent={group_for_containers()}")
+        host.keep("docker", [str(require_part("Docker")), *options], folder / "docker.log")
+        try:
+            eventually(lambda: docker.attempt("docker ps").returncode == 0, PATIENCE_S, "the engine answers")
+            _make_images(docker, folder / "tree.tar")
+            yield docker
+        finally:
+            docker.attempt("docker ps -aq | xargs -r docker rm -f")  # their control groups would stay
+            host.hold("docker", signal.SIGTERM)
+
+
+def _make_images(docker: DockerHost, archive: Path) -> None:
+    tree = require_part("Debian tree")
+    docker.shell(shlex.join(("tar", *(f"--exclude={each}" for each in UNUSED), "-C", str(tree), "-cf", str(archive), ".")))
+    with tarfile.open(archive, "a", dereference=True) as tar:
+        tar.add(require_part("wheels"), "wheels")
+        for name in SERVERS:
+            tar.add(require_part(name), f"usr/local/bin/{name.lower()}")
+        tar.add("/usr/share/prometheus/alertmanager")  # Debian's has its templates there
+        for library in LIBRARY.findall(docker.shell(f"ldd {require_part('HAProxy')}")):
+            if not (tree / library.lstrip("/")).exists():
+                tar.add(library, f"usr/lib/{Path(library).name}")
+    docker.shell(f"docker import {archive} debian-tree; rm {archive}")
+    for name in set(IMAGES.values()):
+        docker.shell(f"docker build -q --target {name} -t {name} - < {Path(__file__).with_name('Dockerfile')}")

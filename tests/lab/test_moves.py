@@ -1,0 +1,92 @@
+"""docs/install.md's ways from what a team runs today, as they stand there: real Patroni, repmgr, Sentinel and keepalived."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.install import needs
+from tests.lab.debian.hosts import DebianHosts, debian_hosts
+from tests.lab.debian.manual import script_of
+from tests.plugins.left_out import left_out
+
+pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
+
+BEFORE = Path(__file__).with_name("debian") / "before.sh"
+LIFE = "ssh pg1 head -n 3 /var/lib/postgresql/15/main/postmaster.pid"
+KILL = "ssh pg1 'kill -9 $(head -n 1 /var/lib/postgresql/15/main/postmaster.pid)'"
+REDIS = "timeout 5 redis-cli --no-auth-warning -a secret -h 192.0.2.100"
+
+
+@pytest.fixture(scope="module")
+def tree() -> Path:
+    if (missing := needs.prepare_part(needs.TREE_WITH_OTHERS, print)) is not None:
+        left_out(f"{missing.part.left_out}: {missing.cause}", missing.part.how)
+    return needs.OTHERS_TREE
+
+
+@pytest.fixture
+def hosts(request: pytest.FixtureRequest, tree: Path, package: Path) -> Iterator[DebianHosts]:
+    """Three with the package, on which runs what before.sh sets up under this name."""
+    names = ("redis1", "redis2", "redis3") if request.param in ("redis", "sentinel") else ("pg1", "pg2", "edge1")
+    with debian_hosts(dict(zip(names, (11, 12, 13), strict=True)), tree) as made:
+        for name in names:
+            made.shell(f"scp {package} {name}:/tmp/q.deb && ssh {name} dpkg -i /tmp/q.deb && scp {BEFORE} {name}:/tmp/before.sh")
+        for stage in ("network", request.param):
+            for name in names:
+                made.shell(f"ssh {name} sh /tmp/before.sh {stage} {request.param}")
+        yield made
+
+
+@pytest.mark.parametrize(("hosts", "heading"), [("patroni", "From Patroni"), ("repmgr", "From repmgr")], indirect=["hosts"])
+def test_the_primary_runs_on_through_the_move_and_fails_over_after_it(hosts: DebianHosts, heading: str) -> None:
+    hosts.sql("pg1", "CREATE TABLE orders AS SELECT 42")
+    life = hosts.shell(LIFE)
+    hosts.shell(script_of(heading))
+    assert hosts.shell(LIFE) == life
+    assert hosts.sql("pg1", "SELECT slot_name FROM pg_replication_slots") == "quorate_pg2"
+    hosts.shell("ssh pg1 runuser -u postgres -- quorate config check --node pg1 /etc/quorate/quorate.yaml")
+    hosts.shell("ssh pg1 quorate check")
+    hosts.shell(KILL)
+    hosts.until("pg2", "quorate status --check > /tmp/said && grep 'takes writes on pg2' /tmp/said")
+    assert hosts.sql("pg2", "DELETE FROM orders RETURNING *") == "42"
+
+
+@pytest.mark.parametrize(("hosts", "heading"), [("sentinel", "From keepalived with Sentinel"), ("redis", "Redis")], indirect=["hosts"])
+def test_the_address_follows_the_master(hosts: DebianHosts, heading: str) -> None:
+    hosts.shell(script_of(heading))
+    hosts.until("redis3", f"{REDIS} set orders 42 | grep OK")
+    for name in ("redis2", "redis3"):
+        hosts.until(name, "redis-cli -a secret get orders | grep 42")
+    assert "unhealthy" not in hosts.shell("ssh redis3 quorate status")
+    hosts.hosts["redis1"].crash()
+    hosts.until("redis3", f"{REDIS} set more 1 | grep OK")
+    assert hosts.shell(f"ssh redis3 {REDIS} mget before orders").split() == ["kept", "42"]
+
+
+@pytest.mark.parametrize("hosts", ["postgres"], indirect=True)
+def test_a_locked_consul_the_proxies_and_the_way_out(hosts: DebianHosts, tmp_path: Path) -> None:
+    init = "ssh pg1 quorate init --yes --apply --member pg2=192.0.2.12 --witness edge1=192.0.2.13 --answers /tmp/answers.yaml"
+    hosts.shell(f"{init} --consul-config /etc/quorate/consul.hcl --consul-policy /etc/quorate/policy.hcl")
+    hosts.shell("ssh pg1 tar -C /etc -c quorate postgresql/15/main/pg_hba.conf | ssh pg2 tar -C /etc -x")
+    hosts.shell("ssh pg1 tar -C /etc -c quorate | ssh edge1 tar -C /etc -x")
+    hosts.shell(script_of("Consul with access control and TLS"), tmp_path)
+    assert "Permission denied" in hosts.shell("! ssh pg1 consul kv put quorate/stranger 1")
+    hosts.shell(script_of("Connect applications"))
+    for name in hosts.hosts:
+        hosts.shell(f"ssh {name} systemctl enable --now quorate-watchdog quorate-agent")
+    for leader in ("pg1", "pg2"):
+        hosts.until(leader, f"quorate status --check > /tmp/said && grep 'takes writes on {leader}' /tmp/said")
+        for port in (5432, 5000, 5001, 6432):
+            link = f"postgresql://shop:secret@192.0.2.100:{port}/postgres?connect_timeout=2"
+            hosts.until("edge1", f"psql {link} -c 'CREATE TEMPORARY TABLE only_on_a_primary () ON COMMIT DROP'")
+        if leader == "pg1":
+            hosts.shell(KILL)
+    life = hosts.shell(LIFE.replace("pg1", "pg2"))
+    hosts.shell(script_of("Remove"))
+    assert hosts.shell(LIFE.replace("pg1", "pg2")) == life
+    hosts.sql("pg2", "CREATE TABLE afterwards ()")
+    hosts.until("pg1", "runuser -u postgres -- psql -c 'TABLE afterwards'")
+    hosts.shell("ssh pg2 test ! -e /opt/quorate")

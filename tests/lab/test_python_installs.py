@@ -1,0 +1,53 @@
+"""quorate as a Python package, in an empty environment outside the checkout: by pip, pipx and uv, from the wheel and from git."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from agent import __version__
+from tests.lab.network import ROOT
+from tests.plugins.left_out import require_part
+
+pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(900)]
+
+
+def shell(script: str, home: Path) -> str:
+    """With nothing of this environment, and without a package index."""
+    wheels = str(require_part("wheels"))
+    offline = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": wheels, "UV_OFFLINE": "1", "UV_FIND_LINKS": wheels, "UV_PYTHON": sys.executable}
+    environment = {"HOME": str(home), "PATH": f"{home}/.local/bin:{os.defpath}", **offline}
+    return subprocess.run(["/bin/sh", "-ec", script], check=True, cwd=home, env=environment, stdout=subprocess.PIPE, text=True).stdout
+
+
+@pytest.fixture(scope="module")
+def desk(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A repository with what the checkout has now, its wheel, and the installers."""
+    home = tmp_path_factory.mktemp("desk")
+    shell(f"mkdir quorate; (cd {ROOT}; git ls-files -co --exclude-standard | tar -c --ignore-failed-read -T -) | tar -xC quorate", home)
+    shell("cd quorate; git init -q; git add .; git -c user.name=q -c user.email=q@example.test commit -qm all", home)
+    shell(f"{sys.executable} -m venv tools; tools/bin/pip wheel -q --no-deps ./quorate", home)
+    subprocess.run([home / "tools/bin/pip", "install", "-q", "pipx", "uv"], check=True, timeout=600)
+    return home
+
+
+def test_the_wheel_runs_the_demo(desk: Path, tmp_path: Path) -> None:
+    shell(f"{sys.executable} -m venv empty; empty/bin/pip install -q '{next(desk.glob('*.whl'))}[demo]'", tmp_path)
+    outcome = json.loads(shell("empty/bin/quorate demo --output json", tmp_path).splitlines()[-1])
+    assert outcome["acknowledged"] > 0
+    assert outcome["lost"] == 0
+
+
+@pytest.mark.parametrize("source", ["wheel", "git"])
+@pytest.mark.parametrize("installer", ["pipx install", "uv tool install"])
+def test_an_installer_of_tools_brings_agent_and_watchdog(desk: Path, tmp_path: Path, installer: str, source: str) -> None:
+    url = next(desk.glob("*.whl")).as_uri() if source == "wheel" else f"git+{(desk / 'quorate').as_uri()}"
+    shell(f"{desk}/tools/bin/{installer} 'quorate[net] @ {url}'", tmp_path)
+    assert shell("quorate --version", tmp_path) == f"quorate {__version__}\n"
+    assert "--state-dir" in shell("quorate watchdog --help", tmp_path)
+    assert ": right: " in shell(f"quorate config check {desk}/quorate/config/examples/postgres-three-hosts/quorate.yaml", tmp_path)

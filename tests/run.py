@@ -131,8 +131,10 @@ def main() -> int:
 
 def prepare(*, is_built: bool) -> tuple[Missing, ...]:
     """Get the parts that are built from their source, or all others; what could not be had."""
-    names = tuple(part.name for part in needs.PARTS.values() if part.is_built is is_built)
-    return needs.prepare(lambda sentence: say(f"needs: {sentence}"), names)
+    parts = [part for part in needs.PARTS.values() if part.is_built is is_built]
+    with ThreadPoolExecutor(2 if is_built else 1) as threads:  # one waits for the disk, the other computes
+        found = threads.map(lambda part: needs.prepare_part(part, lambda sentence: say(f"needs: {sentence}")), parts)
+        return tuple(missing for missing in found if missing is not None)
 
 
 def say(line: str) -> None:

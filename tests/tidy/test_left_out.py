@@ -18,7 +18,7 @@ from tests.tidy import code
 pytestmark = pytest.mark.slow
 
 CONFTEST = 'pytest_plugins = ["tests.plugins.left_out"]\n'
-CONFIGURATION = '[tool.pytest.ini_options]\naddopts = "--import-mode=importlib --strict-markers"\n'
+CONFIGURATION = '[tool.pytest.ini_options]\naddopts = "--import-mode=importlib --strict-markers"\nmarkers = ["walk"]\n'
 PASSES = "def test_passes():\n    pass\n"
 FAILS = "def test_fails():\n    assert False\n"
 LEAVES_OUT = 'from tests.plugins.left_out import left_out\n\ndef test_left_out():\n    left_out("no moon", "wait for night")\n'

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -18,6 +19,14 @@ pytest_plugins = ["tests.plugins.left_out"]
 settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 """How long an example takes says how busy the machine is, not what is right."""
 settings.load_profile("busy")
+
+
+def pytest_configure() -> None:
+    """`nohup` and a shell's `&` have signals ignored, and every child would inherit that. A handler that does nothing is not inherited."""
+    for number in (signal.SIGHUP, signal.SIGQUIT):
+        if signal.getsignal(number) is signal.SIG_IGN:
+            signal.signal(number, lambda *_: None)
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.fixture(scope="session")

@@ -7,7 +7,7 @@ PgBouncer takes a database's host from its configuration only. Two ways to chang
 
 After that new transactions go to the new leader. One that still runs with the old leader is waited for, then cut off: when the old host is
 gone without a word, its clients would wait for hours. Let PgBouncer's `server_login_retry` be 1: once it failed to reach the old leader it
-tries no other for that long, and the default of 15 s was seen to cost clients 14 s, where 1 costs them 0.7 s.
+tries no other for that long, and the default of 15 s costs clients 14 s, where 1 costs them 0.7 s.
 Even when both leaders are well, a client can be refused once ("server login has been failing"): one that comes just after a login to the
 old leader was broken off.
 """

@@ -3,7 +3,7 @@
 An answer of success means that nothing is lost when this agent dies now. Whether a run may do anything is judged later, and anew.
 
 To find what alerts call for must not hold up whatever else the agent does: its lease has to be renewed meanwhile. Labels come from
-elsewhere, and a pattern may take for ever on the wrong one. So each alert has a limit, and others get their turn after it.
+elsewhere, and a pattern may take for ever on the wrong one. So each alert has a limit, and others get their turn in between.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from agent.decision.transaction import Operation
 from agent.reporting.events import EventLog
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
+from agent.toolkit.instant import has_passed
 
 RECORD_S = 3.0
 """Alertmanager sends again what is not answered for long, and its pair sends it too."""
@@ -55,7 +56,8 @@ class AlertIntake:
 
     async def hear(self, message: AlertMessage) -> Calls:
         """Record what the firing alerts call for. Raises CoordinationError when that is not sure within RECORD_S."""
-        calls = await calls_in_turns(self._specs, self._places, (alert.labels for alert in message.alerts if alert.is_firing))
+        firing = (alert.labels for alert in message.alerts if alert.is_firing)
+        calls = await calls_in_turns(self._clock, self._specs, self._places, firing)
         for sentence in calls.lost[:MOST_TOLD]:
             self._audit.note(EventKind.ALERT_IGNORED, None, None, sentence)
         if calls.wanted:
@@ -86,6 +88,8 @@ class AlertIntake:
 
 MOST_S = 0.05
 """Of processor time, for one alert; a thousand remediations need a tenth of it."""
+TURN_S = 0.005
+"""Then others get theirs. Not after each alert: on a busy agent a long message would wait for them longer than its request may last."""
 
 
 class TookTooLong(Exception):
@@ -93,12 +97,12 @@ class TookTooLong(Exception):
 
 
 async def calls_in_turns(
-    specs: Iterable[RemediationSpec], places: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]
+    clock: Clock, specs: Iterable[RemediationSpec], places: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]
 ) -> Calls:
     """As `calls_of`; an alert on whose labels a pattern takes too long calls for nothing."""
     wanted: dict[tuple[str, str], str] = {}
     lost: dict[str, None] = {}
-    remediations = tuple(specs)
+    remediations, turn_ends = tuple(specs), clock.now().after(TURN_S)
     for labels in alerts:
         try:
             with _at_most(MOST_S):
@@ -107,7 +111,9 @@ async def calls_in_turns(
             calls = Calls({}, (f"{shown(labels)}: a pattern of `matchers` takes too long on its labels: nothing is done",))
         wanted = {**calls.wanted, **wanted}
         lost |= dict.fromkeys(calls.lost)
-        await asyncio.sleep(0)
+        if has_passed(turn_ends, clock.now()):
+            await asyncio.sleep(0)
+            turn_ends = clock.now().after(TURN_S)
     return Calls(wanted, tuple(lost))
 
 

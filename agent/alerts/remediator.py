@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 
 from actions.base import ActionError
 from agent.alerts.intake import ask_open_alerts, calls_in_turns
@@ -153,10 +154,10 @@ class Remediator:
     async def _open_calls(self) -> tuple[Calls, Calls] | None:
         """What open alerts call for, and what silenced ones do; None: no Alertmanager answers."""
         found = await ask_open_alerts(self._alertmanagers)
-        specs = tuple(self._specs.values())
         if found is None:
             return None
-        return await calls_in_turns(specs, self._places, found.firing), await calls_in_turns(specs, self._places, found.suppressed)
+        calls = partial(calls_in_turns, self._clock, tuple(self._specs.values()), self._places)
+        return await calls(found.firing), await calls(found.suppressed)
 
     async def _clear_up(self, where: Where, kept: KeptRun, living: frozenset[str]) -> None:
         """A step that was begun by an agent that is gone: it counts, and the next one may follow."""

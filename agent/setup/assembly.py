@@ -20,6 +20,7 @@ Server = here.RunningPostgres | RunningRedis
 _GROUP: Keys = {"members": {"*": {}}, "postgres": {login: {} for login in defaults.LOGINS}, "redis": {}, "sentinel": {}, "service": {}}
 SECTIONS: Mapping[str, Any] = {"coordination": {"*": {}}, "nodes": {"*": {}}, "checks": {}, "groups": {"*": _GROUP}}
 """What is added to, and so has to hold keys. All else in the answers is judged with the whole file."""
+NAME_MORE = "name the others by --member NAME=ADDRESS, by their files or in --answers"
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +108,8 @@ def complete(draft: Draft, wishes: Wishes, folder: Path) -> None:
             raise ConfigurationError(
                 (f"{wishes.answers}: groups.{name}: a new group needs `engine` and `members`; the others are: {others}",)
             )
+        if len(members := below(group, "members")) == 1:
+            draft.remarks.append((name, Remark("members", f"{next(iter(members))} is the only one, so nobody can take over: {NAME_MORE}")))
     draft.say_once()
     defaults.add(draft, folder)
     draft.keys = _with_secrets_in(draft.keys, {f"{SECRETS_FOLDER}/{name}": f"{folder}/{name}" for name in draft.secrets})

@@ -120,8 +120,6 @@ def _read_group(reading: Reading, group: str, instances: Sequence[Block], here: 
         node = name_at(peer)
         reading.put(("nodes", node), node_at(peer))
         reading.put((*place, "members", node), {})
-    if not peers:
-        reading.remark(f"vrrp_instance {group}", "the file names no other host: add the others as members")
     advert = float(first.value("advert_int") or 1)
     reading.put((*place, "lease"), {"ttl": f"{ADVERTS_UNTIL_DEAD * advert:g}s", "renew": f"{advert:g}s"})
     section: Keys = {"runs": "everywhere"}

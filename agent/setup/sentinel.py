@@ -75,8 +75,6 @@ def _reading(
             reading.put((*group, "sentinel", "tls"), _tls(own))
         if here is None:
             reading.remark("port", "the file does not name this Sentinel's own address: write it in place of 127.0.0.1")
-        if not master.replicas:
-            reading.remark(f"sentinel monitor {name}", "the file does not name the replicas: add them as members")
     for what in others:
         if what not in ("myid", "config-epoch", "leader-epoch", "current-epoch"):
             reading.remark(f"sentinel {what}", INSTEAD.get(what, DECIDES))

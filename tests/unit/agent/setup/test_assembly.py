@@ -38,6 +38,14 @@ def test_members_witnesses_consul_and_an_address_are_added(patroni: Path, tmp_pa
     assert draft.groups()["shop"]["follows_leader"] == [{"vip": {"address": "192.0.2.100/24"}}]
 
 
+def test_a_group_of_one_is_told_that_nobody_can_take_over(patroni: Path, tmp_path: Path) -> None:
+    """A patroni.yml names its own host alone, and the file that it becomes is right all the same."""
+    ((group, remark),) = whole(Wishes("pg1", sources=(patroni,)), tmp_path).remarks
+    assert (group, remark.what) == ("shop", "members")
+    assert remark.sentence.startswith("pg1 is the only one, so nobody can take over: name the others by --member")
+    assert not whole(Wishes("pg1", sources=(patroni,), members=("pg2=192.0.2.12",)), tmp_path).remarks
+
+
 def test_answers_hold_whatever_a_file_says(patroni: Path, tmp_path: Path) -> None:
     answers = tmp_path / "answers.yaml"
     answers.write_text("groups: {shop: {lease: {ttl: 3s, renew: 1s}, postgres: {data_dir: /other}}}\n")

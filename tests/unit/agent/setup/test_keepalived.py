@@ -48,7 +48,7 @@ def test_what_it_says() -> None:
     ]
     assert two["service"] == {"runs": "everywhere"}
     assert reading.keys["checks"]["chk"]["command"] == ["/bin/sh", "-c", "/usr/bin/pgrep haproxy || exit 2"]
-    assert {remark.what for remark in reading.remarks} == {"weight of chk", "vrrp_instance vi_2", "virtual_server 192.0.2.100 53"}
+    assert {remark.what for remark in reading.remarks} == {"weight of chk", "virtual_server 192.0.2.100 53"}
 
 
 def test_instances_that_move_together_are_one_group() -> None:

@@ -35,7 +35,7 @@ def test_tls_and_what_the_file_does_not_know() -> None:
     text = "tls-port 26380\ntls-ca-cert-file /ca\ntls-cert-file /c\ntls-key-file /k\nsentinel monitor m redis.example.test 6379 1"
     reading = sentinel.read(text)
     assert reading.keys["groups"]["m"]["sentinel"]["tls"] == {"ca": "/ca", "cert": "/c", "key": "/k"}
-    assert {remark.what for remark in reading.remarks} == {"port", "sentinel monitor m"}
+    assert {remark.what for remark in reading.remarks} == {"port"}
     without = sentinel.read(text + "\ntls-auth-clients no")
     assert without.keys["groups"]["m"]["sentinel"]["tls"] == {"ca": "/ca"}
 

@@ -7,6 +7,7 @@ Generated from the models and never written by hand; config/schema.json is this,
 from __future__ import annotations
 
 import ast
+import functools
 import inspect
 import itertools
 import textwrap
@@ -47,13 +48,19 @@ def sentences(model: type[BaseModel]) -> dict[str, str]:
     """What stands below each field, by its name. Pydantic can read it, too, but whenever an agent starts: a sixth of its time."""
     found: dict[str, str] = {}
     for each in reversed([each for each in model.__mro__ if issubclass(each, BaseModel) and each is not BaseModel]):
-        (definition,) = ast.parse(textwrap.dedent(inspect.getsource(each))).body
-        assert isinstance(definition, ast.ClassDef)
-        for field, below in itertools.pairwise(definition.body):
+        for field, below in itertools.pairwise(_definition_of(each).body):
             match field, below:
                 case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
                     found[name] = inspect.cleandoc(text)
     return found
+
+
+@functools.cache
+def _definition_of(model: type[BaseModel]) -> ast.ClassDef:
+    """Once: Python parses a whole file to find a class in it, and many models have the same base."""
+    (definition,) = ast.parse(textwrap.dedent(inspect.getsource(model))).body
+    assert isinstance(definition, ast.ClassDef)
+    return definition
 
 
 def schema() -> Schema:

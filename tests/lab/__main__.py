@@ -84,10 +84,8 @@ def progress(line: str) -> None:
 def run_once(arguments: argparse.Namespace) -> int:
     """One scenario; its exit code."""
     read = scenario.load(arguments.file)
-    if arguments.untimed:
-        read = read.model_copy(update={"expect": read.expect.untimed})
     keep = threading.Event() if arguments.keep else None
-    outcome = running.run(read, arguments.file.stem, progress, keep, arguments.logs)
+    outcome = running.run(read, arguments.file.stem, progress, keep, arguments.logs, untimed=arguments.untimed)
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(outcome.as_json()) if arguments.output == "json" else in_words(outcome), flush=True)
     return EX_OK if outcome.ok else EX_FAILED

@@ -43,13 +43,13 @@ from tests.lab.steps import CLIENT, SHOWN_CHARACTERS, Disk, Role, Selector, name
 from tests.lab.telling import Telling
 from tests.lab.watching import Client, Observer, Said
 from tests.lab.wire import now_ns
+from tests.polling import PATIENCE_S
 
 FIRST_NUMBER = 11
 CLIENT_NUMBER = 200
 OBSERVER_NUMBER = 250
 POLL_S = 0.1
-WHOLE_S = float(os.environ.get("LAB_WHOLE_S", "45"))
-LEADER_S = 20.0
+WHOLE_S = float(os.environ.get("LAB_WHOLE_S", PATIENCE_S))
 SMALL: Mapping[Disk, tuple[int, int]] = {Disk.DATA: (1536 << 20, 0o755), Disk.STATE: (64 << 20, 0o700)}
 """Size and mode of a small file system: room for Postgres, the WAL of dozens of failovers and a copy; for all records that are kept."""
 FIRST_ROWS = 10
@@ -72,9 +72,9 @@ def what_is_missing(engine: str = "postgres") -> tuple[str, str] | None:
 
 
 class Lab:
-    """Everything of one scenario. `in_memory`: nothing of it waits for this machine's disk."""
+    """Everything of one scenario. `in_memory`: nothing of it waits for this machine's disk. `untimed`: see `patience_s`."""
 
-    def __init__(self, scenario: Scenario, say: Say, *, in_memory: bool = False) -> None:
+    def __init__(self, scenario: Scenario, say: Say, *, in_memory: bool = False, untimed: bool = False) -> None:
         if (missing := what_is_missing(scenario.engine)) is not None:
             raise LabFailed("; ".join(missing))
         self.scenario = scenario
@@ -89,7 +89,7 @@ class Lab:
         """What began when, by its name."""
         self._began_s = time.monotonic()
         cgroups.sweep()
-        self._in_memory = in_memory
+        self._in_memory, self._untimed = in_memory, untimed
         if scenario.small_disks or in_memory:
             disks.own_mounts()
         self.network = Network(self._heard)
@@ -102,6 +102,10 @@ class Lab:
         self.observer: Observer
         self.telling: Telling | None = None
         self.alerting: Alerting | None = None
+
+    def patience_s(self, usual_s: float) -> float:
+        """How long to wait for what a step brings about. To give up is to judge a duration, so an untimed lab waits for minutes."""
+        return max(usual_s, PATIENCE_S) if self._untimed else usual_s
 
     # ------------------------------------------------------------------ coming up
 
@@ -127,7 +131,7 @@ class Lab:
                 host.start_quorate()
         self.progress("Consul")
         self._wait(
-            lambda: self.observer.consul_takes_writes[-1:] and self.observer.consul_takes_writes[-1][1], LEADER_S, "Consul takes writes"
+            lambda: self.observer.consul_takes_writes[-1:] and self.observer.consul_takes_writes[-1][1], PATIENCE_S, "Consul takes writes"
         )
         if self.scenario.start.consul_leader is not None:
             self._make_consul_leader(self.scenario.start.consul_leader)
@@ -140,8 +144,8 @@ class Lab:
         self.progress("the group")
         self._wait(self.is_whole, WHOLE_S, "the group is whole", pause_s=0.2)
         if self.engine.named_by is not LeaderIsNamedBy.SENTINEL:
-            self._wait(lambda: all(host.is_trusted for host in self.hosts.values()), LEADER_S, "every agent gives promises")
-        self._wait(lambda: self.signposts.point_to(self.leader()), LEADER_S, "the names point to the leader")
+            self._wait(lambda: all(host.is_trusted for host in self.hosts.values()), PATIENCE_S, "every agent gives promises")
+        self._wait(lambda: self.signposts.point_to(self.leader()), PATIENCE_S, "the names point to the leader")
 
     def start_client(self) -> None:
         """Returns when its first rows are acknowledged; from then on it is noted who has the address, where a scenario asks for that."""
@@ -152,7 +156,7 @@ class Lab:
             if listener is not None:
                 listener.start()
         self.client.start()
-        self._wait(lambda: len(self.client.ledger()) >= FIRST_ROWS, LEADER_S, "the first rows are acknowledged")
+        self._wait(lambda: len(self.client.ledger()) >= FIRST_ROWS, PATIENCE_S, "the first rows are acknowledged")
 
     def make_hosts(self) -> None:
         """They are up; nothing runs on them yet."""
@@ -224,7 +228,7 @@ class Lab:
                     self.observer.ask(f"{url}/transfer-leader?id={identity}", "POST", timeout_s=5.0)
             return False
 
-        self._wait(is_led, LEADER_S, f"{name} leads Consul", pause_s=0.3)
+        self._wait(is_led, PATIENCE_S, f"{name} leads Consul", pause_s=0.3)
 
     def is_whole(self) -> bool:
         """One primary with its lease, every other member streams from it, and in sync somebody is in the set."""
@@ -276,10 +280,10 @@ class Lab:
         settings["PATH"] = os.pathsep.join((str(Path(sys.executable).parent), settings.pop("BIN", ""), os.environ["PATH"]))
         words = [f"{key}={value}" for key, value in settings.items()]
         try:
-            done = host.host.run(["env", *words, "bash", "-euo", "pipefail", "-c", script], SCRIPT_S)
+            done = host.host.run(["env", *words, "bash", "-euo", "pipefail", "-c", script], self.patience_s(SCRIPT_S))
             said, code = (done.stdout + done.stderr).strip(), done.returncode
         except subprocess.TimeoutExpired:
-            said, code = f"not done within {SCRIPT_S:g} s", 1
+            said, code = f"not done within {self.patience_s(SCRIPT_S):g} s", 1
         shown = " ".join(script.split())
         self.note(f"{host.name}$ {shown[:SHOWN_CHARACTERS]}: exit {code}{': ' if said else ''}{said}")
         if code:

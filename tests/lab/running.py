@@ -69,9 +69,13 @@ class Outcome:
         return asdict(self)
 
 
-def run(scenario: Scenario, name: str, say: Say, keep: threading.Event | None = None, logs: Path | None = None) -> Outcome:
+def run(
+    scenario: Scenario, name: str, say: Say, keep: threading.Event | None = None, logs: Path | None = None, *, untimed: bool = False
+) -> Outcome:
     """Run it whole. `keep`: the lab stays up afterwards until it is set; `logs`: where all logs are copied. Raises LabFailed."""
-    with Lab(scenario, say) as lab:
+    if untimed:
+        scenario = scenario.model_copy(update={"expect": scenario.expect.untimed})
+    with Lab(scenario, say, untimed=untimed) as lab:
         try:
             lab.start()
             zero_ns = now_ns()
@@ -80,6 +84,8 @@ def run(scenario: Scenario, name: str, say: Say, keep: threading.Event | None = 
         finally:
             if logs is not None:
                 lab.save_logs(logs)
+        if not outcome.ok:
+            say(lab.last_words())
         if keep is not None:
             _keep(lab, outcome, keep)
         return outcome
@@ -103,8 +109,8 @@ def _do_steps(lab: Lab, zero_ns: int) -> tuple[int | None, list[str]]:
     leader, since_ns = lab.leader(), zero_ns
     for step in lab.scenario.ordered_steps:
         _sleep_until(lab, zero_ns + int(step.at * 1e9))
-        if step.after is not None and not _comes(lab, _has_come(lab, step.after, leader, since_ns), _patience_s(step.after)):
-            missed.append(f"{step.name}: not done, there was no `{step.after.value}` within {_patience_s(step.after):g} s")
+        if step.after is not None and not _comes(lab, _has_come(lab, step.after, leader, since_ns), _patience_s(lab, step.after)):
+            missed.append(f"{step.name}: not done, there was no `{step.after.value}` within {_patience_s(lab, step.after):g} s")
             break
         leader = lab.leader()
         first_ns = first_ns or now_ns()
@@ -119,8 +125,8 @@ def _do_steps(lab: Lab, zero_ns: int) -> tuple[int | None, list[str]]:
     until = lab.scenario.until
     if not isinstance(until, Event):
         _sleep_until(lab, since_ns + int(TAIL_S * 1e9) if until is None else zero_ns + int(until * 1e9))
-    elif not missed and not _comes(lab, _has_come(lab, until, leader, since_ns), _patience_s(until)):
-        missed.append(f"until: there was no `{until.value}` within {_patience_s(until):g} s")
+    elif not missed and not _comes(lab, _has_come(lab, until, leader, since_ns), _patience_s(lab, until)):
+        missed.append(f"until: there was no `{until.value}` within {_patience_s(lab, until):g} s")
     for thread in running:
         thread.join(faults.COMMAND_TIMEOUT_S)
     return first_ns, missed
@@ -133,8 +139,8 @@ def _has_come(lab: Lab, event: Event, leader: str, since_ns: int) -> Callable[[]
     return (lambda: lab.is_whole_again(since_ns)) if event is Event.WHOLE else (lambda: lab.is_taken_over(leader))
 
 
-def _patience_s(event: Event) -> float:
-    return ALERT_S if event is Event.ALERT else AFTER_S
+def _patience_s(lab: Lab, event: Event) -> float:
+    return lab.patience_s(ALERT_S if event is Event.ALERT else AFTER_S)
 
 
 def _comes(lab: Lab, condition: Callable[[], bool], within_s: float) -> bool:
@@ -215,7 +221,7 @@ def _settles(lab: Lab, first_ns: int, since_ns: int) -> bool:
             return lab.is_whole_again(since_ns)
         return expect.acknowledged_lost_max is None or lab.takes_writes(since_ns)
 
-    return (_comes(lab, is_settled, SETTLE_S) and bool(expect.all_streaming)) or lab.all_streaming()
+    return (_comes(lab, is_settled, lab.patience_s(SETTLE_S)) and bool(expect.all_streaming)) or lab.all_streaming()
 
 
 def _changes(lab: Lab, first_ns: int) -> int:
@@ -224,7 +230,7 @@ def _changes(lab: Lab, first_ns: int) -> int:
 
 def _count_lost(lab: Lab, ledger: list[measures.Acknowledged]) -> int | None:
     """Read by the one primary; where it is asked for and there is none in this moment, by the next one."""
-    deadline_ns = now_ns() + int(SETTLE_S * 1e9) if lab.scenario.expect.acknowledged_lost_max is not None else 0
+    deadline_ns = now_ns() + int(lab.patience_s(SETTLE_S) * 1e9) if lab.scenario.expect.acknowledged_lost_max is not None else 0
     while (found := lost_of(lab, ledger, READ_BACK_TIMEOUT_S)) is None and now_ns() < deadline_ns:
         time.sleep(WATCH_S)
     return None if found is None else len(found)

@@ -18,7 +18,7 @@ from tests.lab.network import FOLDER_PREFIX
 from tests.lab.scenario import load
 from tests.lab.signposts import PARTS
 from tests.plugins.left_out import left_out, require_part
-from tests.polling import eventually
+from tests.polling import PATIENCE_S, eventually
 
 ROOT = Path(__file__).resolve().parents[2]
 SCENARIOS = Path(__file__).parent / "scenarios"
@@ -28,7 +28,7 @@ IN_MAKE_TEST = (
     "first_day",
 )
 """Each says something that no other test says. `make lab` runs all there are, and judges their durations, too."""
-RUN_S = 280
+RUN_S = 600
 """The longest lasts 80 s on a quiet machine."""
 
 pytestmark = pytest.mark.slow
@@ -44,7 +44,7 @@ def clean_machine() -> Iterator[None]:
 
 
 def run(name: str) -> None:
-    """Run it by its command line, as a person does; AssertionError with the timeline when it is not ok."""
+    """Run it by its command line, as a person does; AssertionError with the timeline and the logs' ends when it is not ok."""
     file = SCENARIOS / f"{name}.yaml"
     scenario = load(file)
     if (missing := lab.what_is_missing(scenario.engine)) is not None:
@@ -64,7 +64,7 @@ def run(name: str) -> None:
     assert process.returncode in {0, 1}, progress
     outcome = json.loads(output.splitlines()[-1])
     timeline = "\n".join(f"{entry['at_s']:9.3f}  {entry['what']}" for entry in outcome.pop("timeline"))
-    assert outcome["ok"], f"{json.dumps(outcome, indent=1)}\n{timeline}"
+    assert outcome["ok"], f"{json.dumps(outcome, indent=1)}\n{timeline}\n{progress}"
     assert process.returncode == 0
 
 
@@ -100,6 +100,7 @@ def test_an_expectation_that_does_not_hold_is_exit_1(tmp_path: Path) -> None:
     assert outcome["scenario"] == "impossible"
     assert not outcome["ok"]
     assert any(sentence.startswith("outage_s: ") for sentence in outcome["failed"])
+    assert "agent.log" in done.stderr, "the ends of the logs say why"
 
 
 def test_a_group_that_quorate_refuses_is_a_bad_file(tmp_path: Path) -> None:
@@ -130,7 +131,7 @@ def test_a_lab_that_is_interrupted_leaves_nothing(number: signal.Signals) -> Non
         mark = f"{FOLDER_PREFIX}{process.pid}-"
         assert _processes_of(mark), "its hosts run"
         process.send_signal(number)
-        process.wait(30)
+        process.wait(PATIENCE_S)
     eventually(lambda: not _processes_of(mark), 10, "its processes are gone")
     assert mark not in Path("/proc/self/mountinfo").read_text()
     if number is signal.SIGKILL:

@@ -11,6 +11,7 @@ from typing import Any, TypeVar, overload
 T = TypeVar("T")
 
 POLL_S = 0.02
+LONGEST_REST_S = 0.25
 PATIENCE_S = 120.0
 """The least that anything is waited for: a machine may be busy, and whoever asserts a duration measures it."""
 
@@ -18,10 +19,11 @@ PATIENCE_S = 120.0
 def eventually(condition: Callable[[], T], within_s: float = PATIENCE_S, what: str = "") -> T:
     """The first true answer of `condition`; AssertionError with `what` and the last answer after `within_s`. Its errors go through."""
     within_s = max(within_s, PATIENCE_S)
-    deadline_s = time.monotonic() + within_s
+    deadline_s = (asked_s := time.monotonic()) + within_s
     while not (answer := condition()):
         assert time.monotonic() < deadline_s, _complaint(condition, within_s, what, answer)
-        time.sleep(POLL_S)
+        time.sleep(_rest_s(asked_s))
+        asked_s = time.monotonic()
     return answer
 
 
@@ -32,11 +34,17 @@ async def eventually_async(condition: Callable[[], T], within_s: float = PATIENC
 async def eventually_async(condition: Callable[[], object], within_s: float = PATIENCE_S, what: str = "") -> object:
     """The same while the event loop runs on; `condition` may be a coroutine function, and one call of it may take `within_s` at most."""
     within_s = max(within_s, PATIENCE_S)
-    deadline_s = time.monotonic() + within_s
+    deadline_s = (asked_s := time.monotonic()) + within_s
     while not (answer := await _ask(condition, within_s)):
         assert time.monotonic() < deadline_s, _complaint(condition, within_s, what, answer)
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(_rest_s(asked_s))
+        asked_s = time.monotonic()
     return answer
+
+
+def _rest_s(asked_s: float) -> float:
+    """Longer after a dear question: who starts psql again and again takes the processor from what it waits for."""
+    return max(POLL_S, min(3 * (time.monotonic() - asked_s), LONGEST_REST_S))
 
 
 async def _ask(condition: Callable[[], object], within_s: float) -> object:

@@ -137,8 +137,10 @@ async def test_voters_with_a_vote_out_promise_nothing(leading: Cluster) -> None:
         other.stage.knowledge.own_vote = SentVote(1, down=True, over_index=0, settled=True)
     leading.cut()
     await eventually_async(lambda: leading.fences() == 1, TTL_S + 3, "it is fenced at its deadline")
-    failed = [f.sentence for f in leading.group.finished if f.command.stored_as == "AskPromises"]
-    assert "edge1: a vote of this node's own against this epoch stands or may yet commit" in failed[-1]
+    asked = [f for f in leading.group.finished if f.command.stored_as == "AskPromises"]
+    assert not any(f.ok for f in asked)
+    refusal = "edge1: a vote of this node's own against this epoch stands or may yet commit"
+    assert any(refusal in f.sentence for f in asked), "not only the last: that one may come after the deadline, and ask nobody"
 
 
 async def test_a_coordinator_that_hangs_is_no_outage_either(leading: Cluster) -> None:

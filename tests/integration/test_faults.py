@@ -19,14 +19,6 @@ async def group(postgres_bin: Path) -> AsyncIterator[TestGroup]:
         assert started.sampler.overlap_s() <= 0, f"two primaries for {started.sampler.overlap_s()} s\n{started.logs()}"
 
 
-async def test_killed_primary_fails_over_and_comes_back(group: TestGroup) -> None:
-    group.cluster.kill_service(group.leader)
-    heir = await group.new_leader()
-    assert await group.whole() == heir
-    await eventually_async(lambda: heir in group.sampler.wrote(), what="the sampler has come round to it")
-    assert group.sampler.wrote() == (group.leader, heir)
-
-
 async def test_killed_watchdog_takes_its_service_down_first(group: TestGroup) -> None:
     group.signal_watchdog(group.leader, signal.SIGKILL)
     heir = await group.new_leader()

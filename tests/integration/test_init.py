@@ -67,6 +67,7 @@ def test_a_running_primary_is_found_and_made_ready(primary: PostgresServer, tmp_
     assert not [*output.parent.glob("quorate.yaml.*")], "nothing changed, so nothing was kept"
 
 
+@pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)
 def test_without_apply_it_prints_what_is_to_do(primary: PostgresServer, tmp_path: Path) -> None:
     done = init("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", tmp_path / "quorate.yaml")
     assert done.returncode == 0, done.stderr

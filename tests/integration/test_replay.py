@@ -9,6 +9,7 @@ from pathlib import Path
 
 from agent.demo.cluster import MEMBERS
 from tests.lab.replaying import replay_all
+from tests.polling import eventually_async
 from tests.servers.group import ClusterOptions, running_group
 
 
@@ -22,6 +23,9 @@ async def test_the_records_of_a_failover_are_decided_again(postgres_bin: Path) -
         group.cluster.kill_service(group.leader)
         heir = await group.new_leader()
         assert await group.whole() == heir
+        await eventually_async(lambda: heir in group.sampler.wrote(), what="the sampler has come round to it")
+        assert group.sampler.wrote() == (group.leader, heir)
+        assert group.sampler.overlap_s() <= 0, group.logs()
         for name in MEMBERS:
             await group.cluster.supervisor.stop(f"agent {name}")
         folders = [group.state_dir(name) / "records" for name in MEMBERS]

@@ -22,10 +22,10 @@ from agent.demo.writer import Writer
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 
-READY_TIMEOUT_S = 40.0
+READY_TIMEOUT_S = 120.0
 WARM_UP_S = 2.0
-FAILOVER_TIMEOUT_S = 20.0
-REJOIN_TIMEOUT_S = 20.0
+FAILOVER_TIMEOUT_S = 60.0
+REJOIN_TIMEOUT_S = 60.0
 AFTERWARDS_S = 0.5
 
 

@@ -35,6 +35,7 @@ sim: install  ## 50,000 simulated runs (N=50000 SEED=0) and every mutant; a clea
 lab: install  ## failures on three hosts with real Consul, with their medians; needs root (N=5 SCENARIOS=tests/lab/scenarios/host_dead.yaml)
 	@$(VENV)/python -m tests.lab repeat $(or $(N),1) $(or $(SCENARIOS),$(wildcard tests/lab/scenarios/*.yaml))
 	@$(if $(SCENARIOS),true,$(VENV)/python -m tests.lab fences)
+	@$(if $(SCENARIOS),true,QUORATE_TIMED=1 $(VENV)/python -m pytest -q -m timed tests/integration)
 
 bench: install  ## the simulator's speed; quorate beside its peers, some hours, as root; the tables go into docs/measurements.md (ARGS="--runs 3")
 	@$(VENV)/python -m tests.bench.simulator

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import os
 import time
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar, overload
@@ -14,6 +15,11 @@ POLL_S = 0.02
 LONGEST_REST_S = 0.25
 PATIENCE_S = 120.0
 """The least that anything is waited for: a machine may be busy, and whoever asserts a duration measures it."""
+
+
+def limit_s(promised_s: float) -> float:
+    """How long something may have taken, in a test that is marked `timed`. `make lab` holds it to the promise; `make test` waits."""
+    return promised_s if os.environ.get("QUORATE_TIMED") else PATIENCE_S
 
 
 def eventually(condition: Callable[[], T], within_s: float = PATIENCE_S, what: str = "") -> T:

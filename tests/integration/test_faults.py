@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.polling import eventually_async, holds_async
+from tests.polling import eventually_async, holds_async, limit_s
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 
 
@@ -38,6 +38,7 @@ async def test_primary_started_by_hand_without_its_agent_takes_no_writes(group: 
     assert await group.whole() == heir
 
 
+@pytest.mark.timed
 async def test_promotion_by_hand_is_ended_at_once_and_mended(postgres_bin: Path) -> None:
     """Outside the promise (nobody can keep a superuser from it), so two may write for a moment; the watchdog ends it."""
     async with running_group(ClusterOptions(bin_dir=postgres_bin)) as group:
@@ -45,4 +46,4 @@ async def test_promotion_by_hand_is_ended_at_once_and_mended(postgres_bin: Path)
         group.cluster.servers[victim].psql("SELECT pg_promote(false)")
         await eventually_async(lambda: not group.cluster.servers[victim].processes(), 5, "the watchdog has fenced it")
         assert await group.whole() == group.leader
-        assert group.sampler.overlap_s() < 1.0
+        assert group.sampler.overlap_s() < limit_s(1.0)

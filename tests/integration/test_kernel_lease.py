@@ -15,11 +15,12 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pytest
 import yaml
 
 from tests.lab.network import Host, Network, why_impossible
 from tests.plugins.left_out import left_out
-from tests.polling import eventually_async
+from tests.polling import eventually_async, limit_s
 from tests.servers.postgres import OS_USER, PASSWORDS, PostgresServer, own
 
 TTL_S, FENCE_BUDGET_S = 2.0, 0.3
@@ -160,6 +161,7 @@ def _end(site: Site) -> None:
         process.wait(10)
 
 
+@pytest.mark.timed
 async def test_with_agent_and_watchdog_frozen_the_kernel_cuts_clients_off(postgres_bin: Path) -> None:
     async with running(postgres_bin, ["seal", "kernel", "watchdog"]) as site:
         steady = [site.write(site.clients, address, 20) for address in (site.pg1.address, site.pg1.address6)]
@@ -172,7 +174,7 @@ async def test_with_agent_and_watchdog_frozen_the_kernel_cuts_clients_off(postgr
         await eventually_async(lambda: all(len(_shut(told)) >= 5 for told in steady), TTL_S + 5, "clients find the port shut")
         assert site.local_write() == "taken", "Postgres itself was not fenced: only the kernel stands between it and clients"
         assert all(last_ok_s(told) <= frozen_s + TTL_S for told in steady), "nothing is acknowledged after the deadline"
-        assert all(_learnt_s(told) < 0.5 for told in steady), "whoever is cut off is told at once"
+        assert all(_learnt_s(told) < limit_s(0.5) for told in steady), "whoever is cut off is told at once"
         await eventually_async(lambda: time.monotonic() > frozen_s + TTL_S + 4, 10, "the slow statement has ended")
         assert last_ok_s(slow) == 0.0, "what was asked for before the deadline is not acknowledged after it"
         assert last_ok_s(peer) > frozen_s + TTL_S + 2, "replication and observers are let in"

@@ -11,15 +11,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.polling import eventually_async, holds_async
+from tests.polling import PATIENCE_S, eventually_async, holds_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 
 PATIENT = {"ttl": "8s", "renew": "1s", "fence_budget": "500ms"}
+OUTLASTS_A_START = PATIENT | {"ttl": "20s"}
+"""An agent's start needs seconds of the processor, and on a busy machine gets them slowly."""
 
 
 @pytest.fixture
-async def group(postgres_bin: Path) -> AsyncIterator[TestGroup]:
-    async with running_group(ClusterOptions(bin_dir=postgres_bin, lease=PATIENT)) as started:
+async def group(postgres_bin: Path, request: pytest.FixtureRequest) -> AsyncIterator[TestGroup]:
+    async with running_group(ClusterOptions(bin_dir=postgres_bin, lease=getattr(request, "param", PATIENT))) as started:
         yield started
         assert started.sampler.overlap_s() <= 0, f"two primaries for {started.sampler.overlap_s()} s\n{started.logs()}"
 
@@ -30,7 +32,7 @@ async def quorate(group: TestGroup, *words: str) -> tuple[int, str]:
         sys.executable, "-m", "agent", *words, "--config", str(group.cluster.config_file),
         stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
     )  # fmt: skip
-    async with asyncio.timeout(90):
+    async with asyncio.timeout(PATIENCE_S):
         output, _ = await process.communicate()
     assert process.returncode is not None
     return process.returncode, output.decode()
@@ -78,11 +80,12 @@ async def test_pause_keeps_everything_as_it_is_and_resume_ends_it(group: TestGro
     await group.whole()
 
 
+@pytest.mark.parametrize("group", [OUTLASTS_A_START], indirect=True, ids=["ttl 20s"])
 async def test_a_leaders_agent_goes_on_after_a_restart_within_ttl_and_says_what_else_will_happen(group: TestGroup) -> None:
     agent = f"agent {group.leader}"
     await group.cluster.supervisor.stop(agent, signal.SIGTERM)
     group.cluster.start_agent(group.leader)
-    await holds_async(lambda: group.sampler.wrote() == (group.leader,), 10)
+    await holds_async(lambda: group.sampler.wrote() == (group.leader,), 22)
     assert await group.whole() == group.leader
     assert len(group.sampler.members[group.leader].spans) == 1
     await group.cluster.supervisor.stop(agent, signal.SIGTERM)

@@ -15,7 +15,7 @@ import yaml
 
 from tests.lab.network import ROOT, Host, Network, why_impossible
 from tests.plugins.left_out import left_out, require_part
-from tests.polling import eventually
+from tests.polling import eventually, limit_s
 from tests.servers.sentinel import MASTER
 
 pytestmark = pytest.mark.slow
@@ -152,25 +152,27 @@ def running(scripts: str = "") -> Iterator[Site]:
             client.wait(10)
 
 
+@pytest.mark.timed
 def test_the_address_follows_the_master() -> None:
     with running() as site:
         assert site.master == "r1"
-        assert site.fail_over() < LATEST_S
+        assert site.fail_over() < limit_s(LATEST_S)
         route = site.network.folder / "route.yaml"
         eventually(lambda: site.hosts[site.master].address in route.read_text(), 15, "so does what sends clients there from elsewhere")
         here = site.hosts["r1"]
         order = ["env", f"PYTHONPATH={ROOT}", *site.agent("r1", "switchover", "cache", "--yes", "--reason", "a test")]
         said: list[str] = []
-        assert site.moved_after_s(lambda: said.append(here.run(order, timeout_s=60).stdout)) < LATEST_S
+        assert site.moved_after_s(lambda: said.append(here.run(order, timeout_s=60).stdout)) < limit_s(LATEST_S)
         assert "leads now" in said[0]
         eventually(site.is_whole, 60, "all follow the new master")
-        assert site.moved_after_s(site.hosts[site.master].crash) < LATEST_S
+        assert site.moved_after_s(site.hosts[site.master].crash) < limit_s(LATEST_S)
 
 
+@pytest.mark.timed
 def test_where_nobody_can_renew_it_the_address_falls_by_itself() -> None:
     with running() as site:
         rest = ["r2", "r3", "client"]
-        assert site.moved_after_s(lambda: site.network.partition(["r1"], rest)) < LATEST_S
+        assert site.moved_after_s(lambda: site.network.partition(["r1"], rest)) < limit_s(LATEST_S)
         eventually(lambda: not site.has_it("r1"), 10, "a master that is cut off loses the address")
         site.network.heal()
         eventually(site.is_whole, 60, "the old master follows the new one")

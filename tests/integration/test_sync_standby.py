@@ -21,7 +21,7 @@ from agent.decision.durability import with_signs_of_life
 from agent.decision.view import Replica, ServiceState, ServiceView
 from agent.engines.postgres.adapter import PostgresAdapter
 from agent.toolkit.clock import SystemClock
-from tests.polling import eventually_async
+from tests.polling import eventually_async, limit_s
 from tests.servers.freezing import freeze
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 from tests.servers.postgres import PostgresServer, oldest_and_newest
@@ -151,6 +151,7 @@ async def group(postgres_bin: Path) -> AsyncIterator[TestGroup]:
         assert started.sampler.overlap_s() <= 0, f"two primaries for {started.sampler.overlap_s()} s\n{started.logs()}"
 
 
+@pytest.mark.timed
 async def test_commits_wait_for_a_dead_standby_as_long_as_sync_timeout_and_say_so(group: TestGroup) -> None:
     primary = group.cluster.servers[group.leader]
 
@@ -172,7 +173,7 @@ async def test_commits_wait_for_a_dead_standby_as_long_as_sync_timeout_and_say_s
         await eventually_async(is_said, SYNC_TIMEOUT_S, "the status says for whom commits wait")
         await commit
         waited_s = time.monotonic() - began
-        assert SYNC_TIMEOUT_S - SLACK_S < waited_s < SYNC_TIMEOUT_S + SLACK_S, group.logs()
+        assert SYNC_TIMEOUT_S - SLACK_S < waited_s < limit_s(SYNC_TIMEOUT_S + SLACK_S), group.logs()
         [other] = (name for name in group.others if name != dead)
 
         async def other_is_in() -> bool:

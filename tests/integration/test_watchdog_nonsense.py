@@ -9,10 +9,13 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+import pytest
+
 from agent.watchdog import protocol
 from agent.watchdog.deadline import NANOSECONDS
 from agent.watchdog.host import moment
 from agent.watchdog.protocol import Adopt, GroupReport, HandOver, Register, Request, Suspend, UseDevice, decode_answer, encode
+from tests.polling import limit_s
 from tests.servers.watchdog_process import BUDGET_S, OWN_DELAY_S, UID, Running, in_production, sleeper
 
 MOST = 1000
@@ -66,6 +69,7 @@ def nonsense(draw: random.Random, now_ns: int) -> bytes:
     return json.dumps(broken).encode()
 
 
+@pytest.mark.timed
 def test_nonsense_neither_moves_nor_ends_a_deadline(tmp_path: Path) -> None:
     """Each is answered, most with a refusal; the deadline of before stands, fires in time, and nothing else is killed."""
     draw = random.Random(5)  # noqa: S311 - the same ones each time
@@ -93,5 +97,5 @@ def test_nonsense_neither_moves_nor_ends_a_deadline(tmp_path: Path) -> None:
         assert (report.phase, report.epoch, report.boot_ns, report.raw_ns) == ("armed", 1, acknowledged.boot_ns, acknowledged.raw_ns)
         assert service.poll() is None
         assert service.wait(10) == -signal.SIGKILL
-        assert 0 <= time.clock_gettime(time.CLOCK_BOOTTIME) - deadline < BUDGET_S + OWN_DELAY_S
+        assert 0 <= time.clock_gettime(time.CLOCK_BOOTTIME) - deadline < limit_s(BUDGET_S + OWN_DELAY_S)
         assert other.poll() is None

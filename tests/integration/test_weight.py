@@ -19,8 +19,7 @@ from agent.demo import client
 from agent.demo.cluster import GROUP, MEMBERS, Cluster
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
-from tests.polling import eventually_async
-from tests.servers.group import READY_S
+from tests.polling import PATIENCE_S, eventually_async
 
 AGENT_MB = 80
 WATCHDOG_MB = 15
@@ -41,7 +40,7 @@ async def cluster(postgres_bin: Path) -> AsyncIterator[Cluster]:
             await cluster.prepare()
             _change(cluster, consul.urls)
             cluster.start()
-            await client.wait_for_group(cluster.api, READY_S)
+            await client.wait_for_group(cluster.api, PATIENCE_S)
             yield cluster
         finally:
             await cluster.take_down()

@@ -16,13 +16,10 @@ from agent.demo import client
 from agent.demo import cluster as demo_cluster
 from agent.demo.cluster import GROUP, MEMBERS
 from agent.reporting.status import GroupStatus, Role
-from tests.polling import eventually_async
+from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.postgres import PASSWORDS
 from tests.servers.relay import Relay
 from tests.servers.sampler import Sampler
-
-READY_S = 45.0
-WHOLE_S = 45.0
 
 
 @dataclass(slots=True)
@@ -126,7 +123,7 @@ class TestGroup:
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.logs()}") from None
 
-    async def whole(self, within_s: float = WHOLE_S) -> str:
+    async def whole(self, within_s: float = PATIENCE_S) -> str:
         """Wait until there is one primary with two streaming standbys; its name."""
         try:
             return await client.wait_for_group(self.cluster.api, within_s)
@@ -156,9 +153,9 @@ async def running_group(options: ClusterOptions, *, cuttable: bool = False) -> A
                 await relays[name].start()
         cluster.start()
         group = TestGroup(cluster, "", Sampler(_conninfos(cluster)), relays)
-        group.leader = await group.whole(READY_S)
+        group.leader = await group.whole()
         await asyncio.to_thread(_make_sampler_table, cluster, group.leader)
-        await group.whole(READY_S)
+        await group.whole()
         sampler = group.sampler
         sampler.start()
         await eventually_async(lambda: sampler is not None and sampler.wrote() == (group.leader,), 10, "the sampler sees the leader")

@@ -27,6 +27,7 @@ import trustme
 from agent.demo import throwaway_postgres
 from agent.demo.throwaway_postgres import *  # noqa: F403 - the same names, for tests
 from agent.demo.throwaway_postgres import OS_USER, PostgresFailed, find_bin_dir, own, pypi_bin_dir, usable_bin_dir, wait_until
+from tests.polling import PATIENCE_S
 
 
 def all_bin_dirs() -> dict[str, Path]:
@@ -80,7 +81,7 @@ class PostgresServer(throwaway_postgres.PostgresServer):
         if (pid := self.pid()) is not None:
             os.kill(pid, number)
 
-    def wait_streaming(self, standbys: int = 1, timeout_s: float = 45.0) -> None:
+    def wait_streaming(self, standbys: int = 1, timeout_s: float = PATIENCE_S) -> None:
         """Wait until so many standbys stream from this primary."""
         wanted = str(standbys)
         query = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"

@@ -63,7 +63,7 @@ def _node_at(host: str, reading: Reading, nodes: dict[str, str]) -> str:
 def _read_postgres(settings: Settings, reading: Reading, nodes: dict[str, str]) -> None:
     place = ("groups", POSTGRES)
     reading.put((*place, "engine"), "postgres")
-    witnesses = dict(nodes)
+    ports: dict[str, int] = {}
     user: str | None = None
     for key in ("DATABASE_PRIMARY_URL", "DATABASE_REPLICA_URL"):
         for url in settings.texts(key):
@@ -75,10 +75,12 @@ def _read_postgres(settings: Settings, reading: Reading, nodes: dict[str, str]) 
             if parts.scheme not in ("postgres", "postgresql") or not parts.hostname:
                 raise ConfigurationError((f"{key}: expected postgresql://USER@HOST:PORT/DATABASE",))
             node = _node_at(parts.hostname, reading, nodes)
-            witnesses.pop(node, None)
-            reading.put((*place, "members", node), {"port": port})
+            if ports.setdefault(node, port) != port:
+                todo = "give it a node of its own, as config/examples/postgres-single-host does"
+                reading.remark(key, f"{with_port(parts.hostname, port)} is left out, for {node} has a server already: {todo}")
             user = user or (unquote(parts.username) if parts.username else None)
-    reading.put((*place, "witnesses"), [*witnesses] or None)
+    reading.put((*place, "members"), {node: {"port": port} for node, port in ports.items()})
+    reading.put((*place, "witnesses"), [node for node in nodes if node not in ports] or None)
     reading.remark("DATABASE_PRIMARY_URL", f"applications go on logging in{f' as {user}' if user else ''}; quorate has roles of its own")
 
 
@@ -97,7 +99,9 @@ def _read_sentinel(settings: Settings, reading: Reading, nodes: dict[str, str]) 
 
 def _read_times(settings: Settings, reading: Reading) -> None:
     ttl_s, every_s = (_duration_s(settings, key) for key in ("LEADER_ELECTION_TIMEOUT", "HEALTH_CHECK_INTERVAL"))
-    if ttl_s is not None:
+    if ttl_s is not None and not settings.has("DATABASE_PRIMARY_URL"):
+        reading.remark("LEADER_ELECTION_TIMEOUT", "no agent is elected: Sentinel goes on deciding by its own times")
+    elif ttl_s is not None:
         reading.put(("groups", POSTGRES, "lease"), {"ttl": format_duration(ttl_s), "renew": format_duration(ttl_s / 5)})
     if every_s is not None:
         reading.put(("defaults", "every"), format_duration(every_s))

@@ -47,3 +47,15 @@ def test_what_is_missing_or_wrong_is_one_line() -> None:
         container_names.read({"DATABASE_PRIMARY_URL": "mysql://a"}, "h")
     with pytest.raises(ConfigurationError, match="LEADER_ELECTION_TIMEOUT: expected a duration"):
         container_names.read(STACK | {"LEADER_ELECTION_TIMEOUT": "soon"}, "h")
+
+
+def test_a_stack_without_postgres_has_no_lease() -> None:
+    reading = container_names.read({key: value for key, value in STACK.items() if not key.startswith("DATABASE")}, "h")
+    assert [*reading.keys["groups"]] == ["redis"]
+    assert "LEADER_ELECTION_TIMEOUT" in {remark.what for remark in reading.remarks}
+
+
+def test_a_second_server_on_one_host_is_named_and_does_not_replace_the_first() -> None:
+    reading = container_names.read(STACK | {"DATABASE_REPLICA_URL": "postgres://app@192.0.2.1:5434/shop"}, "h")
+    assert reading.keys["groups"]["postgres"]["members"] == {"node-1": {"port": 5433}}
+    assert any("192.0.2.1:5434 is left out" in remark.sentence for remark in reading.remarks)

@@ -58,6 +58,7 @@ _SETTINGS: Mapping[str, str] = {
     "listen_addresses": "127.0.0.1",
     "password_encryption": "scram-sha-256",
     "shared_buffers": "16MB",
+    "dynamic_shared_memory_type": "mmap",  # in the data directory: a killed server would leave its files in /dev/shm
     "max_connections": "50",
     "fsync": "off",  # tests kill processes, not machines
     "wal_level": "replica",

@@ -18,7 +18,13 @@ from tests.lab.template import copy_template
 from tests.servers.postgres import OS_USER, PostgresServer, find_bin_dir, processes_in
 
 LOCAL_SAMPLE_S = 0.05
-SETTINGS = {"listen_addresses": "*", "max_connections": "200", "wal_sender_timeout": "60s", "log_line_prefix": "%m [%p] "}
+SETTINGS = {
+    "listen_addresses": "*",
+    "max_connections": "200",
+    "wal_sender_timeout": "60s",
+    "log_line_prefix": "%m [%p] ",
+    "dynamic_shared_memory_type": "sysv",  # it needs no room on a full disk, and goes with the host
+}
 """Timeouts as a user has them: Postgres' own, which notice a dead host after a minute."""
 HBA = """\
 local all         all                               trust

@@ -261,6 +261,16 @@ def has_segment(identity: int) -> bool:
     return any(row.split()[1] == str(identity) for row in Path("/proc/sysvipc/shm").read_text().splitlines()[1:])
 
 
+def test_no_file_that_a_real_one_has_mapped_outlasts_it(postgres_bin: Path) -> None:
+    with PostgresServer(bin_dir=postgres_bin) as real:
+        real.initdb()
+        real.start()
+        mapped = [line.split() for line in Path(f"/proc/{real.pid()}/maps").read_text().splitlines()]
+        shared = [Path(words[5]) for words in mapped if words[1] == "rw-s" and words[-1] != "(deleted)"]
+        assert shared
+    assert not [file for file in shared if file.exists()]
+
+
 def test_what_a_killed_server_leaves_in_shared_memory_is_freed(server: PostgresServer) -> None:
     with segment() as (key, identity):
         (server.data_dir / "postmaster.pid").write_text("1\n" * 6 + f"  {key}   {identity}\nready\n")

@@ -44,7 +44,7 @@ class Situation:
     make: Callable[[World], PostgresAction[object]]
     before: Callable[[World], Awaitable[object]] | None = None
     steps: tuple[str, ...] = ()
-    """Those at which an agent may die."""
+    """Those at which an agent may die. tests/integration/test_action_postgres_rejoin.py has each of a rewind and of a copy."""
 
 
 async def stop_standby(world: World) -> None:
@@ -88,16 +88,10 @@ SITUATIONS: Mapping[type[PostgresAction[object]], Situation] = {
         "standby", of(Promote, "standby", sync_names=("x",)), let_go, ("set_sync_names", "place_history", "promote", "seal")
     ),
     SetSyncNames: Situation("primary", of(SetSyncNames, "primary", ("standby",)), None, ("set_sync_names",)),
-    Rewind: Situation("primary", of(Rewind, "primary", the("standby")), part_ways, ("recover", "stop", "start", "follow")),
-    Copy: Situation("primary", of(Copy, "primary", the("standby")), part_ways, ("stop", "fetch", "swap", "start", "follow")),
+    Rewind: Situation("primary", of(Rewind, "primary", the("standby")), part_ways),
+    Copy: Situation("primary", of(Copy, "primary", the("standby")), part_ways),
 }  # type: ignore[dict-item]
-DYING = [
-    pytest.param(kind, step, id=f"{kind.__name__}-{step}")
-    for kind, situation in SITUATIONS.items()
-    for step in situation.steps
-    if kind is not Rewind
-]
-"""tests/integration/test_action_postgres_rejoin.py has each step of a rewind."""
+DYING = [pytest.param(kind, step, id=f"{kind.__name__}-{step}") for kind, situation in SITUATIONS.items() for step in situation.steps]
 KINDS = [pytest.param(kind, id=kind.__name__) for kind in SITUATIONS]
 
 

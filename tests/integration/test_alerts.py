@@ -123,16 +123,6 @@ async def site(folder: Path, *, fires: bool = True, **remediation: object) -> As
             await one.store.close()
 
 
-async def test_the_second_step_helps_and_each_is_taken_once(tmp_path: Path) -> None:
-    async with site(tmp_path) as one:
-        run = await eventually_async(one.ended, READY_S)
-        assert run is not None
-        assert (run.end, run.next_step, [past.helped for past in run.past]) == (Verdict.HELPED, 2, [True])
-        assert one.steps == ["one", "two"]
-        assert "remediation.step" in one.told("n2"), "the node itself acts"
-        assert "remediation.step" not in one.told("n1") + one.told("n3")
-
-
 async def test_prometheus_and_two_alertmanagers_carry_a_fault_that_is_mended_once(tmp_path: Path) -> None:
     """They know nothing of each other, and each sends it to another agent."""
     async with site(tmp_path, fires=False) as one:
@@ -143,7 +133,9 @@ async def test_prometheus_and_two_alertmanagers_carry_a_fault_that_is_mended_onc
             prometheus.start(list(one.api.values()), rules, urls)
             run = await eventually_async(one.ended, READY_S)
             assert run is not None
-            assert (run.end, one.steps) == (Verdict.HELPED, ["one", "two"])
+            assert (run.end, run.next_step, [past.helped for past in run.past]) == (Verdict.HELPED, 2, [True])
+            assert one.steps == ["one", "two"]
+            assert "remediation.step" not in one.told("n1") + one.told("n3"), "the node itself acts"
             lines = [json.loads(line) for line in one.told("n2").splitlines() if "remediation." in line]
             last = next(line for line in reversed(lines) if line["event"] == "remediation.step")
             assert last["sentence"].startswith("JobDown: /bin/sh ended well")

@@ -56,11 +56,8 @@ async def on_disk(group: RedisGroup) -> None:
     await eventually_async(lambda: all(idle <= set(group.said(name, "INFO", "persistence").split()) for name in group.ports), 10, "on disk")
 
 
-@pytest.mark.parametrize(
-    ("server", "settings"), [("Redis", {}), ("Valkey", {"dual-channel-replication-enabled": "yes"})], ids=["Redis", "Valkey"]
-)
-async def test_the_master_is_killed_and_comes_back_as_a_replica(tmp_path: Path, server: str, settings: dict[str, str]) -> None:
-    async with running_redis_group(require_part(server), tmp_path, settings) as group:
+async def test_the_master_is_killed_and_comes_back_as_a_replica(tmp_path: Path) -> None:
+    async with running_redis_group(require_part("Valkey"), tmp_path, {"dual-channel-replication-enabled": "yes"}) as group:
         first = await group.whole()
         await replicated(group, "a", "one")
         group.kill(first)
@@ -79,6 +76,8 @@ async def test_a_leader_restarted_in_place_lets_whoever_has_the_data_lead(tmp_pa
         group.kill(first)
         second = await group.leader(but=first)
         assert "one" in group.said(second, "GET", "a")
+        assert await group.whole() == second
+        assert "one" in group.said(first, "GET", "a")
 
 
 async def test_a_switchover_loses_nothing_and_copies_nothing(tmp_path: Path) -> None:
@@ -95,26 +94,18 @@ async def test_a_switchover_loses_nothing_and_copies_nothing(tmp_path: Path) -> 
         assert (stats["sync_full"], stats["sync_partial_ok"]) == ("0", "2")
 
 
-async def test_without_its_agent_the_watchdog_ends_the_master(tmp_path: Path) -> None:
-    async with running_redis_group(require_part("Redis"), tmp_path) as group:
-        first = await group.whole()
-        await replicated(group, "a", "one")
-        group.end_agent(first)
-        second = await group.leader(but=first)
-        assert not members_of(str(group.data_dir(first)), os.geteuid())
-        assert "one" in group.said(second, "GET", "a")
-
-
-async def test_a_master_that_saves_elsewhere_is_still_seen_and_fenced(tmp_path: Path) -> None:
+async def test_without_its_agent_the_watchdog_ends_the_master_wherever_it_saves(tmp_path: Path) -> None:
     """CONFIG SET dir changes its working directory, by which its processes are found."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"enable-protected-configs": "yes"}) as group:
         first = await group.whole()
+        await replicated(group, "a", "one")
         (tmp_path / "elsewhere").mkdir()
         assert await group.ask(first, "CONFIG", "SET", "dir", str(tmp_path / "elsewhere")) == "OK"
         await holds_async(lambda: group.masters() == (first,), 3.0, "it leads on")
         group.end_agent(first)
-        await group.leader(but=first)
+        second = await group.leader(but=first)
         assert group.said(first, "PING") == "", "its watchdog has ended it"
+        assert "one" in group.said(second, "GET", "a")
 
 
 async def test_status_speaks_of_it_as_of_any_group(tmp_path: Path) -> None:

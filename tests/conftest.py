@@ -13,7 +13,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.servers.docker import DockerServer
-from tests.servers.postgres import PostgresServer, find_bin_dir
+from tests.servers.postgres import PostgresServer, copy_new_cluster, find_bin_dir
 
 pytest_plugins = ["tests.plugins.left_out"]
 
@@ -54,7 +54,7 @@ def postgres_bin() -> Path:
 
 @pytest.fixture
 def make_postgres(postgres_bin: Path) -> Iterator[Callable[[], PostgresServer]]:
-    """Makes empty servers that are closed after the test: `initdb()` or `base_backup_from(other)` comes next."""
+    """Makes empty servers that are closed after the test: `copy_new_cluster(server)` or `base_backup_from(other)` comes next."""
     with ExitStack() as servers:
         yield lambda: servers.enter_context(PostgresServer(bin_dir=postgres_bin))
 
@@ -63,7 +63,7 @@ def make_postgres(postgres_bin: Path) -> Iterator[Callable[[], PostgresServer]]:
 def postgres(make_postgres: Callable[[], PostgresServer]) -> PostgresServer:
     """A running primary of this test's own."""
     server = make_postgres()
-    server.initdb()
+    copy_new_cluster(server)
     server.start()
     return server
 

@@ -31,12 +31,12 @@ Progress = Callable[[str], None]
 class Cluster:
     """The group. `prepare`, then `start`; `close` in any case."""
 
-    def __init__(self, bin_dir: Path, progress: Progress) -> None:
+    def __init__(self, bin_dir: Path, progress: Progress, parent: str = "/tmp") -> None:  # noqa: S108 - short, for the sockets
         self.bin_dir = bin_dir
         self.environment: Mapping[str, str] = {}
         """For the agents."""
         self._progress = progress
-        self.folder = Path(tempfile.mkdtemp(prefix="quorate-demo-", dir="/tmp"))
+        self.folder = Path(tempfile.mkdtemp(prefix="quorate-demo-", dir=parent))
         self.folder.chmod(0o755)
         self._preparing: asyncio.Task[None] | None = None
         self._closing = False
@@ -60,7 +60,7 @@ class Cluster:
             self.servers[name] = PostgresServer(folder, self.bin_dir)
         first = self.servers[MEMBERS[0]]
         self._progress("making a Postgres cluster")
-        first.initdb()
+        self._make_data(first)
         first.start()
         first.psql("CREATE TABLE quorate_demo (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
         first.psql("ALTER ROLE quorate_rewind SUPERUSER")
@@ -75,6 +75,9 @@ class Cluster:
             seal = self.servers[name].data_dir / "standby.signal"
             seal.touch()
             own(seal)
+
+    def _make_data(self, server: PostgresServer) -> None:
+        server.initdb()
 
     def _write_configuration(self) -> None:
         secrets = self.folder / "secrets"

@@ -23,7 +23,7 @@ from checks.postgres.check import PostgresCheck, PostgresOptions
 from checks.postgres.client import Connection, Writable, ask, bounded_sql, connect, is_writable, parse_target
 from checks.postgres.facts import PostgresFacts, read_facts
 from tests.polling import PATIENCE_S, eventually, eventually_async
-from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, initdb_with_tls, oldest_and_newest
+from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy_new_cluster, initdb_with_tls, oldest_and_newest
 
 TIMEOUT_S = 5.0
 Maker = Callable[[], PostgresServer]
@@ -34,7 +34,7 @@ def pair(request: pytest.FixtureRequest, postgres_bin: Path) -> Iterator[tuple[P
     """A primary and a standby that streams, of each Postgres on this machine. Tests leave them as they were."""
     bin_dir = all_bin_dirs().get(request.param, postgres_bin)
     with PostgresServer(bin_dir=bin_dir) as primary, PostgresServer(bin_dir=bin_dir) as standby:
-        primary.initdb()
+        copy_new_cluster(primary)
         primary.start()
         standby.base_backup_from(primary, name="pg2")
         standby.start()
@@ -137,7 +137,7 @@ async def test_the_facts_take_one_round_trip(pair: tuple[PostgresServer, Postgre
 
 async def test_a_promotion_shows_its_timeline_before_the_control_file_does(make_postgres: Maker) -> None:
     primary, standby = make_postgres(), make_postgres()
-    primary.initdb()
+    copy_new_cluster(primary)
     primary.start()
     standby.base_backup_from(primary)
     standby.start()
@@ -151,7 +151,7 @@ async def test_a_promotion_shows_its_timeline_before_the_control_file_does(make_
 
 async def test_a_standby_that_was_restarted_without_its_upstream_still_knows_its_whole_position(make_postgres: Maker) -> None:
     primary, standby = make_postgres(), make_postgres()
-    primary.initdb()
+    copy_new_cluster(primary)
     primary.start()
     standby.base_backup_from(primary)
     standby.start()
@@ -238,7 +238,7 @@ async def test_lag_is_told_by_the_standby_and_by_its_primary(pair: tuple[Postgre
 
 async def test_a_cut_link_is_degraded_although_nothing_is_known_to_be_missing(make_postgres: Maker) -> None:
     primary, standby = make_postgres(), make_postgres()
-    primary.initdb()
+    copy_new_cluster(primary)
     primary.start()
     standby.base_backup_from(primary)
     standby.start()
@@ -256,7 +256,7 @@ async def test_a_server_with_few_connections_left_is_degraded_and_with_none_it_i
     postgres_bin: Path,
 ) -> None:
     with PostgresServer(bin_dir=postgres_bin, settings={"max_connections": "13"}) as server, contextlib.ExitStack() as held:
-        server.initdb()
+        copy_new_cluster(server)
         server.start()
         for _ in range(8):
             held.enter_context(psycopg.connect(server.socket_dsn("plain")))
@@ -382,7 +382,7 @@ async def test_a_server_that_is_shutting_down_takes_no_writes(postgres: Postgres
 
 async def test_a_standby_that_may_not_answer_yet_is_starting(make_postgres: Maker) -> None:
     primary, standby = make_postgres(), make_postgres()
-    primary.initdb()
+    copy_new_cluster(primary)
     primary.start()
     standby.base_backup_from(primary)
     primary.stop()
@@ -475,7 +475,7 @@ async def test_no_session_is_left_behind(pair: tuple[PostgresServer, PostgresSer
 def test_a_killed_server_leaves_nothing(postgres_bin: Path) -> None:
     server = PostgresServer(bin_dir=postgres_bin)
     try:
-        server.initdb()
+        copy_new_cluster(server)
         server.start()
         segment = (server.data_dir / "postmaster.pid").read_text(encoding="utf-8").splitlines()[6].split()[1]
         server.kill()

@@ -14,7 +14,7 @@ from checks.base import Level, Result, RunLog, Status
 from checks.postgres import kept as postgres_kept
 from checks.postgres.check import PostgresCheck, PostgresOptions
 from tests.polling import eventually
-from tests.servers.postgres import PASSWORDS, PostgresServer, initdb_with_tls
+from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster, initdb_with_tls
 
 TIMEOUT_S = 5.0
 OURS = "FROM pg_stat_activity WHERE usename = 'quorate'"
@@ -105,7 +105,7 @@ async def test_liveness_sees_at_once_that_newcomers_hang(postgres: PostgresServe
 async def test_liveness_sees_at_once_that_newcomers_are_refused_and_does_not_make_room_for_itself(postgres_bin: Path) -> None:
     settings = {"max_connections": "13", "superuser_reserved_connections": "0"}
     with PostgresServer(bin_dir=postgres_bin, settings=settings) as server, contextlib.ExitStack() as held:
-        server.initdb()
+        copy_new_cluster(server)
         server.start()
         alive, ready = check_of(server, Level.LIVENESS), check_of(server)
         await run(ready)
@@ -148,7 +148,7 @@ async def test_a_run_that_is_late_keeps_nothing(postgres: PostgresServer) -> Non
 @pytest.mark.parametrize("has_tls", [False, True])
 async def test_a_knock_leaves_no_word_in_the_servers_log(postgres_bin: Path, has_tls: bool) -> None:
     with PostgresServer(bin_dir=postgres_bin) as server:
-        initdb_with_tls(server, trustme.CA()) if has_tls else server.initdb()
+        initdb_with_tls(server, trustme.CA()) if has_tls else copy_new_cluster(server)
         server.start()
         check = check_of(server, Level.LIVENESS)
         await run(check)

@@ -10,14 +10,14 @@ from pathlib import Path
 import psycopg
 
 from tests.servers.misbehaving import blackhole
-from tests.servers.postgres import PASSWORDS, PostgresServer
+from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
 
 PAGE = Path(__file__).parents[2] / "docs" / "install.md"
 
 
 def test_a_string_with_all_members_finds_the_leader(make_postgres: Callable[[], PostgresServer]) -> None:
     primary, standby = make_postgres(), make_postgres()
-    primary.initdb()
+    copy_new_cluster(primary)
     primary.start()
     standby.base_backup_from(primary)
     standby.start()

@@ -21,7 +21,7 @@ import yaml
 from tests.lab.network import Host, Network, why_impossible
 from tests.plugins.left_out import left_out
 from tests.polling import eventually_async, limit_s
-from tests.servers.postgres import OS_USER, PASSWORDS, PostgresServer, own
+from tests.servers.postgres import OS_USER, PASSWORDS, PostgresServer, copy_new_cluster, own
 
 TTL_S, FENCE_BUDGET_S = 2.0, 0.3
 WRITER = Path(__file__).with_name("agents") / "steady_writer.py"
@@ -84,7 +84,7 @@ def last_ok_s(told: Path) -> float:
 
 
 def _prepare(server: PostgresServer) -> None:
-    server.initdb()
+    copy_new_cluster(server)
     server.start()
     server.psql("CREATE TABLE written (at double precision)")
     server.psql("GRANT INSERT, SELECT ON written TO plain")

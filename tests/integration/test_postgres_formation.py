@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.demo.cluster import MEMBERS, Cluster
+from agent.demo.cluster import MEMBERS
 from tests.polling import holds_async
-from tests.servers.group import TestGroup
+from tests.servers.group import Cluster, ClusterOptions, TestGroup
 from tests.servers.sampler import Sampler
 
 pytestmark = pytest.mark.slow
@@ -20,7 +20,7 @@ ALONE_S = 8.0
 
 
 async def test_agents_that_are_installed_one_by_one_leave_the_running_primary_alone(postgres_bin: Path) -> None:
-    cluster = Cluster(postgres_bin, lambda _: None)
+    cluster = Cluster(ClusterOptions(postgres_bin))
     try:
         await cluster.prepare()
         first = cluster.servers[MEMBERS[0]]

@@ -5,10 +5,8 @@ from __future__ import annotations
 import signal
 from pathlib import Path
 
-from tests.polling import holds_async
+from tests.polling import eventually_async
 from tests.servers.group import ClusterOptions, running_group
-
-FROZEN_S = 6.0
 
 
 async def test_frozen_agent_without_fences_overlaps(postgres_bin: Path) -> None:
@@ -17,6 +15,5 @@ async def test_frozen_agent_without_fences_overlaps(postgres_bin: Path) -> None:
         group.relays[group.leader].cut()
         await group.freeze_agent(group.leader)
         await group.new_leader()
-        await holds_async(lambda: True, FROZEN_S, "both take writes")
+        await eventually_async(lambda: group.sampler.overlap_s() > 1.0, what="without a fence two take writes")
         group.signal_agent(group.leader, signal.SIGCONT)
-        assert group.sampler.overlap_s() > 1.0, "without a fence two take writes"

@@ -18,7 +18,7 @@ from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer, port_behind
-from tests.servers.postgres import PASSWORDS, PostgresServer
+from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
 
 Make = Callable[[str], PgBouncerServer]
 
@@ -28,7 +28,7 @@ def nodes() -> Iterator[Mapping[str, PostgresServer]]:
     with ExitStack() as stack:
         servers = {node: stack.enter_context(PostgresServer()) for node in ("pg1", "pg2")}
         for server in servers.values():
-            server.initdb()
+            copy_new_cluster(server)
             server.start()
         yield servers
 

@@ -15,9 +15,10 @@ from typing import Any
 from agent.demo import client
 from agent.demo import cluster as demo_cluster
 from agent.demo.cluster import GROUP, MEMBERS
+from agent.demo.throwaway_postgres import PostgresServer
 from agent.reporting.status import GroupStatus, Role
 from tests.polling import PATIENCE_S, eventually_async
-from tests.servers.postgres import PASSWORDS
+from tests.servers.postgres import PASSWORDS, copy_new_cluster, place_for_servers
 from tests.servers.relay import Relay
 from tests.servers.sampler import Sampler
 
@@ -41,8 +42,11 @@ class Cluster(demo_cluster.Cluster):
     """The demo's, with what a test wants otherwise."""
 
     def __init__(self, options: ClusterOptions) -> None:
-        super().__init__(options.bin_dir, lambda _: None)
+        super().__init__(options.bin_dir, lambda _: None, place_for_servers())
         self.options, self.environment = options, options.environment
+
+    def _make_data(self, server: PostgresServer) -> None:
+        copy_new_cluster(server)
 
     def _configuration(self, secrets: Path) -> dict[str, Any]:
         tree: dict[str, Any] = super()._configuration(secrets)

@@ -1,7 +1,7 @@
 """The throwaway Postgres of the demo, for tests: one implementation for both, and what only tests want of it.
 
 with PostgresServer() as primary, PostgresServer() as standby:
-    primary.initdb()
+    copy_new_cluster(primary)           # or primary.initdb(), for an identity of its own
     primary.start()
     standby.base_backup_from(primary)
     standby.start()
@@ -11,8 +11,10 @@ with PostgresServer() as primary, PostgresServer() as standby:
 
 from __future__ import annotations
 
+import atexit
 import functools
 import os
+import pwd
 import shutil
 import signal
 import subprocess
@@ -28,6 +30,16 @@ from agent.demo import throwaway_postgres
 from agent.demo.throwaway_postgres import *  # noqa: F403 - the same names, for tests
 from agent.demo.throwaway_postgres import OS_USER, PostgresFailed, find_bin_dir, own, pypi_bin_dir, usable_bin_dir, wait_until
 from tests.polling import PATIENCE_S
+from tests.servers.giving import give_tree
+
+ROOM_BYTES = 8 << 30
+"""In memory, for the servers of all tests that run at once."""
+WITHOUT_SPARE_DATABASES = (
+    "UPDATE pg_database SET datistemplate = false WHERE datname IN ('template0', 'template1')",
+    "DROP DATABASE template0",
+    "DROP DATABASE template1",
+)
+"""Two thirds of a cluster's thousand files, which every copy, backup and rewind would go through."""
 
 
 def all_bin_dirs() -> dict[str, Path]:
@@ -44,9 +56,17 @@ def major_version(bin_dir: Path) -> str:
     return answer.stdout.split()[2].split(".")[0]
 
 
+@functools.cache
+def place_for_servers() -> str:
+    """Memory, where there is enough. On a disk a test of copies waits two thirds of its time, and holds up the fsyncs of all others."""
+    memory = "/dev/shm"
+    is_usable = os.access(memory, os.W_OK) and not os.statvfs(memory).f_flag & os.ST_NOEXEC
+    return memory if is_usable and shutil.disk_usage(memory).free > ROOM_BYTES else "/tmp"
+
+
 def server_folder(prefix: str = "q-pg-") -> Path:
     """A fresh short folder that OS_USER owns and can reach (pytest's own are 0700); the caller removes it."""
-    folder = Path(tempfile.mkdtemp(prefix=prefix, dir="/tmp"))
+    folder = Path(tempfile.mkdtemp(prefix=prefix, dir=place_for_servers()))
     own(folder)
     return folder
 
@@ -100,6 +120,23 @@ class PostgresServer(throwaway_postgres.PostgresServer):
         self.close()
 
 
+@functools.cache
+def _template(bin_dir: Path) -> Path:
+    server = PostgresServer(bin_dir=bin_dir)
+    atexit.register(server.close)
+    server.initdb()
+    server.single_user(*WITHOUT_SPARE_DATABASES)
+    return server.data_dir
+
+
+def copy_new_cluster(server: throwaway_postgres.PostgresServer) -> None:
+    """As its initdb, many times faster: a copy of a cluster that is made once. All copies have the same system identifier."""
+    shutil.copytree(_template(server.bin_dir), server.data_dir, symlinks=True)
+    if OS_USER is not None:
+        give_tree(server.data_dir, pwd.getpwnam(OS_USER).pw_uid)
+    server.write_config()
+
+
 def oldest_and_newest() -> list[str]:
     """The versions that most tests of several run on: what changed between two of them shows at the ends."""
     versions = sorted(all_bin_dirs(), key=int)
@@ -107,8 +144,8 @@ def oldest_and_newest() -> list[str]:
 
 
 def initdb_with_tls(server: PostgresServer, authority: trustme.CA) -> None:
-    """As its initdb, and from its next start on it offers TLS with a certificate of `authority`."""
-    server.initdb()
+    """A new cluster, and from its next start on it offers TLS with a certificate of `authority`."""
+    copy_new_cluster(server)
     issued = authority.issue_cert(server.host)
     issued.cert_chain_pems[0].write_to_path(str(server.data_dir / "server.crt"))
     issued.private_key_pem.write_to_path(str(server.data_dir / "server.key"))

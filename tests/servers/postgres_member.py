@@ -6,15 +6,10 @@ async with member(server, "n1") as n1:
 
 from __future__ import annotations
 
-import atexit
-import functools
-import pwd
-import shutil
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 from typing import Any, TypeVar
 
 from actions.base import Guard
@@ -26,8 +21,7 @@ from actions.postgres.promotion import Promote, SetSyncNames
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
 from actions.postgres.session import PostgresSession
-from tests.servers.giving import give_tree
-from tests.servers.postgres import OS_USER, PASSWORDS, PostgresServer, all_bin_dirs
+from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy_new_cluster
 
 ResultT = TypeVar("ResultT")
 PATIENT: dict[str, Any] = dict.fromkeys(("query_timeout_s", "follow_timeout_s", "stop_receiving_timeout_s", "promote_timeout_s"), 60.0)
@@ -139,32 +133,10 @@ def crash_at(step: str) -> tuple[Guard, list[str]]:
     return Guard(permit=lambda: None, step=note), noted
 
 
-WITHOUT_SPARE_DATABASES = (
-    "UPDATE pg_database SET datistemplate = false WHERE datname IN ('template0', 'template1')",
-    "DROP DATABASE template0",
-    "DROP DATABASE template1",
-)
-"""Two thirds of a cluster's thousand files, which every copy, backup and rewind would go through."""
-
-
-@functools.cache
-def template(version: str) -> Path:
-    """The data directory of a cluster that was made once for all tests: copying it is many times faster than initdb."""
-    server = PostgresServer(bin_dir=all_bin_dirs()[version])
-    atexit.register(server.close)
-    server.initdb()
-    server.single_user(*WITHOUT_SPARE_DATABASES)
-    return server.data_dir
-
-
 def new_server(version: str, *, config_inside: bool = False, settings: Mapping[str, str] | None = None) -> PostgresServer:
     """A cluster that is not started; the caller closes it."""
     server = PostgresServer(bin_dir=all_bin_dirs()[version], config_inside=config_inside, settings=settings)
-    source = template(version)
-    shutil.copytree(source, server.data_dir, symlinks=True)
-    if OS_USER is not None:
-        give_tree(server.data_dir, pwd.getpwnam(OS_USER).pw_uid)
-    server.write_config()
+    copy_new_cluster(server)
     return server
 
 

@@ -8,7 +8,7 @@ from actions.signpost import Leader
 from tests.contract.proxy_scenes import NODES, Scene
 from tests.plugins.left_out import require_part
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer, port_behind
-from tests.servers.postgres import PASSWORDS, PostgresServer
+from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
 
 LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432)
 
@@ -69,7 +69,7 @@ class PgBouncerScene(Scene):
     def backends(self) -> Mapping[str, int]:
         servers = {node: self.stack.enter_context(PostgresServer()) for node in NODES}
         for server in servers.values():
-            server.initdb()
+            copy_new_cluster(server)
             server.start()
         return {node: server.port for node, server in servers.items()}
 

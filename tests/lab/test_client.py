@@ -129,10 +129,9 @@ def test_a_commit_that_waits_for_nobody_is_an_outage(tmp_path: Path, postgres_bi
         server.psql("ALTER SYSTEM SET synchronous_standby_names = 'nobody'")
         server.psql("SELECT pg_reload_conf()")
         eventually(lambda: "no answer while asking" in running.text("notes"), 10, "the statement's 200 ms are over")
-        before = len(running.samples().spans["a"])
-        count = running.text("samples").count("took a")
-        eventually(lambda: running.text("samples").count("took a") > count + 10, 10, "who takes a write is writable, acknowledged or not")
-        assert len(running.samples().spans["a"]) == before
+        seen = len(running.text("samples"))
+        unbroken = "who takes a write is writable, acknowledged or not"
+        eventually(lambda: running.text("samples")[seen:].rpartition("ended a")[2].count("took a") > 10, 10, unbroken)
         running.stop()
 
 

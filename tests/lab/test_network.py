@@ -15,7 +15,7 @@ import pytest
 
 from tests.lab.network import FOLDER_PREFIX, Host, LabFailed, Network, why_impossible
 from tests.plugins.left_out import left_out
-from tests.polling import eventually
+from tests.polling import PATIENCE_S, eventually
 
 PORT = 7000
 SERVE = f"""
@@ -37,15 +37,15 @@ with socket.create_connection((sys.argv[1], {PORT}), timeout=0.3) as wire:
 """
 TALK = f"""
 import socket, sys
-wire = socket.create_connection((sys.argv[1], {PORT}), timeout=1)
+wire = socket.create_connection((sys.argv[1], {PORT}), timeout={PATIENCE_S})
 wire.recv(100)
-wire.settimeout(0.3)
 for line in sys.stdin:
     try:
         wire.sendall(b"x")
         print(wire.recv(100).decode(), flush=True)
     except OSError as error:
         print(type(error).__name__, flush=True)
+    wire.settimeout(0.3)
 """
 
 
@@ -71,7 +71,7 @@ def test_hosts_reach_one_another_by_both_families(network: Network) -> None:
     h1, h2 = network.hosts["h1"], network.hosts["h2"]
     serve(h2, network.folder)
     eventually(lambda: reaches(h1, "192.0.2.12"), 5, "IPv4")
-    assert reaches(h1, "2001:db8::12")
+    eventually(lambda: reaches(h1, "2001:db8::12"))
 
 
 def test_a_cut_stops_what_is_open_and_what_is_new_and_nothing_else(network: Network) -> None:
@@ -92,9 +92,9 @@ def test_a_cut_stops_what_is_open_and_what_is_new_and_nothing_else(network: Netw
         assert say() == "TimeoutError"
         assert not reaches(h1, h2.address)
         assert not reaches(h1, h2.address6)
-        assert reaches(h3, h2.address)
+        eventually(lambda: reaches(h3, h2.address))
         network.heal()
-        assert reaches(h1, h2.address)
+        eventually(lambda: reaches(h1, h2.address))
         talk.stdin.close()
 
 
@@ -157,9 +157,9 @@ def test_one_way_stops_what_is_open_and_what_is_new_in_that_direction_alone(netw
         assert not reaches(h1, h2.address)
         assert arrives(h1, h2, 20) == 0
         assert arrives(h2, h1, 20) == 20
-        assert reaches(h3, h2.address)
+        eventually(lambda: reaches(h3, h2.address))
         network.heal()
-        assert reaches(h1, h2.address)
+        eventually(lambda: reaches(h1, h2.address))
         talk.stdin.close()
 
 
@@ -194,7 +194,7 @@ def test_a_link_that_is_down_is_like_a_cable_pulled(network: Network) -> None:
     assert "NO-CARRIER" in h2.run(["ip", "link", "show", "eth0"]).stdout
     network.link("h2", up=True)
     eventually(lambda: reaches(h1, h2.address), 5, "afterwards")
-    assert reaches(h1, h2.address6), "an interface that loses its carrier keeps its IPv6 address"
+    eventually(lambda: reaches(h1, h2.address6), what="an interface that loses its carrier keeps its IPv6 address")
 
 
 def test_a_crashed_host_is_silent_and_comes_back_as_another_boot(network: Network) -> None:

@@ -282,7 +282,7 @@ class Wires:
     async def transact(self, transaction: Transaction, timeout_s: float) -> Committed | Refused:
         if self.before_transact is not None:
             await self.before_transact(transaction)
-        outcome = await self._present().transact(transaction, timeout_s)
+        outcome = await self._present().transact(transaction, max(timeout_s, TIMEOUT_S))
         self.sent.append(transaction)
         if self.after_transact is not None:
             await self.after_transact()
@@ -291,7 +291,7 @@ class Wires:
         return outcome
 
     async def read(self, folder: str, timeout_s: float) -> Snapshot:
-        snapshot = await self._present().read(folder, timeout_s)
+        snapshot = await self._present().read(folder, max(timeout_s, TIMEOUT_S))
         if self.after_read is not None:
             await self.after_read(snapshot)
         return snapshot

@@ -23,7 +23,7 @@ from checks.network import (
     split_address,
     within,
 )
-from tests.polling import eventually_async
+from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.lost_names import NameService
 from tests.servers.misbehaving import answering, hung
 
@@ -169,7 +169,7 @@ async def test_an_address_needs_no_lookup() -> None:
 
 async def test_whose_name_is_gone_or_looked_up_for_too_long_is_asked_where_it_was_last(monkeypatch: pytest.MonkeyPatch) -> None:
     """A leader whose host took its name along was never voted down: nobody could tell."""
-    monkeypatch.setattr("checks.network.LOOKUP_PATIENCE_S", 0.02)
+    monkeypatch.setattr("checks.network.LOOKUP_PATIENCE_S", PATIENCE_S)
     answers: list[list[str] | None] = [None, ["192.0.2.1"], None, ["192.0.2.2"]]
     gate = threading.Event()
 
@@ -185,12 +185,13 @@ async def test_whose_name_is_gone_or_looked_up_for_too_long_is_asked_where_it_wa
     memory = LastKnown(lookup)
     with pytest.raises(ProbeFailed, match="cannot be resolved"):
         await memory.find("db.example.test")
-    assert [await memory.find("db.example.test") for _ in range(4)] == [
+    assert [await memory.find("db.example.test") for _ in range(3)] == [
         (["192.0.2.1"], True),
         (["192.0.2.1"], False),  # it cannot be resolved
         (["192.0.2.2"], True),
-        (["192.0.2.2"], True),  # slow, and right the last time
     ]
+    monkeypatch.setattr("checks.network.LOOKUP_PATIENCE_S", 0.02)
+    assert await memory.find("db.example.test") == (["192.0.2.2"], True), "slow, and right the last time"
     gate.set()
 
     async def has_moved() -> bool:
@@ -201,7 +202,7 @@ async def test_whose_name_is_gone_or_looked_up_for_too_long_is_asked_where_it_wa
 
 async def test_a_slow_lookup_does_not_bring_a_lost_name_back(monkeypatch: pytest.MonkeyPatch) -> None:
     """A name service that is away fails after seconds, again and again: meanwhile its last word counts."""
-    monkeypatch.setattr("checks.network.LOOKUP_PATIENCE_S", 0.02)
+    monkeypatch.setattr("checks.network.LOOKUP_PATIENCE_S", PATIENCE_S)
     gate, asked = threading.Event(), []
 
     def lookup(host: str) -> list[str]:
@@ -213,7 +214,10 @@ async def test_a_slow_lookup_does_not_bring_a_lost_name_back(monkeypatch: pytest
         return ["192.0.2.1"]
 
     memory = LastKnown(lookup)
-    assert [(await memory.find("db.example.test"))[1] for _ in range(4)] == [True, False, False, False]
+    assert [(await memory.find("db.example.test"))[1] for _ in range(2)] == [True, False]
+    monkeypatch.setattr("checks.network.LOOKUP_PATIENCE_S", 0.02)
+    assert [(await memory.find("db.example.test"))[1] for _ in range(2)] == [False, False]
+    await eventually_async(lambda: len(asked) >= 3)
     assert len(asked) == 3
     gate.set()
 

@@ -11,7 +11,7 @@ from agent.decision.command import FenceService, Finished, RenewLease
 from agent.decision.lease import Position
 from agent.decision.view import Replica, ServiceState
 from agent.toolkit.errors import CoordinationError
-from tests.polling import eventually_async
+from tests.polling import PATIENCE_S, eventually_async
 from tests.unit.agent.looped import Looped, looped
 from tests.unit.agent.stage import SPEC, first_record
 
@@ -28,10 +28,11 @@ async def group() -> AsyncIterator[Looped]:
 async def test_the_session_is_asked_about_each_renew_period_and_at_once_when_a_command_failed(group: Looped) -> None:
     """Not with each reading: of those there is one for each heartbeat of each member."""
     asked, clock = group.stage.wires.session_questions, group.stage.clock
+    spec = group.stage.knowledge.group = replace(SPEC, renew_s=PATIENCE_S)  # only the test lets a period pass
     await group.loop._ensure_session()
     await group.loop._ensure_session()
     assert len(asked) == 0, "it was opened just now"
-    clock.shift_s += SPEC.renew_s
+    clock.shift_s += spec.renew_s
     await group.loop._ensure_session()
     await group.loop._ensure_session()
     assert len(asked) == 1
@@ -39,7 +40,7 @@ async def test_the_session_is_asked_about_each_renew_period_and_at_once_when_a_c
     await group.loop._ensure_session()
     assert len(asked) == 2
     group.stage.wires.session_error = CoordinationError("no answer")
-    clock.shift_s += SPEC.renew_s
+    clock.shift_s += spec.renew_s
     for _ in range(2):
         with pytest.raises(CoordinationError):
             await group.loop._ensure_session()

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from agent.toolkit.threads import QUEUE_LIMIT, LateAnswer, Ticket, Withdrawn, Worker, in_thread
-from tests.polling import eventually_async
+from tests.polling import PATIENCE_S, eventually_async
 
 
 @pytest.fixture
@@ -36,10 +36,18 @@ async def test_jobs_are_done_one_after_the_other(worker: Worker) -> None:
     assert done == list(range(20))
 
 
+def waiting_for_its_thread(worker: Worker) -> threading.Event:
+    """The caller's time begins to matter only once the job has set this."""
+    entered, post = threading.Event(), worker.post
+    worker.post = lambda job: post(job) and entered.wait(PATIENCE_S)
+    return entered
+
+
 async def test_a_late_job_that_has_not_claimed_is_stopped_and_the_next_is_never_begun(worker: Worker) -> None:
-    go, begun = threading.Event(), []
+    go, begun, entered = threading.Event(), [], waiting_for_its_thread(worker)
 
     def hang(ticket: Ticket) -> None:
+        entered.set()
         go.wait(10)
         with pytest.raises(Withdrawn):
             ticket.claim()
@@ -57,10 +65,11 @@ async def test_a_late_job_that_has_not_claimed_is_stopped_and_the_next_is_never_
 
 
 async def test_a_late_job_that_has_claimed_is_unknown(worker: Worker) -> None:
-    go = threading.Event()
+    go, entered = threading.Event(), waiting_for_its_thread(worker)
 
     def hang(ticket: Ticket) -> None:
         ticket.claim()
+        entered.set()
         go.wait(10)
 
     with pytest.raises(LateAnswer) as late:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -46,11 +46,20 @@ def run(tmp_path: Path) -> Iterator[Run]:
         yield start
 
 
+@contextmanager
+def time_stops_at(last: Moment) -> Iterator[None]:
+    """For the guard: however long a process takes to start, no deadline after `last` passes."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(guard, "moment", lambda: min(host.moment(), last))
+        yield
+
+
 def test_a_service_of_a_folder_may_run_under_a_deadline_only(watch: Guard, tmp_path: Path, run: Run) -> None:
     assert watch.register(registration(tmp_path)._replace(kind=Kind.FOLDER.value)) == Done()
-    assert isinstance(hand_over(watch, 0.5), Acknowledged)
-    pid = run()
-    watch.turn()
+    with time_stops_at(host.moment()):
+        assert isinstance(hand_over(watch, 0.5), Acknowledged)
+        pid = run()
+        watch.turn()
     assert members_of(str(tmp_path), UID) == (pid,)
     eventually(lambda: watch.turn() or not members_of(str(tmp_path), UID))
     stray = run()
@@ -65,8 +74,10 @@ def test_what_runs_already_lives_until_its_first_deadline(watch: Guard, kept: Ke
     assert list(kept.groups) == ["g"], "a watchdog that is started anew holds it"
     again = [watch.register(first), watch.register(first._replace(group="other"))]
     assert [answer.reason for answer in again if isinstance(answer, Refused)] == ["not_proven", "armed"], "it is guarded already"
-    while host.moment().raw_ns < later.raw_ns - NANOSECONDS // 10:
-        watch.turn()
+    last = Moment(later.boot_ns - NANOSECONDS // 10, later.raw_ns - NANOSECONDS // 10)
+    with time_stops_at(last):
+        while host.moment().raw_ns < last.raw_ns:
+            watch.turn()
     assert members_of(str(tmp_path), UID) == (pid,)
     eventually(lambda: watch.turn() or not members_of(str(tmp_path), UID))
 
@@ -96,10 +107,11 @@ def test_what_is_armed_goes_along_with_a_service_that_moved(watch: Guard, tmp_pa
     """A container made anew works in another place. The old one was guarded on, and the deadline killed nobody."""
     before = registration(tmp_path / "before")._replace(kind=Kind.FOLDER.value)
     assert watch.register(before) == Done()
-    assert isinstance(hand_over(watch, 0.5), Acknowledged)
-    assert watch.register(before._replace(data_dir=str(tmp_path))) == Done()
-    pid = run()
-    watch.turn()
+    with time_stops_at(host.moment()):
+        assert isinstance(hand_over(watch, 0.5), Acknowledged)
+        assert watch.register(before._replace(data_dir=str(tmp_path))) == Done()
+        pid = run()
+        watch.turn()
     assert members_of(str(tmp_path), UID) == (pid,)
     eventually(lambda: watch.turn() or not members_of(str(tmp_path), UID))
 

@@ -148,8 +148,8 @@ def fences_in_time(running: Running, data: Path, meanwhile: Callable[[], object]
     """Armed for a second, disturbed, and the service is dead within the budget after it."""
     data.mkdir(exist_ok=True)
     running.ask(Register("g", str(data), UID, BUDGET_S))
-    assert isinstance(running.arm(1.0), protocol.Acknowledged)
     deadline = time.monotonic() + 1.0
+    assert isinstance(running.arm(1.0), protocol.Acknowledged)
     with sleeper(data) as service:
         meanwhile()
         assert service.poll() is None

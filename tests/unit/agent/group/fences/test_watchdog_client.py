@@ -23,8 +23,8 @@ from agent.toolkit.instant import Instant
 from agent.toolkit.machine import boot_id
 from agent.watchdog import protocol
 from agent.watchdog.protocol import Acknowledged, Answer, Done, Greeting, HandOver, Refused, decode_request, encode
-from tests.polling import eventually_async
-from tests.servers.asked_watchdog import fence_now, reports_of
+from tests.polling import PATIENCE_S, eventually_async
+from tests.servers.asked_watchdog import TIMEOUT_S, fence_now, reports_of
 
 CLOCK = SystemClock()
 UID = os.getuid()
@@ -32,8 +32,9 @@ ROOT = Path(__file__).parents[5]
 
 
 @pytest.fixture
-def state(tmp_path: Path) -> Iterator[Path]:
+def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """A state folder whose watchdog, if one was started, ends after the test."""
+    monkeypatch.setattr(watchdog_client, "START_TIMEOUT_S", PATIENCE_S)  # an agent tries again; a test does not
     folder = tmp_path / ("s" * 110)
     folder.mkdir()
     yield folder
@@ -202,9 +203,8 @@ class LateClock(SystemClock):
 async def test_who_was_frozen_itself_waits_once_more(client: WatchdogClient, monkeypatch: pytest.MonkeyPatch) -> None:
     pid = pid_of(client)
     os.kill(pid, signal.SIGSTOP)
-    asyncio.get_running_loop().call_later(0.15, os.kill, pid, signal.SIGCONT)
+    asyncio.get_running_loop().call_later(TIMEOUT_S + 0.05, os.kill, pid, signal.SIGCONT)
     monkeypatch.setattr(client, "_clock", LateClock())
-    monkeypatch.setattr(watchdog_client, "TIMEOUT_S", 0.1)
     assert await reports_of(client) == ()
     assert client.alive
 
@@ -238,10 +238,11 @@ async def test_a_watchdog_outlives_its_agent(state: Path) -> None:
 import asyncio, os
 from pathlib import Path
 from agent.toolkit.clock import SystemClock
-from agent.group.fences.watchdog_client import WatchdogClient
+from agent.group.fences import watchdog_client
+watchdog_client.START_TIMEOUT_S = {PATIENCE_S}
 async def main():
     clock = SystemClock()
-    client = WatchdogClient(Path({str(state)!r}), clock)
+    client = watchdog_client.WatchdogClient(Path({str(state)!r}), clock)
     await client.connect(spawn=True)
     await client.register("g", Path("/nowhere/data"), 1, 0.5)
     await client.hand_over("g", 1, clock.now().after(60), "n", 1)
@@ -262,6 +263,13 @@ async def test_a_watchdog_that_cannot_start_is_told_with_its_last_words(state: P
     state.chmod(0o777)
     monkeypatch.setattr(watchdog_client, "START_TIMEOUT_S", 0.5)
     client = WatchdogClient(state, CLOCK)
+    start = client._start
+
+    def start_and_see_it_end() -> None:
+        start()
+        os.waitid(os.P_PID, client._child, os.WEXITED | os.WNOWAIT)
+
+    monkeypatch.setattr(client, "_start", start_and_see_it_end)
     with pytest.raises(
         WatchdogError, match=r"no watchdog answers in .*; its last words: quorate watchdog: the state folder .* could kill here$"
     ):

@@ -145,6 +145,8 @@ async def test_it_is_fenced_whatever_it_does(service: Service) -> None:
 async def test_stopped_cleanly_it_says_where_it_ended(service: Service) -> None:
     await service.start(GUARD)
     await service.promote(None, (), GUARD)
+    if isinstance(service, ServiceAdapter) and service._container is not None:
+        await eventually_async(lambda: len(service._pids()) == 2, what="its trap is set")
     assert await service.stop(GUARD) is not None
     assert await state(service) is ServiceState.DOWN
 

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import os
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -22,8 +25,10 @@ from agent.watchdog.deadline import Kind
 from agent.watchdog.places import pids_of
 from agent.watchdog.protocol import Acknowledged, Done, Register
 from tests.guards import GUARD
+from tests.plugins.left_out import does_not_apply
 from tests.polling import PATIENCE_S, eventually, eventually_async
 from tests.servers.docker import DockerServer
+from tests.servers.freezing import freeze
 from tests.servers.watchdog_process import Running
 
 pytestmark = pytest.mark.slow
@@ -83,6 +88,7 @@ async def test_it_leads_is_stopped_by_its_signal_and_killed_after_its_grace(dock
     await service.promote(None, (), GUARD)
     assert (await read(service)).state is ServiceState.PRIMARY
     assert (service.guarded_as, state_of(docker)) == (Kind.CGROUP, "running 0")
+    await eventually_async(lambda: len(service._pids()) == 2, what="its trap is set")
     assert await service.stop(GUARD) == NOWHERE
     assert state_of(docker) == "exited 0"
     docker.create("job", PATIENT)
@@ -108,6 +114,28 @@ async def test_a_fence_kills_it_at_once_paused_or_not_and_without_docker(docker:
         assert time.monotonic() - began_s < PATIENCE_S, before
         assert service.main_pid() is None, before
         assert (await read(service)).state is ServiceState.DOWN
+
+
+async def test_while_docker_has_not_heard_of_its_end_it_is_down_and_can_lead_again(docker: DockerServer, make: Make) -> None:
+    if (containerd := docker.own_containerd) is None:
+        does_not_apply("the engine uses this machine's containerd")
+    docker.create("job", PATIENT)
+    service = make()
+    await service.promote(None, (), GUARD)
+    first = Path(f"/proc/{docker.tell('inspect', '--format={{.State.Pid}}', 'job')}")
+    freeze(containerd)
+    try:
+        await service.fence(GUARD)
+        await eventually_async(lambda: not first.exists())
+        assert state_of(docker) == "running 0"
+        await service._container.ask()  # type: ignore[union-attr]  # a look would not wait for the answer
+        seen = await read(service)
+        assert (seen.state, seen.unwell) == (ServiceState.DOWN, "")
+        asyncio.get_running_loop().call_later(0.3, os.kill, containerd, signal.SIGCONT)
+        await service.promote(None, (), GUARD)
+    finally:
+        os.kill(containerd, signal.SIGCONT)
+    assert await is_in(service, ServiceState.PRIMARY)
 
 
 async def test_a_daemon_that_hangs_or_is_away_proves_nothing(docker: DockerServer, make: Make) -> None:
@@ -174,7 +202,8 @@ async def test_one_that_is_made_anew_is_found_and_guarded(docker: DockerServer, 
     docker.tell("start", "job")
     await eventually_async(lambda: is_in(service, ServiceState.PRIMARY))
     await service.fence(GUARD)
-    assert state_of(docker) == "exited 137"
+    assert service.main_pid() is None
+    await eventually_async(lambda: state_of(docker) == "exited 137")
 
 
 async def test_what_runs_everywhere_is_started_and_lives_on(docker: DockerServer, make: Make) -> None:

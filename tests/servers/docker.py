@@ -65,6 +65,12 @@ class DockerServer(OneProcess):
         with contextlib.suppress(subprocess.CalledProcessError):
             self.tell("rm", "--force", name)
 
+    @property
+    def own_containerd(self) -> int | None:
+        """The pid of what tells it of a container's end; None: it uses the machine's."""
+        file = self.directory / "exec" / "containerd" / "containerd.pid"
+        return int(file.read_text(encoding="ascii")) if file.exists() else None
+
     def kill(self) -> None:
         """End it with all of its containers: without them it ends at once, and takes its helpers along."""
         if self._process is not None and self._process.poll() is None:

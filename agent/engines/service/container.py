@@ -46,6 +46,8 @@ class ServiceContainer:
         """Why two containers count as this service."""
         self._elsewhere = ""
         """Why the kernel does not show its processes here. Only a new agent forgets that."""
+        self._shown = ""
+        """The identity of the last container whose processes the kernel has shown here: without any, that one has ended."""
 
     # ------------------------------------------------------------------ facts
 
@@ -127,6 +129,8 @@ class ServiceContainer:
         await self.ask()
         if self.fault:
             raise ActionError(self.fault)
+        if self._has_ended_unnoticed():
+            await self.engine.stop(self.name, timeout_s)  # it returns when the engine has heard of the end; before that it starts nothing
         await self.engine.start(self.name, timeout_s)
         await self.ask()
         if self.fault:  # only now it shows where its processes are
@@ -157,7 +161,9 @@ class ServiceContainer:
         """Have the link point to the container's group; one that still holds processes of another container is not let go."""
         here = self._link.readlink() if self._link.is_symlink() else None
         wanted = group_of_process(seen.pid, seen.identity) if seen.has_processes else None
-        if seen.has_processes and wanted is None and await self._still_runs(seen):
+        if wanted is not None:
+            self._shown = seen.identity
+        elif seen.has_processes and seen.identity != self._shown and await self._still_runs(seen):
             self._elsewhere = (
                 f"docker runs container {self.name} where this host does not show its processes (another host, or a control group of the "
                 "agent's own), so that no watchdog could end it: run agent, watchdog and docker on one host"
@@ -174,6 +180,11 @@ class ServiceContainer:
             fresh.unlink(missing_ok=True)
             fresh.symlink_to(wanted)
             fresh.replace(self._link)
+
+    def _has_ended_unnoticed(self) -> bool:
+        """Whether the engine's last word names a process that is gone: it hears of an end later than the kernel."""
+        seen = self._seen
+        return seen is not None and seen.has_processes and seen.identity == self._shown and not pids_of(self.place)
 
     async def _still_runs(self, seen: Container) -> bool:
         """Whether it is the same process still: one that has just ended shows nowhere, either."""

@@ -367,12 +367,13 @@ async def test_wait_sleeps_through_changes_of_other_folders(connect_client: Conn
     waiter, writer = await connect_client(), await connect_client()
     await put(writer, KEY)
     before = await waiter.read("pg/", TIMEOUT_S)
-    waiting = await begin_wait(waiter, "pg/", before.index, 0.5)
-    loop = asyncio.get_running_loop()
-    started = loop.time()
+    waiting = await begin_wait(waiter, "pg/", before.index)
     await put(writer, "redis/key")
-    assert await waiting == before
-    assert loop.time() - started > 0.2, "it woke for a change of another folder"
+    done, _ = await asyncio.wait({waiting}, timeout=0.3)
+    assert not done, "it woke for a change of another folder"
+    assert await waiter.read("pg/", TIMEOUT_S) == before
+    await put(writer, KEY, b"2")
+    assert (await waiting).entries[KEY].value == b"2"
 
 
 async def test_wait_sees_a_change_that_was_made_between_reading_and_waiting(connect_client: Connect) -> None:

@@ -27,7 +27,7 @@ from actions.postgres.replication import Follow, StopReceiving
 from tests.polling import eventually_async, holds_async
 from tests.servers.freezing import freeze
 from tests.servers.postgres import oldest_and_newest
-from tests.servers.postgres_member import Crash, Member, crash_at, member, new_server, standby_of
+from tests.servers.postgres_member import Crash, Member, crash_at, hurry, member, new_server, standby_of
 
 VERSIONS = oldest_and_newest()
 STEPS = ["set_sync_names", "place_history", "promote", "seal"]
@@ -233,11 +233,13 @@ async def test_a_promotion_that_is_late_is_undone(one_pair: Pair) -> None:
     b = one_pair.b
     await stopped_receiving(b)
     freeze(int(b.server.psql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")))
-    hasty = b.with_settings(promote_timeout_s=0.7)
+    action = promote(b)
+    promoting = asyncio.create_task(action.apply(b.guard))
+    await eventually_async(lambda: action._requested or promoting.done())
+    hurry(action, 0.7)
     with pytest.raises(ActionTimeout, match="replay of what it had received"):
-        await promote(hasty).apply(hasty.guard)
+        await promoting
     assert processes_of(b.server.data_dir) == ()
-    await hasty.session.drop()
 
 
 async def test_a_promotion_with_much_to_replay_takes_its_time() -> None:

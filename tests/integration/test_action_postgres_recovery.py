@@ -21,7 +21,7 @@ from actions.postgres.promotion import Promote
 from actions.postgres.recovery import LOCK, NOTE, must_recover_alone
 from tests.polling import eventually_async
 from tests.servers.postgres import PostgresServer, oldest_and_newest
-from tests.servers.postgres_member import Crash, Member, crash_at, member, new_server
+from tests.servers.postgres_member import Crash, Member, crash_at, hurry, member, new_server
 
 VERSIONS = oldest_and_newest()
 
@@ -87,12 +87,15 @@ async def comes_back(node: Member) -> None:
 
 
 @asynccontextmanager
-async def frozen_alone(node: Member) -> AsyncIterator[asyncio.Future[object]]:
-    """A start whose single user is frozen in the middle: so a long replay looks."""
-    starting = asyncio.ensure_future(Start(node.instance, node.session).apply(node.guard))
+async def frozen_alone(node: Member, then_s: float | None = None) -> AsyncIterator[asyncio.Future[object]]:
+    """A start whose single user is frozen in the middle: so a long replay looks. `then_s`: the time that is left to it."""
+    start = Start(node.instance, node.session)
+    starting = asyncio.ensure_future(start.apply(node.guard))
     await eventually_async(lambda: processes_of(node.server.data_dir) and is_sealed(node.server.data_dir))
     node.server.signal_all(signal.SIGSTOP)
     assert node.steps == ["start", "recover_alone"]
+    if then_s is not None:
+        hurry(start, then_s)
     yield starting
     starting.cancel()
     await asyncio.wait({starting})
@@ -135,8 +138,7 @@ async def test_a_fence_ends_it_and_the_next_start_begins_again(busy: Member) -> 
 
 
 async def test_a_long_replay_outlasts_the_start_that_began_it(busy: Member) -> None:
-    hasty = busy.with_settings(start_timeout_s=1.0)
-    async with frozen_alone(hasty) as starting:
+    async with frozen_alone(busy, 1.0) as starting:
         with pytest.raises(ActionTimeout, match="goes on recovering"):
             await starting
         assert is_sealed(busy.server.data_dir)

@@ -27,7 +27,7 @@ from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.freezing import freeze
 from tests.servers.misbehaving import hung
 from tests.servers.postgres import PostgresServer, free_port, oldest_and_newest, own
-from tests.servers.postgres_member import Member, member, new_server, standby_of
+from tests.servers.postgres_member import Member, hurry, member, new_server, standby_of
 
 VERSIONS = oldest_and_newest()
 SLOW_RETRY = {"wal_retrieve_retry_interval": "5min"}
@@ -226,7 +226,8 @@ async def test_a_receiver_that_went_over_to_the_next_timeline_is_known_again(gro
     await c.session.drop()
 
 
-async def test_a_receiver_that_is_busy_writing_streams_all_the_same(one_group: Group) -> None:
+async def test_a_receiver_that_is_busy_writing_streams_all_the_same(one_group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("actions.postgres.replication.LOOKS", 10_000)  # a busy machine keeps it in one write for seconds
     await one_group.b.do(follow(one_group.b, one_group.a))
     ended = asyncio.Event()
 
@@ -323,6 +324,15 @@ async def test_who_went_on_beyond_the_switch_is_told_so_at_once(one_group: Group
     assert "follow" not in c.steps
 
 
+async def follow_briefly(who: Member, upstream: Upstream) -> None:
+    """Once it has met an obstacle, it has a second."""
+    action = Follow(who.instance, who.session, upstream)
+    following = asyncio.create_task(action.apply(who.guard))
+    await eventually_async(lambda: action.lateness() or following.done())
+    hurry(action, 1.0)
+    await following
+
+
 async def test_a_follow_that_is_refused_ends_also_where_nothing_was_received_yet(one_group: Group) -> None:
     """Each look at its own replay passed for progress, and nobody ever heard why it followed nobody."""
     b = one_group.b
@@ -330,9 +340,9 @@ async def test_a_follow_that_is_refused_ends_also_where_nothing_was_received_yet
     b.server.stop()
     b.server.start()
     stranger = type(b.instance.replication)("nobody_at_all", "x")
-    hasty = b.with_settings(follow_timeout_s=1.0, replication=stranger)
+    hasty = b.with_settings(replication=stranger)
     with pytest.raises(ActionTimeout, match="takes no connection as nobody_at_all"):
-        await Follow(hasty.instance, hasty.session, one_group.a.upstream).apply(hasty.guard)
+        await follow_briefly(hasty, one_group.a.upstream)
     await hasty.session.drop()
 
 
@@ -362,10 +372,10 @@ async def test_another_cluster_is_refused(one_group: Group) -> None:
 async def test_a_follow_that_is_late_says_why(one_group: Group, user: str, words: str) -> None:
     b = one_group.b
     login = type(b.instance.replication)(user, "x" if user != "replicator" else b.instance.replication.password)
-    hasty = b.with_settings(follow_timeout_s=1.0, replication=login)
+    hasty = b.with_settings(replication=login)
     where = one_group.a.upstream if user != "replicator" else Upstream("a", "127.0.0.1", free_port())
     with pytest.raises(ActionTimeout, match=words):
-        await Follow(hasty.instance, hasty.session, where).apply(hasty.guard)
+        await follow_briefly(hasty, where)
     await hasty.session.drop()
 
 

@@ -210,8 +210,7 @@ async def test_a_snapshot_that_fails_is_told_and_stops_writes(alone: RedisServer
 async def test_a_server_that_loads_is_not_ready_and_says_so(binary: Path) -> None:
     with RedisServer(binary) as server:
         server.start()
-        for number in range(300):
-            server.do("SET", f"k{number}", "x" * 10)
+        server.do("EVAL", "for i = 1, 20000 do redis.call('SET', 'k' .. i, 'xxxxxxxxxx') end", "0")
         server.do("SAVE")
         server.kill()
         server.settings |= {"key-load-delay": "10000", "loading-process-events-interval-bytes": "1024"}

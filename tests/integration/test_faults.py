@@ -43,7 +43,9 @@ async def test_promotion_by_hand_is_ended_at_once_and_mended(postgres_bin: Path)
     """Outside the promise (nobody can keep a superuser from it), so two may write for a moment; the watchdog ends it."""
     async with running_group(ClusterOptions(bin_dir=postgres_bin)) as group:
         victim = group.others[0]
-        group.cluster.servers[victim].psql("SELECT pg_promote(false)")
-        await eventually_async(lambda: not group.cluster.servers[victim].processes(), 5, "the watchdog has fenced it")
+        server = group.cluster.servers[victim]
+        before = set(server.processes())
+        server.psql("SELECT pg_promote(false)")
+        await eventually_async(lambda: before.isdisjoint(server.processes()), 5, "the watchdog has fenced it")
         assert await group.whole() == group.leader
         assert group.sampler.overlap_s() < limit_s(1.0)

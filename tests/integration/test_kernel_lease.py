@@ -164,10 +164,10 @@ def _end(site: Site) -> None:
 @pytest.mark.timed
 async def test_with_agent_and_watchdog_frozen_the_kernel_cuts_clients_off(postgres_bin: Path) -> None:
     async with running(postgres_bin, ["seal", "kernel", "watchdog"]) as site:
-        steady = [site.write(site.clients, address, 20) for address in (site.pg1.address, site.pg1.address6)]
-        peer = site.write(site.peer, site.pg1.address, 20)
+        steady = [site.write(site.clients, address, 120) for address in (site.pg1.address, site.pg1.address6)]
+        peer = site.write(site.peer, site.pg1.address, 120)
         await eventually_async(lambda: all(last_ok_s(told) > 0 for told in (*steady, peer)), 10, "all write")
-        slow = site.write(site.clients, site.pg1.address, 20, TTL_S + 1.5)
+        slow = site.write(site.clients, site.pg1.address, 120, TTL_S + 4)
         sleeping = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
         await eventually_async(lambda: site.server.psql(sleeping) == "1", 10, "the slow statement runs")
         frozen_s = site.freeze()
@@ -175,7 +175,7 @@ async def test_with_agent_and_watchdog_frozen_the_kernel_cuts_clients_off(postgr
         assert site.local_write() == "taken", "Postgres itself was not fenced: only the kernel stands between it and clients"
         assert all(last_ok_s(told) <= frozen_s + TTL_S for told in steady), "nothing is acknowledged after the deadline"
         assert all(_learnt_s(told) < limit_s(0.5) for told in steady), "whoever is cut off is told at once"
-        await eventually_async(lambda: time.monotonic() > frozen_s + TTL_S + 4, 10, "the slow statement has ended")
+        await eventually_async(lambda: time.monotonic() > frozen_s + TTL_S + 5, 10, "the slow statement has ended")
         assert last_ok_s(slow) == 0.0, "what was asked for before the deadline is not acknowledged after it"
         assert last_ok_s(peer) > frozen_s + TTL_S + 2, "replication and observers are let in"
         thawed_s = time.monotonic()

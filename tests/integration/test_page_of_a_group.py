@@ -112,11 +112,11 @@ async def group(redis_binary: Path, tmp_path: Path, shop: asyncio.Server) -> Asy
     tokens = tmp_path / "tokens.yaml"
     tokens.write_text(f"tokens: [{{name: anna, roles: [operator], token: {TOKEN}}}]", encoding="utf-8")
     tokens.chmod(0o600)
-    steady = {"lease": {"ttl": "5s", "renew": "1s", "fence_budget": "500ms"}}  # nobody else takes over because the machine is busy
+
     port = shop.sockets[0].getsockname()[1]
     check = {"type": "tcp", "address": f"127.0.0.1:{port}", "level": "liveness", "every": "1s", "rise": 1, "fall": 1}
     sections = {"api": {"tokens_file": str(tokens)}, "checks": {"shop": check}}
-    async with running_redis_group(redis_binary, tmp_path, keys=steady, sections=sections) as running:
+    async with running_redis_group(redis_binary, tmp_path, sections=sections) as running:
         yield running
 
 

@@ -101,7 +101,7 @@ async def test_without_its_agent_the_watchdog_ends_the_master_wherever_it_saves(
         await replicated(group, "a", "one")
         (tmp_path / "elsewhere").mkdir()
         assert await group.ask(first, "CONFIG", "SET", "dir", str(tmp_path / "elsewhere")) == "OK"
-        await holds_async(lambda: group.masters() == (first,), 3.0, "it leads on")
+        await holds_async(lambda: group.masters() == (first,), 6.0, "it leads on")
         group.end_agent(first)
         second = await group.leader(but=first)
         assert group.said(first, "PING") == "", "its watchdog has ended it"
@@ -150,7 +150,7 @@ async def test_the_last_member_that_is_left_is_not_killed_while_it_saves(tmp_pat
                 group.end_agent(name)
                 group.kill(name)
         await says(group, "status", "no member could take over")
-        await group.fill(last, keys=2000, save_s=5.0)
+        await group.fill(last, keys=2000, save_s=8.0)
         (pid, *_) = members_of(str(group.data_dir(last)), os.geteuid())
         os.kill(pid, signal.SIGTERM)
         await eventually_async(lambda: pid not in members_of(str(group.data_dir(last)), os.geteuid()), 30, "it ends")

@@ -209,6 +209,7 @@ async def test_sentinels_that_are_gone_take_nothing_away_and_refuse_a_switchover
         await holds_async(lambda: scene.wire.holders == ["n0"], 3, "longer than `hold`")
         assert "no replica" not in str(scene.loops["eye"].status().blocking)
         assert not scene.loops["eye"].status().failover_possible
+        await eventually_async(lambda: "NOQUORUM" in (scene.redis.sentinels[0].said("SENTINEL", "CKQUORUM", MASTER) or ""))
         refusals = "refuses a failover: NOQUORUM|nobody can tell who is to be relieved"  # the second once `hold` is over
         with pytest.raises(CoordinationRefused, match=refusals):
             await scene.loops["eye"].submit(IntentKind.SWITCHOVER, None, "me", "")
@@ -222,7 +223,7 @@ async def test_behind_a_silence_that_could_hide_a_failover_the_wire_falls(binary
         for sentinel in scene.redis.sentinels[1:]:
             sentinel.freeze()
         await eventually_async(lambda: scene.wire.holders == [], 10, "it falls by its lifetime")
-        assert scene.loops["n0"].verdict.situation is SentinelSituation.UNHEARD
+        await scene.is_in(SentinelSituation.UNHEARD)
         assert not scene.loops["n0"].serves().leader
 
 

@@ -130,22 +130,23 @@ def test_without_an_announcement_it_would_not(tools: tuple[Hand, Hand, Host], vi
 @BOTH
 def test_it_vanishes_when_nobody_renews_it(tools: tuple[Hand, Hand, Host], vip: str) -> None:
     one, _, client = tools
-    assert one.do("raise 1.2") == "done"
     began = time.monotonic()
+    assert one.do("raise 4.2") == "done"
     one.process.send_signal(signal.SIGSTOP)
     assert is_reached(client, vip)
     eventually(lambda: not one.has_it(), 5, "the kernel took it away")
-    assert time.monotonic() - began >= 1.2
+    assert time.monotonic() - began >= 4.2
     assert not is_reached(client, vip)
 
 
 @BOTH
 def test_renewed_it_stays_and_a_vanished_one_is_not_brought_back(tools: tuple[Hand, Hand, Host], vip: str) -> None:
     one, _, _ = tools
-    assert one.do("raise 1") == "done"
-    end = time.monotonic() + 2.5
+    assert one.do("raise 3") == "done"
+    end = time.monotonic() + 5
     while time.monotonic() < end:
-        assert one.do("renew 1") == "renewed"
+        assert one.do("renew 3") == "renewed"
+        time.sleep(0.1)
     assert one.has_it()
     eventually(lambda: not one.has_it(), 5)
     assert one.do("renew 1") == "gone"

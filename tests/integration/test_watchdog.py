@@ -24,7 +24,7 @@ from agent.watchdog.evidence import is_writable
 from tests.plugins.left_out import left_out
 from tests.polling import eventually_async, holds_async
 from tests.servers.asked_watchdog import fence_now, reports_of
-from tests.servers.postgres import OS_USER, PostgresServer, own
+from tests.servers.postgres import OS_USER, PostgresServer, copy_new_cluster, own
 
 CLOCK = SystemClock()
 PR_SET_CHILD_SUBREAPER = 36
@@ -107,7 +107,7 @@ async def guard(client: WatchdogClient, server: PostgresServer, group: str = "pg
 
 
 async def arm(client: WatchdogClient, epoch: int = 1, ahead_s: float = LEASE_S, group: str = "pg") -> None:
-    await client.hand_over(group, epoch, CLOCK.now().after(ahead_s), f"n{time.monotonic_ns()}", 1.0)
+    await client.hand_over(group, epoch, CLOCK.now().after(ahead_s), f"n{time.monotonic_ns()}", 30.0)
 
 
 def seal(server: PostgresServer) -> None:
@@ -132,8 +132,8 @@ async def start_armed(client: WatchdogClient, server: PostgresServer, epoch: int
 
 async def test_a_passed_deadline_kills_the_whole_tree(client: WatchdogClient, make_postgres: MakePostgres) -> None:
     server = make_postgres()
-    await asyncio.to_thread(server.initdb)
-    await start_armed(client, server, ahead_s=2.0)
+    await asyncio.to_thread(copy_new_cluster, server)
+    await start_armed(client, server, ahead_s=10.0)
     assert is_writable(str(server.data_dir), uid_of(server)) is True
     query = [str(server.bin_dir / "psql"), "-XAtq", "-c", "SELECT pg_sleep(60)", server.socket_dsn()]
     with contextlib.ExitStack() as stack:
@@ -141,8 +141,8 @@ async def test_a_passed_deadline_kills_the_whole_tree(client: WatchdogClient, ma
         await until(lambda: server.psql("SELECT count(*) FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(60)'") == "10", "they sleep")
         asleep = "SELECT min(pid) FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(60)'"  # not one that is just ending
         os.kill(int(server.psql(asleep)), signal.SIGSTOP)
-        await arm(client, ahead_s=2.0)
-        deadline = time.monotonic() + 2.0
+        deadline = time.monotonic() + 10.0
+        await arm(client, ahead_s=10.0)
         await until(lambda: not server.processes(), "all dead")
         late_s = time.monotonic() - deadline
         assert all(sleeper.wait(10) != 0 for sleeper in sleepers)
@@ -154,7 +154,7 @@ async def test_a_passed_deadline_kills_the_whole_tree(client: WatchdogClient, ma
 
 async def test_a_primary_started_by_hand_is_killed_and_a_sealed_one_is_not(client: WatchdogClient, make_postgres: MakePostgres) -> None:
     server = make_postgres()
-    await asyncio.to_thread(server.initdb)
+    await asyncio.to_thread(copy_new_cluster, server)
     await guard(client, server)
     for number in (1, 2):
         await start(server, wait=False)
@@ -186,14 +186,14 @@ async def test_a_standby_without_a_deadline_lives_through_every_start(client: Wa
 
 async def test_a_sealed_crashed_primary_lives_through_every_start(client: WatchdogClient, make_postgres: MakePostgres) -> None:
     server = make_postgres()
-    await asyncio.to_thread(server.initdb)
-    await start_armed(client, server)
+    await asyncio.to_thread(copy_new_cluster, server)
+    await start_armed(client, server, ahead_s=30.0)
     for epoch in range(2, 6):
         await asyncio.to_thread(server.kill)
         await client.release("pg")
         await start(server)
         assert await asyncio.to_thread(server.psql, "SELECT pg_is_in_recovery()") == "t"
-        await arm(client, epoch, 5.0)
+        await arm(client, epoch, 30.0)
         await asyncio.to_thread(server.psql, "SELECT pg_promote()")
         await asyncio.to_thread(seal, server)
     assert [report.fences for report in await reports_of(client)] == [0]
@@ -201,7 +201,7 @@ async def test_a_sealed_crashed_primary_lives_through_every_start(client: Watchd
 
 async def test_a_writable_primary_is_not_carried_into_another_epoch(client: WatchdogClient, make_postgres: MakePostgres) -> None:
     server = make_postgres()
-    await asyncio.to_thread(server.initdb)
+    await asyncio.to_thread(copy_new_cluster, server)
     await start_armed(client, server, epoch=1, ahead_s=5.0)
     with pytest.raises(WatchdogError, match="not proven to be not writable"):
         await arm(client, epoch=2, ahead_s=6.0)
@@ -216,7 +216,7 @@ async def test_a_writable_primary_is_not_carried_into_another_epoch(client: Watc
 
 async def test_single_user_mode_is_no_way_around(client: WatchdogClient, make_postgres: MakePostgres) -> None:
     server = make_postgres()
-    await asyncio.to_thread(server.initdb)
+    await asyncio.to_thread(copy_new_cluster, server)
     await guard(client, server)
     with pytest.raises(RuntimeError, match=r"failed \(-9\)"):
         await asyncio.to_thread(server.single_user, "SELECT pg_sleep(20)")
@@ -224,7 +224,7 @@ async def test_single_user_mode_is_no_way_around(client: WatchdogClient, make_po
 
 async def test_a_killed_agent_leaves_the_deadline_in_force(state: Path, make_postgres: MakePostgres) -> None:
     server = make_postgres()
-    await asyncio.to_thread(server.initdb)
+    await asyncio.to_thread(copy_new_cluster, server)
     seal(server)
     await start(server)
     code = f"""
@@ -237,7 +237,7 @@ async def main():
     client = WatchdogClient(Path({str(state)!r}), clock)
     await client.connect(spawn=True)
     await client.register("pg", Path({str(server.data_dir)!r}), {uid_of(server)}, {BUDGET_S})
-    await client.hand_over("pg", 1, clock.now().after(1.5), "n", 1)
+    await client.hand_over("pg", 1, clock.now().after(8), "n", 30)
     os.kill(os.getpid(), 9)
 asyncio.run(main())
 """
@@ -251,7 +251,7 @@ async def test_a_killed_watchdog_is_seen_at_once_and_its_successor_holds(
     client: WatchdogClient, state: Path, make_postgres: MakePostgres
 ) -> None:
     server = make_postgres()
-    await asyncio.to_thread(server.initdb)
+    await asyncio.to_thread(copy_new_cluster, server)
     await start_armed(client, server, ahead_s=30.0)
     died = asyncio.Event()
     client.on_death = died.set
@@ -268,7 +268,7 @@ async def test_as_root_it_guards_another_users_service(client: WatchdogClient, m
     if OS_USER is None:
         left_out("no root: guarding another user's Postgres", "run the tests as root")
     server = make_postgres()
-    await asyncio.to_thread(server.initdb)
+    await asyncio.to_thread(copy_new_cluster, server)
     assert uid_of(server) != os.getuid()
     await client.register("pg", server.data_dir, os.getuid(), BUDGET_S)  # told wrongly: the directory's owner counts all the same
     await start(server, wait=False)

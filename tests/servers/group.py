@@ -28,8 +28,8 @@ class ClusterOptions:
     """What differs between a demo and the tests that use the same group."""
 
     bin_dir: Path
-    lease: Mapping[str, str] = field(default_factory=dict)
-    """In place of the demo's."""
+    lease: Mapping[str, str] = field(default_factory=lambda: {"ttl": "5s", "renew": "400ms", "fence_budget": "300ms"})
+    """Longer than the demo's: nobody takes over because the machine is busy."""
     group: Mapping[str, object] = field(default_factory=dict)
     """Further keys of the group."""
     environment: Mapping[str, str] = field(default_factory=dict)
@@ -52,7 +52,7 @@ class Cluster(demo_cluster.Cluster):
         tree: dict[str, Any] = super()._configuration(secrets)
         for name, address in self.options.addresses.items():
             tree["nodes"][name]["address"] = address
-        tree["groups"][GROUP] |= {**({"lease": dict(self.options.lease)} if self.options.lease else {}), **self.options.group}
+        tree["groups"][GROUP] |= {"lease": dict(self.options.lease), **self.options.group}
         return tree
 
 

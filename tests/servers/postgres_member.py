@@ -117,6 +117,12 @@ async def member(server: PostgresServer, node: str, *, config_inside: bool = Fal
         await session.drop()
 
 
+def hurry(action: PostgresAction[Any], within_s: float) -> None:
+    """From now on it has so much time. A short timeout from its beginning could run out before it gets to what a test is about."""
+    action.timeout_s = within_s
+    action.goes_on()
+
+
 class Crash(BaseException):
     """What a test throws where an agent would be killed."""
 

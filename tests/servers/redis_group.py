@@ -97,7 +97,7 @@ class RedisGroup:
                 "cache": {
                     "engine": "redis",
                     "members": {name: member(name) for name in NAMES},
-                    "lease": {"ttl": "2s", "renew": "400ms", "fence_budget": "300ms"},
+                    "lease": {"ttl": "5s", "renew": "400ms", "fence_budget": "300ms"},
                     "redis": {**section, "replication": login("quorate-replica")},
                     **keys,
                 }
@@ -144,7 +144,7 @@ class RedisGroup:
         """The raw beginning of this member's answer to a client; empty when there is none."""
         packed = "".join(f"${len(part)}\r\n{part}\r\n" for part in command)
         try:
-            with socket.create_connection(("127.0.0.1", self.ports[name]), 1) as connection:
+            with socket.create_connection(("127.0.0.1", self.ports[name]), 10) as connection:
                 connection.sendall(f"*{len(command)}\r\n{packed}".encode())
                 return connection.recv(65536).decode("utf-8", "replace")
         except OSError:

@@ -17,7 +17,8 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import NANOSECONDS
 
 EVERY_S = 0.02
-TIMEOUT_S = 0.2
+TIMEOUT_S = 10.0
+"""A slow write is no refusal: it would end a span, and could hide an overlap."""
 
 
 @dataclass(slots=True)

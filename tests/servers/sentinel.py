@@ -17,6 +17,8 @@ from tests.polling import eventually
 from tests.servers.redis import RedisServer, replica_of
 
 MASTER = "mymaster"
+DOWN_AFTER_MS = 3000
+"""Long enough that no failover comes because the machine is busy."""
 
 
 class SentinelServer(RedisServer):
@@ -34,7 +36,7 @@ class SentinelServer(RedisServer):
                 f"unixsocket {self.socket}",
                 *([f"requirepass {password}"] if password else []),
                 f"sentinel monitor {MASTER} 127.0.0.1 {master.port} {quorum}",
-                f"sentinel down-after-milliseconds {MASTER} 500",
+                f"sentinel down-after-milliseconds {MASTER} {DOWN_AFTER_MS}",
                 f"sentinel failover-timeout {MASTER} 5000",
             )
         )

@@ -109,9 +109,12 @@ async def _run(cluster: Cluster, *, watch: bool, output: str) -> DemoResult:
 
 async def _fail_over(cluster: Cluster, leader: str, writer: Writer, timeline: Timeline) -> DemoResult:
     say("… a client writes a row each 20 ms")
+    deadline_s = writer.now_s() + FAILOVER_TIMEOUT_S
+    while not writer.ledger.acknowledged:
+        if writer.now_s() > deadline_s:
+            raise DemoFailed("the client could not write a single row before the kill")
+        await asyncio.sleep(0.02)
     await asyncio.sleep(WARM_UP_S)
-    if not writer.ledger.acknowledged:
-        raise DemoFailed("the client could not write a single row before the kill")
     before = len(writer.ledger.acknowledged)
     first_s = min(writer.ledger.acknowledged.values())
     timeline.killed_s = killed_s = writer.now_s()

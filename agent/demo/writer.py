@@ -15,8 +15,10 @@ import psycopg
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import NANOSECONDS
 
-CONNECT_TIMEOUT_S = 0.5
+CONNECT_TIMEOUT_S = 5.0
+"""For up to three logins. A killed server refuses at once; a shorter time would only lengthen the outage on a busy machine."""
 STATEMENT_TIMEOUT_S = 2.0
+READ_BACK_TIMEOUT_S = 60.0
 TABLE = "quorate_demo"
 
 
@@ -83,9 +85,10 @@ class Writer:
 
     async def missing(self) -> tuple[int, ...]:
         """Acknowledged rows that are not there, read back by id from whoever takes writes now."""
-        async with asyncio.timeout(10):
+        acknowledged = set(self.ledger.acknowledged)  # the writer goes on, and what it adds from now on the query may not see
+        async with asyncio.timeout(READ_BACK_TIMEOUT_S):
             connection = await psycopg.AsyncConnection.connect(self._conninfo, autocommit=True)
             async with connection:
                 cursor = await connection.execute(f"SELECT id FROM {TABLE}")  # noqa: S608 - a constant name
                 there = {int(str(row[0])) for row in await cursor.fetchall()}
-        return tuple(sorted(set(self.ledger.acknowledged) - there))
+        return tuple(sorted(acknowledged - there))

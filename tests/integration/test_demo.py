@@ -13,6 +13,6 @@ def test_make_demo_shows_a_failover_without_a_lost_row() -> None:
     assert "\n$ make demo " in (ROOT / "README.md").read_text(encoding="utf-8")
     command = ["env", "-u", "MAKEFLAGS", "-u", "MAKELEVEL", "make", "demo", "ARGS=--output json"]  # a make that is no part of `make test`
     done = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == 0, done.stderr + done.stdout
     told = json.loads(done.stdout)
     assert (told["lost"], told["rejoined"], [step["step"] for step in told["steps"]][:2]) == (0, True, ["detected", "fenced"])

@@ -11,6 +11,7 @@ from agent.demo.throwaway_postgres import free_port
 from agent.demo.writer import Ledger, Writer
 from agent.toolkit.clock import SystemClock
 from tests.polling import eventually_async
+from tests.servers.postgres import PostgresServer
 
 
 def ledger(*times: float) -> Ledger:
@@ -52,6 +53,21 @@ async def test_a_server_that_says_nothing_is_given_up_in_time(monkeypatch: pytes
         writer.stop()
         async with asyncio.timeout(60):
             await writing
+
+
+async def test_a_row_that_comes_while_they_are_read_back_is_not_lost(postgres: PostgresServer) -> None:
+    postgres.psql("CREATE TABLE rows (id bigint PRIMARY KEY)")
+    postgres.psql("CREATE VIEW quorate_demo AS SELECT id FROM rows WHERE (SELECT pg_sleep(1)::text) = ''")  # a slow reading
+    writer = Writer(postgres.socket_dsn(), 0.02, SystemClock())
+    writing = asyncio.create_task(writer.run())
+    try:
+        await eventually_async(lambda: writer.ledger.acknowledged)
+        assert await writer.missing() == ()
+        postgres.psql("DELETE FROM rows")
+        assert min(writer.ledger.acknowledged) in await writer.missing()
+    finally:
+        writer.stop()
+        await writing
 
 
 class Still:

@@ -75,7 +75,7 @@ def run(
     """Run it whole. `keep`: the lab stays up afterwards until it is set; `logs`: where all logs are copied. Raises LabFailed."""
     if untimed:
         scenario = scenario.model_copy(update={"expect": scenario.expect.untimed})
-    with Lab(scenario, say, untimed=untimed) as lab:
+    with Lab(scenario, say, in_memory=untimed, untimed=untimed) as lab:
         try:
             lab.start()
             zero_ns = now_ns()

@@ -74,7 +74,7 @@ def run(
 ) -> Outcome:
     """Run it whole. `keep`: the lab stays up afterwards until it is set; `logs`: where all logs are copied. Raises LabFailed."""
     if untimed:
-        scenario = scenario.model_copy(update={"expect": scenario.expect.untimed})
+        scenario = scenario.untimed
     with Lab(scenario, say, in_memory=untimed, untimed=untimed) as lab:
         try:
             lab.start()

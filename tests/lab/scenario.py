@@ -17,6 +17,7 @@ from agent.configuration.document import Problem, UnreadableDocument, dotted, re
 from agent.configuration.section import Name
 from agent.configuration.validation import Section as Place
 from agent.configuration.validation import validate
+from agent.toolkit.units import parse_duration_s
 from tests.lab.engines import ENGINES
 from tests.lab.steps import ROLES, SELECTORS, Disk, End, Fault, Moment, Part, Role, Selector, Step, judge, names_of, written
 
@@ -25,6 +26,8 @@ FOLLOWERS = "follows_leader"
 MOST_HOSTS = 9
 TAIL_S = 10.0
 """After the last step, unless the file says when it is over."""
+PATIENT_TTL_S = 5.0
+"""The default. On a busy machine an agent stands still for two seconds now and then, and a shorter lease rightly runs out."""
 
 
 class BadScenario(Exception):
@@ -133,6 +136,19 @@ class Scenario(Part):
         """By their times; one that has none stays behind the step that it stands below."""
         times = accumulate(self.steps, lambda before, step: step.at if "at" in step.model_fields_set else before, initial=0.0)
         return tuple(step for _, step in sorted(zip(list(times)[1:], self.steps, strict=True), key=lambda pair: pair[0]))
+
+    @property
+    def untimed(self) -> Scenario:
+        """For a busy machine: no duration is judged, and a short lease is stretched, and with it the times of the steps."""
+        lease = self.group.get("lease")
+        if not isinstance(lease, dict) or "ttl" not in lease:
+            return self.model_copy(update={"expect": self.expect.untimed})
+        factor = max(1.0, PATIENT_TTL_S / parse_duration_s(lease["ttl"]))
+        longer = {key: f"{parse_duration_s(lease[key]) * factor * 1000:.0f}ms" for key in ("ttl", "renew", "fence_budget") if key in lease}
+        steps = tuple(step.model_copy(update={"at": step.at * factor}) if step.at else step for step in self.steps)
+        until = self.until * factor if isinstance(self.until, float) else self.until
+        group = self.group | {"lease": lease | longer}
+        return self.model_copy(update={"expect": self.expect.untimed, "group": group, "steps": steps, "until": until})
 
     @property
     def small_disks(self) -> frozenset[Disk]:

@@ -282,11 +282,19 @@ def test_what_does_not_hold_is_one_sentence(changes: dict[str, object], expect: 
 
 def test_untimed_a_late_change_is_fine_and_none_or_two_primaries_are_not() -> None:
     timed = parse("expect: {outage_s_max: 2, fenced_after_s_max: 3, writable_overlap_s_max: 0}", "x")
-    untimed = timed.model_copy(update={"expect": timed.expect.untimed})
+    untimed = timed.untimed
     late = replace(GOOD, outage_s=99.0, fenced_after_s=99.0)
     assert len(judge(timed, late)) == 2
     assert judge(untimed, late) == []
     assert len(judge(untimed, replace(late, fenced_after_s=None, writable_overlap_s=0.001))) == 2
+
+
+def test_untimed_a_short_lease_is_stretched_and_the_steps_keep_their_order() -> None:
+    steps = "[{at: 2s, fault: consul_down}, {after: whole, fault: heal}, {at: 1s, fault: heal}]"
+    slow = parse(f"{{group: {{lease: {{ttl: 2s, renew: 400ms, failsafe: false}}}}, steps: {steps}, until: 4s}}", "x").untimed
+    assert slow.group == {"lease": {"ttl": "5000ms", "renew": "1000ms", "failsafe": False}}
+    assert ([step.at for step in slow.ordered_steps], slow.until) == ([2.5, 5.0, 0.0], 10.0)
+    assert parse("{group: {lease: {ttl: 8s}}, until: 4s}", "x").untimed.until == 4.0
 
 
 def test_what_holds_and_what_is_not_asked_is_silent() -> None:

@@ -2,7 +2,8 @@
 
     python -m tests.simulation.tally [--runs 50000] [--seed 0] [--jobs J]
 
-It goes in portions, and each clean one makes the row longer: an interrupted night keeps what it has. Exit code: as `quorate simulate`.
+It goes in portions, and each clean one makes the row longer: an interrupted night keeps what it has, and a run that begins at
+the seed after the row's last goes on with it. Exit code: as `quorate simulate`.
 """
 
 from __future__ import annotations
@@ -72,7 +73,8 @@ class Row:
 def main() -> int:
     """Run them all, and note each portion that is whole and clean; the exit code."""
     arguments = _arguments()
-    row, first, end = None, arguments.seed, arguments.seed + arguments.runs
+    first, end = arguments.seed, arguments.seed + arguments.runs
+    row = next((noted for noted in rows() if (noted.version, noted.end) == (__version__, first)), None)
     while first < end:
         code, answer = _run(first, min(PORTION, end - first), arguments.jobs, with_mutants=row is None)
         if answer is None:

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
+
+import pytest
 
 from tests.simulation import tally
 
@@ -36,6 +39,20 @@ def test_a_later_portion_makes_the_row_longer() -> None:
     assert str(both) == "| 9.9.9 | 50-159 | 110 | 0 | 4 | 0.1 / 12.0 / 30.5 s | 1 of 2, the slowest after 7 |"
     text = tally.with_row(tally.PAGE.read_text(encoding="utf-8"), ROW)
     assert tally.with_row(text, both) == text.replace(str(ROW), str(both))
+
+
+@pytest.mark.parametrize(("seed", "seeds"), [(150, (50, 200)), (151, (151, 100))])
+def test_a_run_that_begins_where_the_row_ends_goes_on_with_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int, seeds: tuple[int, int]
+) -> None:
+    page = tmp_path / "page.md"
+    page.write_text(f"{tally.BEGIN}\n{ROW}\n{tally.END}\n")
+    for name, value in {"ROOT": tmp_path, "PAGE": page, "__version__": ROW.version}.items():
+        monkeypatch.setattr(tally, name, value)
+    monkeypatch.setattr(tally, "_run", lambda first, *_, **__: (0, ANSWER | {"seed": first}))
+    monkeypatch.setattr("sys.argv", ["tally", "--runs", "100", "--seed", str(seed)])
+    assert tally.main() == 0
+    assert [(row.first, row.runs) for row in tally.rows()] == [seeds]
 
 
 def test_a_version_has_one_row() -> None:

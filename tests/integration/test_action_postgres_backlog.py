@@ -1,0 +1,140 @@
+"""What a standby has and has not, on real servers: WAL that it has not replayed, and WAL that is gone."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+
+import psycopg
+import pytest
+
+from actions.base import ActionError, ActionStranded
+from actions.postgres.instance import parse_lsn
+from actions.postgres.lifecycle import Start
+from actions.postgres.promotion import Promote
+from actions.postgres.replication import sends_wal_from
+from actions.postgres.session import upstream_connection
+from tests.integration.test_action_postgres_replication import (
+    VERSIONS,
+    Group,
+    follow,
+    make_group,
+    stop_receiving,
+)
+from tests.polling import eventually_async
+from tests.servers.postgres import PostgresServer
+from tests.servers.postgres_member import Member, member, new_server, standby_of
+
+BACKLOG = {"shared_buffers": "128MB", "max_wal_size": "4GB", "checkpoint_timeout": "30min"}
+
+
+@pytest.fixture
+async def one_group() -> AsyncIterator[Group]:
+    """Of one version only."""
+    async with AsyncExitStack() as stack:
+        yield await make_group(stack, VERSIONS[0])
+
+
+async def test_a_standby_that_has_not_replayed_its_own_wal_yet_is_not_taken_for_one_behind() -> None:
+    """Right after a start it names the place that its replay has come to. It followed a leader that it was ahead of, which acknowledged a
+    commit by its word "flushed": the row was nowhere else."""
+    async with AsyncExitStack() as stack:
+        a = stack.enter_context(new_server(VERSIONS[0], settings=BACKLOG))
+        a.start()
+        standbys = [stack.enter_context(standby_of(a, node, settings=BACKLOG)) for node in ("b", "c")]
+        a.wait_streaming(2)
+        b, c = [await stack.enter_async_context(member(server, node)) for server, node in zip(standbys, ("b", "c"), strict=True)]
+        a.psql("CREATE TABLE t (i int, x text, y float)")
+        a.psql("CREATE INDEX ON t (x)")
+        await eventually_async(lambda: c.server.psql("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1")
+        c.server.psql("SELECT pg_wal_replay_pause()")
+        await asyncio.to_thread(a.psql, "INSERT INTO t SELECT i, md5(i::text), random() FROM generate_series(1, 100000) i")
+        a.psql("SELECT pg_switch_wal()")
+        a.psql("INSERT INTO t VALUES (0, 'x', 0)")
+        await until_received(b, a)
+        await b.do(stop_receiving(b))
+        a.psql("INSERT INTO t SELECT i, 'late', 0 FROM generate_series(1, 3000) i")
+        await until_received(c, a)
+        c.server.kill()
+        a.kill()
+        await b.do(Promote(b.instance, b.session, sync_names=("c",)))
+        await c.do(Start(c.instance, c.session))
+        with pytest.raises(ActionError, match="it has to rewind"):
+            await follow(c, b).apply(c.guard)
+        assert b.server.psql("SELECT count(*) FROM pg_stat_replication") == "0"
+
+
+async def until_received(each: Member, primary: PostgresServer) -> None:
+    written = parse_lsn(primary.psql("SELECT pg_current_wal_lsn()"))
+    await eventually_async(lambda: parse_lsn(each.server.psql("SELECT pg_last_wal_receive_lsn()") or "0/0") >= written)
+
+
+async def test_a_standby_does_not_follow_one_that_it_is_ahead_of(one_group: Group) -> None:
+    """That one is elected and not yet promoted: on one timeline still, nothing in their histories differs."""
+    a, b, c = one_group.a, one_group.b, one_group.c
+    await b.do(stop_receiving(b))
+    a.server.psql("INSERT INTO t SELECT generate_series(1, 1000)")
+    await until_received(c, a.server)
+    a.server.kill()
+    with pytest.raises(ActionError, match=r"b is at 0/\w+, behind this one at 0/\w+"):
+        await follow(c, b).apply(c.guard)
+
+
+@pytest.mark.parametrize("change", ["DROP TABLE t", "DELETE FROM t; VACUUM t"])
+@pytest.mark.parametrize("version", VERSIONS[-1:])
+async def test_a_report_on_a_standby_does_not_hold_its_final_position_up(version: str, change: str) -> None:
+    """What it reads is dropped or vacuumed away in replay; Postgres would wait for it for max_standby_streaming_delay."""
+    async with AsyncExitStack() as stack:
+        a = stack.enter_context(new_server(version))
+        a.start()
+        server = stack.enter_context(standby_of(a, "b", settings={"max_standby_streaming_delay": "-1"}))
+        a.wait_streaming(1)
+        a.psql("CREATE TABLE t AS SELECT 1 AS i")
+        b = await stack.enter_async_context(member(server, "b"))
+        await eventually_async(lambda: server.psql("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1")
+        report = await psycopg.AsyncConnection.connect(server.socket_dsn())
+        await report.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        await report.execute("SELECT * FROM t")
+        idle = await psycopg.AsyncConnection.connect(server.socket_dsn(), autocommit=True)
+        for statement in change.split("; "):
+            a.psql(statement)
+        await until_received(b, a)
+        a.kill()
+        await b.do(stop_receiving(b))
+        await idle.execute("SELECT 1")  # who holds nothing up is left alone
+        with pytest.raises(psycopg.OperationalError):
+            await report.execute("SELECT 1")
+        await report.close()
+        await idle.close()
+
+
+@pytest.mark.parametrize("version", VERSIONS[-1:])
+async def test_a_standby_whose_next_wal_is_gone_says_so(version: str) -> None:
+    """Its host was off during a failover, so that the new leader kept nothing for it."""
+    async with AsyncExitStack() as stack:
+        small = {"wal_keep_size": "0", "min_wal_size": "32MB", "max_wal_size": "32MB"}
+        server = stack.enter_context(new_server(version, settings=small))
+        server.start()
+        a = await stack.enter_async_context(member(server, "a"))
+        c = await stack.enter_async_context(member(stack.enter_context(standby_of(server, "c", settings=small)), "c"))
+        server.wait_streaming(1)
+        c.server.stop()
+        server.psql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active")
+        server.psql("CREATE TABLE w (i int)")
+        for _ in range(8):
+            server.psql("INSERT INTO w VALUES (1)")
+            server.psql("SELECT pg_switch_wal()")
+        server.psql("CHECKPOINT")
+        server.psql("CHECKPOINT")
+        await c.do(Start(c.instance, c.session))
+        with pytest.raises(ActionStranded, match="a no longer has the WAL after 0/"):
+            await follow(c, a).apply(c.guard)
+
+
+async def test_wal_that_is_there_is_sent(one_group: Group) -> None:
+    b = one_group.b
+    written = parse_lsn(one_group.a.server.psql("SELECT pg_current_wal_lsn()"))
+    for lsn in (written - written % (16 << 20), written):
+        async with upstream_connection(b.instance, one_group.a.upstream, b.instance.replication, 2.0, replication=True) as connection:
+            assert await sends_wal_from(connection, 1, lsn)

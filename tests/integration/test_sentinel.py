@@ -23,6 +23,7 @@ from agent.decision.event_kind import EventKind
 from agent.decision.situation import SentinelSituation
 from agent.decision.view import IntentKind
 from agent.engines.parts import follow_sentinel
+from agent.engines.sentinel import watch
 from agent.engines.sentinel.loop import SentinelLoop
 from agent.followers.hooks import HookSpec
 from agent.group.disk.remembered import Remembered
@@ -30,7 +31,7 @@ from agent.group.disk.state_folder import StateFolder, Writer
 from agent.reporting.events import EventLog
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationRefused
-from tests.polling import eventually_async, holds_async
+from tests.polling import PATIENCE_S, eventually_async, holds_async
 from tests.servers.redis import RedisServer
 from tests.servers.sentinel import MASTER, SentinelGroup
 
@@ -44,7 +45,7 @@ groups:
     engine: sentinel
     members: {{n0: {{port: {0}}}, n1: {{port: {1}}}, n2: {{port: {2}}}}}
     witnesses: [eye]
-    sentinel: {{sentinels: {sentinels}, every: 200ms, hold: 2s}}
+    sentinel: {{sentinels: {sentinels}, every: 500ms, hold: 5s}}
 """
 
 
@@ -118,6 +119,12 @@ class Scene:
         await eventually_async(lambda: {loop.status().leader for loop in self.loops.values()} == {leader}, 20, f"all follow {leader}")
 
 
+@pytest.fixture(autouse=True)
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Four nodes share this process, and a busy machine: a Sentinel that is slow is not yet silent."""
+    monkeypatch.setattr(watch, "TIMEOUT_S", PATIENCE_S)
+
+
 @pytest.fixture(scope="session")
 def binary() -> Path:
     from tests.plugins.left_out import require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
@@ -186,6 +193,7 @@ async def test_an_operators_switchover_is_handed_to_sentinel_and_hooks_are_told(
     async with played(binary, tmp_path, hooks=hooks) as scene:
         eye = scene.loops["eye"]
         await scene.is_in(SentinelSituation.AGREED, "eye")
+        await eventually_async(lambda: said.exists() and "n0 elected 0" in said.read_text())
         for refused in (eye.submit(IntentKind.PAUSE, None, "me", "x"), eye.submit(IntentKind.SWITCHOVER, "n1", "me", "x")):
             with pytest.raises(CoordinationRefused, match="Sentinel"):
                 await refused
@@ -206,7 +214,7 @@ async def test_sentinels_that_are_gone_take_nothing_away_and_refuse_a_switchover
         for sentinel in scene.redis.sentinels[1:]:
             sentinel.kill()
         await scene.is_in(SentinelSituation.UNHEARD, "eye")
-        await holds_async(lambda: scene.wire.holders == ["n0"], 3, "longer than `hold`")
+        await holds_async(lambda: scene.wire.holders == ["n0"], 6, "longer than `hold`")
         assert "no replica" not in str(scene.loops["eye"].status().blocking)
         assert not scene.loops["eye"].status().failover_possible
         await eventually_async(lambda: "NOQUORUM" in (scene.redis.sentinels[0].said("SENTINEL", "CKQUORUM", MASTER) or ""))
@@ -217,7 +225,10 @@ async def test_sentinels_that_are_gone_take_nothing_away_and_refuse_a_switchover
         await scene.is_in(SentinelSituation.AGREED, "eye")
 
 
-async def test_behind_a_silence_that_could_hide_a_failover_the_wire_falls(binary: Path, tmp_path: Path) -> None:
+async def test_behind_a_silence_that_could_hide_a_failover_the_wire_falls(
+    binary: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.undo()
     async with played(binary, tmp_path) as scene:
         await scene.is_in(SentinelSituation.AGREED, "n0")
         for sentinel in scene.redis.sentinels[1:]:
@@ -225,6 +236,11 @@ async def test_behind_a_silence_that_could_hide_a_failover_the_wire_falls(binary
         await eventually_async(lambda: scene.wire.holders == [], 10, "it falls by its lifetime")
         await scene.is_in(SentinelSituation.UNHEARD)
         assert not scene.loops["n0"].serves().leader
+        await eventually_async(lambda: scene.loops["n0"].verdict.choice is None)
+        for sentinel in scene.redis.sentinels[1:]:
+            sentinel.thaw()
+        await eventually_async(lambda: scene.wire.holders == ["n0"], 10, "it comes back")
+        assert len(scene.told(EventKind.LEADER_CHANGED)) == len(scene.loops), "each told of the master once: it is the same one"
 
 
 async def test_a_sentinel_that_names_another_master_is_told_of_and_outvoted(binary: Path, tmp_path: Path) -> None:

@@ -80,6 +80,8 @@ class SentinelLoop:
         self.verdict = self._judged(None)
         self._routes: tuple[VipView, ...] = ()
         self._signposts: tuple[SignpostView, ...] = ()
+        self._told_master = ""
+        """Its address. The same one after a silence is no change."""
         self._news: tuple[str, Instant] | None = None
         """Where the master went, and when the first Sentinel said so."""
         self._orders: dict[str, _Order] = {}
@@ -138,7 +140,8 @@ class SentinelLoop:
         after = self.verdict
         if after.situation is not before.situation:
             self._note(EventKind.SITUATION_CHANGED, f"{before.situation.value} -> {after.situation.value}: {after.sentence}")
-        if after.choice is not None and (before.choice is None or before.choice.address != after.choice.address):
+        if after.choice is not None and after.choice.address != self._told_master:
+            self._told_master = after.choice.address
             who = after.leader or "no member"
             self._note(EventKind.LEADER_CHANGED, f"Sentinel's master is {after.choice.address}: {who}")
         self._settle_orders()

@@ -356,6 +356,7 @@ async def test_wait_wakes_for_a_change_of_another_client(connect_client: Connect
 
 
 async def test_wait_wakes_for_a_change_of_its_own_client(coordinator: Coordinator) -> None:
+    await put(coordinator, "pg/stays")  # in Consul any change may end the wait for an empty folder
     before = await coordinator.read("pg/", TIMEOUT_S)
     waiting = await begin_wait(coordinator, "pg/", before.index)
     await put(coordinator, KEY)
@@ -396,6 +397,7 @@ async def test_several_waits_wake_together(connect_client: Connect) -> None:
 async def test_wait_wakes_for_another_process(coordinator: Coordinator, start_client: StartClient) -> None:
     child = await start_client("set", KEY)
     assert await line_from(child) == "ready"
+    await put(coordinator, "pg/stays")
     before = await coordinator.read("pg/", TIMEOUT_S)
     waiting = await begin_wait(coordinator, "pg/", before.index)
     assert child.stdin is not None

@@ -146,7 +146,6 @@ def test_renewed_it_stays_and_a_vanished_one_is_not_brought_back(tools: tuple[Ha
     end = time.monotonic() + 5
     while time.monotonic() < end:
         assert one.do("renew 3") == "renewed"
-        time.sleep(0.1)
     assert one.has_it()
     eventually(lambda: not one.has_it(), 5)
     assert one.do("renew 1") == "gone"

@@ -45,7 +45,7 @@ def test_a_later_portion_makes_the_row_longer() -> None:
 def test_a_run_that_begins_where_the_row_ends_goes_on_with_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int, seeds: tuple[int, int]
 ) -> None:
-    page = tmp_path / "page.md"
+    page = tmp_path / "page"
     page.write_text(f"{tally.BEGIN}\n{ROW}\n{tally.END}\n")
     for name, value in {"ROOT": tmp_path, "PAGE": page, "__version__": ROW.version}.items():
         monkeypatch.setattr(tally, name, value)

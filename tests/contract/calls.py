@@ -35,9 +35,9 @@ async def entry_of(coordinator: Coordinator, key: str) -> Entry:
     return (await coordinator.read(key, TIMEOUT_S)).entries[key]
 
 
-async def begin_wait(coordinator: Coordinator, folder: str, index: int, timeout_s: float = 60) -> asyncio.Task[Snapshot]:
+async def begin_wait(coordinator: Coordinator, folder: str, index: int) -> asyncio.Task[Snapshot]:
     """A wait that is under way: its first look at the store is over when those readings are."""
-    task = asyncio.create_task(coordinator.wait(folder, index, timeout_s))
+    task = asyncio.create_task(coordinator.wait(folder, index, 60))
     for _ in range(3):
         await coordinator.read(folder, TIMEOUT_S)
     assert not task.done()

@@ -175,7 +175,7 @@ async def test_with_agent_and_watchdog_frozen_the_kernel_cuts_clients_off(postgr
         assert site.local_write() == "taken", "Postgres itself was not fenced: only the kernel stands between it and clients"
         assert all(last_ok_s(told) <= frozen_s + TTL_S for told in steady), "nothing is acknowledged after the deadline"
         assert all(_learnt_s(told) < limit_s(0.5) for told in steady), "whoever is cut off is told at once"
-        await eventually_async(lambda: time.monotonic() > frozen_s + TTL_S + 5, 10, "the slow statement has ended")
+        await eventually_async(lambda: time.monotonic() > frozen_s + TTL_S + 6.5, 10, "the slow statement has ended")
         assert last_ok_s(slow) == 0.0, "what was asked for before the deadline is not acknowledged after it"
         assert last_ok_s(peer) > frozen_s + TTL_S + 2, "replication and observers are let in"
         thawed_s = time.monotonic()

@@ -20,7 +20,7 @@ ALONE_S = 8.0
 
 
 async def test_agents_that_are_installed_one_by_one_leave_the_running_primary_alone(postgres_bin: Path) -> None:
-    cluster = Cluster(ClusterOptions(postgres_bin))
+    cluster = Cluster(ClusterOptions(postgres_bin, {"ttl": "2s", "renew": "400ms", "fence_budget": "300ms"}))  # ALONE_S outlasts it
     try:
         await cluster.prepare()
         first = cluster.servers[MEMBERS[0]]

@@ -105,6 +105,7 @@ async def test_without_its_agent_the_watchdog_ends_the_master_wherever_it_saves(
         group.end_agent(first)
         second = await group.leader(but=first)
         assert group.said(first, "PING") == "", "its watchdog has ended it"
+        assert not members_of(str(group.data_dir(first)), os.geteuid())
         assert "one" in group.said(second, "GET", "a")
 
 

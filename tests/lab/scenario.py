@@ -17,7 +17,7 @@ from agent.configuration.document import Problem, UnreadableDocument, dotted, re
 from agent.configuration.section import Name
 from agent.configuration.validation import Section as Place
 from agent.configuration.validation import validate
-from agent.toolkit.units import parse_duration_s
+from agent.toolkit.units import format_duration, parse_duration_s
 from tests.lab.engines import ENGINES
 from tests.lab.steps import ROLES, SELECTORS, Disk, End, Fault, Moment, Part, Role, Selector, Step, judge, names_of, written
 
@@ -141,10 +141,13 @@ class Scenario(Part):
     def untimed(self) -> Scenario:
         """For a busy machine: no duration is judged, and a short lease is stretched, and with it the times of the steps."""
         lease = self.group.get("lease")
-        if not isinstance(lease, dict) or "ttl" not in lease:
+        lease = lease if isinstance(lease, dict) else {}
+        try:
+            times_s = {key: parse_duration_s(lease[key]) for key in ("ttl", "renew", "fence_budget") if key in lease}
+            factor = max(1.0, PATIENT_TTL_S / times_s["ttl"])
+        except (KeyError, ValueError, ZeroDivisionError):  # the default, or what quorate refuses in its own words
             return self.model_copy(update={"expect": self.expect.untimed})
-        factor = max(1.0, PATIENT_TTL_S / parse_duration_s(lease["ttl"]))
-        longer = {key: f"{parse_duration_s(lease[key]) * factor * 1000:.0f}ms" for key in ("ttl", "renew", "fence_budget") if key in lease}
+        longer = {key: format_duration(seconds * factor) for key, seconds in times_s.items()}
         steps = tuple(step.model_copy(update={"at": step.at * factor}) if step.at else step for step in self.steps)
         until = self.until * factor if isinstance(self.until, float) else self.until
         group = self.group | {"lease": lease | longer}

@@ -292,9 +292,10 @@ def test_untimed_a_late_change_is_fine_and_none_or_two_primaries_are_not() -> No
 def test_untimed_a_short_lease_is_stretched_and_the_steps_keep_their_order() -> None:
     steps = "[{at: 2s, fault: consul_down}, {after: whole, fault: heal}, {at: 1s, fault: heal}]"
     slow = parse(f"{{group: {{lease: {{ttl: 2s, renew: 400ms, failsafe: false}}}}, steps: {steps}, until: 4s}}", "x").untimed
-    assert slow.group == {"lease": {"ttl": "5000ms", "renew": "1000ms", "failsafe": False}}
+    assert slow.group == {"lease": {"ttl": "5s", "renew": "1s", "failsafe": False}}
     assert ([step.at for step in slow.ordered_steps], slow.until) == ([2.5, 5.0, 0.0], 10.0)
     assert parse("{group: {lease: {ttl: 8s}}, until: 4s}", "x").untimed.until == 4.0
+    assert parse("{group: {lease: {ttl: 2}}}", "x").untimed.group == {"lease": {"ttl": 2}}, "quorate itself says what is wrong"
 
 
 def test_what_holds_and_what_is_not_asked_is_silent() -> None:

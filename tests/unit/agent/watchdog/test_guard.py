@@ -7,13 +7,13 @@ import struct
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
 
 from agent.watchdog import evidence, guard, host, process
-from agent.watchdog.deadline import NANOSECONDS, Deadline, Target
+from agent.watchdog.deadline import NANOSECONDS, Deadline, Moment, Target
 from agent.watchdog.guard import Guard
 from agent.watchdog.process import members_of, title_of
 from agent.watchdog.protocol import (
@@ -88,6 +88,14 @@ def run() -> Iterator[Run]:
 
 def registration(data: Path, group: str = "g", budget_s: float = 0.5) -> Register:
     return Register(group, str(data), UID, budget_s)
+
+
+@contextmanager
+def time_stops_at(last: Moment) -> Iterator[None]:
+    """For the guard: however long a process takes to start, no deadline after `last` passes."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(guard, "moment", lambda: min(host.moment(), last))
+        yield
 
 
 def hand_over(watch: Guard, ahead_s: float, epoch: int = 1, group: str = "g") -> Answer:
@@ -193,8 +201,7 @@ def test_a_service_that_cannot_be_judged_is_neither_armed_nor_fenced(watch: Guar
 
 def test_a_pause_keeps_the_hold_off_until_it_is_armed_again(watch: Guard, data: Path, run: Run) -> None:
     watch.register(registration(data))
-    with pytest.MonkeyPatch.context() as patch:  # the pause comes before the deadline, however long a process takes to start
-        patch.setattr(guard, "moment", lambda now=host.moment(): now)  # noqa: B008 - this very moment
+    with time_stops_at(host.moment()):
         hand_over(watch, 0.2)
         in_production(data, run(data))
         assert watch.suspend(Suspend("g", 2)) == Refused("not_armed", "nothing is armed in this epoch")

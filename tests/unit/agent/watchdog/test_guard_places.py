@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -16,7 +16,7 @@ from agent.watchdog.guard import Guard
 from agent.watchdog.process import members_of
 from agent.watchdog.protocol import Acknowledged, Done, Refused, Register, Release
 from tests.polling import eventually
-from tests.unit.agent.watchdog.test_guard import Kept, hand_over, registration
+from tests.unit.agent.watchdog.test_guard import Kept, hand_over, registration, time_stops_at
 
 UID = os.getuid()
 Run = Callable[[], int]
@@ -44,14 +44,6 @@ def run(tmp_path: Path) -> Iterator[Run]:
             return child.pid
 
         yield start
-
-
-@contextmanager
-def time_stops_at(last: Moment) -> Iterator[None]:
-    """For the guard: however long a process takes to start, no deadline after `last` passes."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(guard, "moment", lambda: min(host.moment(), last))
-        yield
 
 
 def test_a_service_of_a_folder_may_run_under_a_deadline_only(watch: Guard, tmp_path: Path, run: Run) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from agent.decision.command import StopService
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseState
 from agent.simulation.consul import Fate
@@ -58,6 +59,21 @@ def refuse_the_first_record(stage: Stage) -> Moves:
     yield from stage.somebody_leads("the first record was lost, and nobody leads")
 
 
+def crash_as_it_is_stopped(stage: Stage) -> Moves:
+    """Its watchdog guards it on trial. Then it forms the group as a standby, and in `sync` nobody else can lead."""
+    primary = stage.world.hosts[stage.world.plan.runs_before or ""]
+
+    def is_being_stopped() -> bool:
+        flights = () if primary.life is None else primary.life.knowledge.in_flight.values()
+        return any(isinstance(flight.command, StopService) for flight in flights)
+
+    stage.gate(lambda request: writes_lease(request, primary), Fate(is_dropped=True))
+    yield from stage.until(is_being_stopped, 30.0)
+    primary.kill_service("it crashed")
+    yield from stage.until(lambda: stage.record is not None, 30.0)
+    yield from stage.somebody_leads("the primary crashed as it was stopped, and nobody leads")
+
+
 def _with_a_primary(seed: int) -> Plan:
     return _in(Durability.SYNC if seed % 2 else Durability.ASYNC)(seed)
 
@@ -79,4 +95,11 @@ SCHEDULES: tuple[Directed, ...] = (
         "formed-and-gone", "Who forms the group around itself dies as it does.", "late", die_as_the_group_is_formed, _in(Durability.ASYNC)
     ),
     Directed("first-record-lost", "The first record never arrives.", "late", refuse_the_first_record, _with_a_primary),
+    Directed(
+        "crashed-on-trial",
+        "The first record never arrives, and the primary crashes as it is stopped.",
+        "late",
+        crash_as_it_is_stopped,
+        _in(Durability.SYNC),
+    ),
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
@@ -60,7 +61,7 @@ class Invariants:
         self._world = world
         self._safe: set[int] = set()
         """Every write that a client was told is safe."""
-        self._height = (0, 0)
+        self._height: tuple[int, float] = (0, 0)
         self._timelines: dict[int, tuple[str, int]] = {}
         """Who took each, in which epoch."""
         self._beats: dict[str, float] = {}
@@ -181,8 +182,8 @@ class Invariants:
             return
         self._paused_holder = record.holder if record.paused else ""
         height = (record.epoch, record.sequence)
-        if previous is None and not self._is_remembered():
-            self._height = (0, 0)
+        if previous is None:
+            self._height = min(self._height, (self._remembered_epoch(), math.inf))
         is_made_anew = previous is None and height == self._height  # after its key was deleted: its nonce is another one
         if height <= self._height and not is_made_anew:
             wrote = f"epoch {record.epoch}, sequence {record.sequence}"
@@ -194,10 +195,10 @@ class Invariants:
             if previous.holder != record.holder and previous.state is LeaseState.HELD:
                 self._has_votes(commit, previous, record)
 
-    def _is_remembered(self) -> bool:
-        """Whether any node's disk knows of a lease. Where all have forgotten and the key is gone, the group is a new one."""
+    def _remembered_epoch(self) -> int:
+        """The highest on any node's disk. Once the key is gone, nobody can stay above an epoch that all have forgotten."""
         disks = [host.disk for host in self._world.voters]
-        return any(disk.height.epoch or (disk.state is not None and disk.state.highest.epoch) for disk in disks)
+        return max(max(disk.height.epoch, 0 if disk.state is None else disk.state.highest.epoch) for disk in disks)
 
     def _has_votes(self, commit: Commit, previous: LeaseRecord, record: LeaseRecord) -> None:
         """The transaction checks that the votes stand. Whether voters live is judged when it is sent: it can be committed much later."""

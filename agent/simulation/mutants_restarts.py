@@ -13,7 +13,9 @@ from agent.group.tools import GroupTools
 from agent.simulation.bending import everywhere, member
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_service import row
+from agent.simulation.watchdog import HostWatchdog
 from agent.toolkit.instant import has_passed
+from agent.watchdog.deadline import Deadline, GroupState, Refusal, Target
 
 
 def an_adopted_deadline_settles() -> AbstractContextManager[None]:
@@ -53,6 +55,18 @@ def nobody_guards_what_runs() -> AbstractContextManager[None]:
     return member(GroupTools, "guard_as_it_runs", guard_as_it_runs)
 
 
+def a_trial_never_ends() -> AbstractContextManager[None]:
+    real = HostWatchdog.register
+
+    def register(watchdog: HostWatchdog, target: Target, first: Deadline | None) -> GroupState | Refusal:
+        was_on_trial = watchdog._is_on_trial
+        result = real(watchdog, target, first)
+        watchdog._is_on_trial |= was_on_trial
+        return result
+
+    return member(HostWatchdog, "register", register)
+
+
 def all_are_stopped_first() -> AbstractContextManager[None]:
     return everywhere(succession.runs_already, lambda _: False)
 
@@ -72,6 +86,14 @@ MUTANTS: tuple[Mutant, ...] = (
         "single-writer",
         nobody_guards_what_runs,
         "formed-and-gone",
+    ),
+    Mutant(
+        "left-after-its-trial",
+        "The watchdog forgets a service that was on trial, although its agent has registered it for good since.",
+        "late",
+        "progress-after-heal",
+        a_trial_never_ends,
+        "crashed-on-trial",
     ),
     Mutant(
         "stopped-to-be-formed",

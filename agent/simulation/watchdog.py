@@ -52,7 +52,7 @@ class HostWatchdog:
         self._world.after(RESTART_S, lambda: self.start() if self.number == number and self._host.is_up else None)
 
     def start(self) -> None:
-        self.is_alive = True
+        self.is_alive, self._is_on_trial = True, False
         if self.state is not None:
             self.state = GroupState(self.state.target)
             self._look_later()
@@ -72,7 +72,7 @@ class HostWatchdog:
         """The host was off."""
         self.number += 1
         self.is_alive, self.is_frozen, self._fencing = True, False, False
-        self.acknowledged = None
+        self.acknowledged, self._is_on_trial = None, False
         if self.state is not None:
             self.state = GroupState(self.state.target)
 
@@ -151,6 +151,7 @@ class HostWatchdog:
                 self.acknowledged = Instant(*first.at)
                 self._wait_for_deadline()
             return result
+        self._is_on_trial = False
         if self.state is None:
             self.state = GroupState(target)
             self._look_later()

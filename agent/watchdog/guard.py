@@ -90,8 +90,10 @@ class Guard:
         first = Deadline(request.epoch, Moment(request.boot_ns, request.raw_ns), request.nonce) if request.epoch else None
         if watch is not None and first is not None:
             return _refused(Refusal.NOT_PROVEN)
-        if watch is not None and watch.state.target == target:
-            return Done()
+        if watch is not None:
+            watch.is_on_trial = False  # its agent counts on this registration: no release may undo it
+            if watch.state.target == target:
+                return Done()
         if not may_kill(target):
             return _refused(Refusal.CANNOT_KILL)
         others = [name for name, other in self._watches.items() if name != request.group and _same_place(other.state.target, target)]

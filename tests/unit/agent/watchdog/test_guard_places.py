@@ -86,6 +86,15 @@ def test_what_ran_already_and_got_no_lease_is_left_as_it_ran(watch: Guard, kept:
     assert members_of(str(tmp_path), UID) == (pid,)
 
 
+def test_a_trial_ends_when_the_service_is_registered_for_good(watch: Guard, kept: Kept, tmp_path: Path) -> None:
+    """It stopped before it got a lease. Its agent counts on the registration, and does not send it again."""
+    now, for_good = host.moment(), registration(tmp_path)._replace(kind=Kind.FOLDER.value)
+    first = for_good._replace(epoch=1, boot_ns=now.boot_ns + 600 * NANOSECONDS, raw_ns=now.raw_ns + 600 * NANOSECONDS, nonce="n")
+    assert (watch.register(first), watch.register(for_good), watch.release(Release("g"))) == (Done(), Done(), Done())
+    assert list(kept.groups) == ["g"]
+    assert isinstance(hand_over(watch, 2), Acknowledged)
+
+
 def test_one_that_may_no_longer_see_is_not_armed_anew(watch: Guard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Registered in a life that had more rights. What is armed already it goes on with."""
     assert watch.register(registration(tmp_path)._replace(kind=Kind.FOLDER.value)) == Done()

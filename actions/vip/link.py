@@ -1,6 +1,6 @@
 """Asking and telling a link who has an address, through raw sockets: needs CAP_NET_RAW. What is said is in packets.py.
 
-A probe takes PROBE_S and not more: it stands in the way of a failover. RFC 5227 would wait for seconds, because its hosts have nothing
+A probe waits PROBE_S and not more: it stands in the way of a failover. RFC 5227 would wait for seconds, because its hosts have nothing
 else; here the lease has decided who may, and the probe only looks for what the lease does not know of (a stranger, a frozen host).
 """
 
@@ -25,15 +25,15 @@ from actions.vip.packets import (
     neighbour_rival,
 )
 
-PROBES = 3
-PROBE_GAP_S = 0.02
-PROBE_S = 0.08
+WAITS_S = (0.02, 0.02, 0.04)
+"""After each question."""
+PROBE_S = sum(WAITS_S)
 """From the first question to the end of listening: a neighbour that is awake answers within a millisecond, one under load within tens."""
 
 _ICMP6_FILTER = 1
 _LARGEST_FRAME = 2048
 _MOST_FRAMES = 64
-"""Frames looked at in one listening: a storm of ARP must not hold up a failover."""
+"""Frames looked at after one question: a storm of ARP must not hold up a failover."""
 
 Address = IPv4Address | IPv6Address
 
@@ -71,32 +71,26 @@ async def rival_of(link: Link, address: Address) -> bytes | None:
     probe = arp_probe(link.mac, address) if isinstance(address, IPv4Address) else neighbour_probe(link.mac, address)
     try:
         listener = _listener(link, address)
-        asking = asyncio.create_task(_ask(link, probe))
         try:
-            async with asyncio.timeout(PROBE_S):
-                return await _first_rival(listener, link, address)
-        except TimeoutError:
-            if asking.done():  # else the link took no frame: nobody was asked
-                asking.result()
-            return None
+            for wait_s in WAITS_S:
+                _send(link, probe)
+                await asyncio.sleep(wait_s)
+                if (rival := _first_rival(listener, link, address)) is not None:
+                    return rival
         finally:
-            asking.cancel()
-            await asyncio.wait({asking})
             _close(listener)
     except OSError as error:
         raise _refused(link, error) from None
+    return None
 
 
-async def _ask(link: Link, probe: bytes) -> None:
-    for _ in range(PROBES):
-        _send(link, probe)
-        await asyncio.sleep(PROBE_GAP_S)
-
-
-async def _first_rival(listener: socket.socket, link: Link, address: Address) -> bytes | None:
-    loop = asyncio.get_running_loop()
+def _first_rival(listener: socket.socket, link: Link, address: Address) -> bytes | None:
+    """Of what has come by now. No deadline cuts it short: an agent that stood still must not take an unread answer for silence."""
     for _ in range(_MOST_FRAMES):
-        frame = await loop.sock_recv(listener, _LARGEST_FRAME)
+        try:
+            frame = listener.recv(_LARGEST_FRAME)
+        except BlockingIOError:
+            return None
         if isinstance(address, IPv4Address):
             rival = arp_rival(frame, address, link.own_macs)
         else:

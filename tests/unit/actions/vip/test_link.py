@@ -2,13 +2,14 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import threading
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv6Address
 
 import pytest
 
 from actions.base import ActionError
-from actions.vip.link import Link, announce, rival_of
+from actions.vip.link import PROBE_S, Link, announce, rival_of
 from actions.vip.packets import arp_announcements, neighbour_announcement
 from tests.unit.actions.netns import wired
 
@@ -41,12 +42,16 @@ async def test_an_announcement_is_heard_at_the_other_end(far: socket.socket) -> 
     await heard(far, neighbour_announcement(MAC, VIP6))
 
 
-async def test_whoever_answers_is_the_rival(far: socket.socket) -> None:
+@pytest.mark.parametrize("stands_still_s", [0.0, 2 * PROBE_S])
+async def test_whoever_answers_is_the_rival(far: socket.socket, stands_still_s: float) -> None:
+    """Also for an agent that gets no processor until the time for listening is over."""
+
     async def answer(frame: bytes, marker: bytes) -> None:
         async with asyncio.timeout(60):
             while marker not in await asyncio.get_running_loop().sock_recv(far, 2048):
                 pass
         far.send(frame)
+        threading.Event().wait(stands_still_s)
 
     asking = asyncio.create_task(answer(arp_announcements(OTHER, VIP)[1], VIP.packed))
     assert await rival_of(NEAR, VIP) == OTHER

@@ -93,6 +93,7 @@ class PeerClient:
         self._shared: dict[str, bytes] = {}
         """The key that each node answered to last: while the key is being changed, not all have the new one."""
         self._session: aiohttp.ClientSession | None = None
+        self._is_closed = False
 
     async def ask_promise(self, node: str, question: Question, timeout_s: float) -> Answer:
         """The node's own answer to this very question. Raises `PeerError` when there is none that can be trusted."""
@@ -105,10 +106,10 @@ class PeerClient:
             raise PeerError(f"its agent's answer cannot be read: {error}") from None
 
     async def close(self) -> None:
-        """End all connections."""
-        session, self._session = self._session, None
-        if session is not None:
-            await session.close()
+        """End all connections, for good."""
+        self._is_closed = True
+        if self._session is not None:
+            await self._session.close()
 
     async def _ask(self, node: str, path: str, body: bytes, timeout_s: float) -> _Reply:
         if node not in self._addresses:
@@ -154,7 +155,9 @@ class PeerClient:
         self._stamps[asked.receiver] = stamp
 
     def _open(self) -> aiohttp.ClientSession:
-        if self._session is None or self._session.closed:
+        if self._is_closed:
+            raise PeerError("this agent is stopping")
+        if self._session is None:
             self._session = aiohttp.ClientSession(
                 connector=aiohttp.TCPConnector(limit=64, keepalive_timeout=KEPT_ALIVE_S, ssl=self._tls if self._tls is not None else False),
                 cookie_jar=aiohttp.DummyCookieJar(),

@@ -89,6 +89,13 @@ async def test_it_asks_and_believes_a_signed_answer() -> None:
     assert desk.asked == [QUESTION] * 3
 
 
+async def test_one_that_is_closed_opens_nothing_anew() -> None:
+    async with agent(Desk()) as address, client(address) as line:
+        await line.close()
+        with pytest.raises(PeerError, match="this agent is stopping"):
+            await line.ask_promise("pg2", QUESTION, 5.0)
+
+
 async def test_a_voter_that_restarted_is_asked_once_more_with_its_new_stamp() -> None:
     async with agent(Desk()) as address, client(address) as line:
         await line.ask_promise("pg2", QUESTION, 5.0)

@@ -102,16 +102,19 @@ def in_words(outcome: running.Outcome) -> str:
 
 
 def repeat(arguments: argparse.Namespace) -> int:
-    """Each scenario several times; prints each run and, for each scenario, the medians."""
+    """Each scenario several times; prints each run, all about one that fails, and for each scenario the medians."""
     rows: list[dict[str, object]] = []
     worst = EX_OK
     for file in arguments.files:
         read = scenario.load(file)
         outcomes: list[running.Outcome] = []
         for number in range(1, arguments.times + 1):
-            outcome = running.run(read, file.stem, lambda _line: None)
+            said: list[str] = []
+            outcome = running.run(read, file.stem, said.append)
             outcomes.append(outcome)
-            worst = worst if outcome.ok else EX_FAILED
+            if not outcome.ok:
+                worst = EX_FAILED
+                progress("\n".join((*said, in_words(outcome))))
             progress(_row(f"{file.stem} {number}", outcome))
         rows.append(_summary(file.stem, outcomes))
     print(json.dumps(rows) if arguments.output == "json" else "\n".join(_line(row) for row in rows), flush=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -83,7 +84,8 @@ def test_the_watchdog_fences_on_a_busy_host() -> None:
     assert after_ms >= 0, "not before the deadline"
 
 
-def test_an_expectation_that_does_not_hold_is_exit_1(tmp_path: Path) -> None:
+@pytest.mark.parametrize("words", [("run",), ("repeat", "1")], ids=["run", "repeat"])
+def test_an_expectation_that_does_not_hold_is_exit_1(words: tuple[str, ...], tmp_path: Path) -> None:
     """The lab can fail: the service is killed and nobody is there to take over, yet no outage is expected."""
     file = tmp_path / "impossible.yaml"
     text = """
@@ -93,14 +95,17 @@ def test_an_expectation_that_does_not_hold_is_exit_1(tmp_path: Path) -> None:
         expect: {outage_s_max: 0.01}
     """
     file.write_text(text)
-    command = [sys.executable, "-m", "tests.lab", "run", str(file), "--output", "json"]
+    command = [sys.executable, "-m", "tests.lab", *words, str(file), "--output", "json"]
     done = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT)
     assert done.returncode == 1, done.stderr
-    outcome = json.loads(done.stdout.splitlines()[-1])
+    said = json.loads(done.stdout.splitlines()[-1])
+    outcome = said[0]["runs"][0] if "repeat" in words else said
     assert outcome["scenario"] == "impossible"
     assert not outcome["ok"]
     assert any(sentence.startswith("outage_s: ") for sentence in outcome["failed"])
     assert "agent.log" in done.stderr, "the ends of the logs say why"
+    if "repeat" in words:
+        assert re.search(r"^ +\d+\.\d{3}  step: ", done.stderr, re.MULTILINE), "its timeline: the next run may not fail"
 
 
 def test_a_group_that_quorate_refuses_is_a_bad_file(tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ What it costs in processor time is noise on a machine that runs tests; what it d
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
@@ -27,6 +28,9 @@ RENEW_S = 0.4
 PERIODS = 20
 CHECKS = 10
 """Of Postgres, on each node, beside the group."""
+EVERY_S = 5
+WAKINGS_A_SECOND = 80
+ROUNDS = 12
 
 Tree = dict[str, object]
 
@@ -57,7 +61,7 @@ def _change(cluster: Cluster, urls: tuple[str, ...]) -> None:
     some = list(checks.values())
     for number in range(CHECKS):
         for check in some:
-            checks[f"{cast('list[str]', check['on'])[0]}-{number}"] = {**check, "every": "5s"}
+            checks[f"{cast('list[str]', check['on'])[0]}-{number}"] = {**check, "every": f"{EVERY_S}s"}
     cast("dict[str, Tree]", tree["groups"])[GROUP]["fence"] = ["seal", "watchdog"]
     cluster.config_file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
 
@@ -81,6 +85,21 @@ async def asked(address: str) -> dict[str, float]:
     return counts
 
 
+async def fewest_wakings(pid: int) -> float:
+    """How often a second the main thread wakes up in its calmest round of checks. Nobody may ask the agent meanwhile: that wakes it.
+
+    What the agent does by itself is in every round. A busy machine only adds to it: the thread then wakes for the interpreter's lock, too.
+    """
+    fewest = float("inf")
+    for _ in range(ROUNDS):
+        before, began_s = status_of(pid)["voluntary_ctxt_switches"], time.monotonic()
+        await asyncio.sleep(EVERY_S)
+        fewest = min(fewest, (status_of(pid)["voluntary_ctxt_switches"] - before) / (time.monotonic() - began_s))
+        if fewest < WAKINGS_A_SECOND:
+            break
+    return fewest
+
+
 async def test_an_agent_is_light(cluster: Cluster) -> None:
     pids = {name: program.pid for name, program in cluster.supervisor.programs.items()}
 
@@ -90,8 +109,10 @@ async def test_an_agent_is_light(cluster: Cluster) -> None:
 
     await eventually_async(every_check_ran, 30, "every check has found its server well")
     before = {name: await asked(address) for name, address in cluster.api.items()}
-    woken = {name: status_of(cast("int", pids[f"agent {name}"]))["voluntary_ctxt_switches"] for name in MEMBERS}
     began_s = time.monotonic()
+    woken = await asyncio.gather(*(fewest_wakings(cast("int", pids[f"agent {name}"])) for name in MEMBERS))
+    for name, wakings in zip(MEMBERS, woken, strict=True):
+        assert wakings < WAKINGS_A_SECOND, f"the main thread of {name} wakes up {wakings:.0f} times a second"
 
     async def all_wrote() -> bool:
         return all([(await asked(address))["transact"] >= before[name]["transact"] + PERIODS for name, address in cluster.api.items()])
@@ -104,8 +125,6 @@ async def test_an_agent_is_light(cluster: Cluster) -> None:
         assert often["session"] <= 1.2, f"{name} asks about its session more than once a renew period: {often}"
         assert often["transact"] <= 2.6, f"{name} writes more than its heartbeat and its renewal: {often}"
         assert often["read"] <= 1.2, f"{name} reads beside what it waits for: {often}"
-        wakings = (agent["voluntary_ctxt_switches"] - woken[name]) / (periods * RENEW_S)
-        assert wakings < 100, f"the main thread of {name} wakes up {wakings:.0f} times a second"
         assert agent["VmRSS"] < AGENT_MB * 1024, f"the agent of {name} takes {agent['VmRSS'] / 1024:.1f} MB"
         watchdog = status_of(cast("int", pids[f"watchdog {name}"]))
         assert watchdog["VmRSS"] < WATCHDOG_MB * 1024, f"the watchdog of {name} takes {watchdog['VmRSS'] / 1024:.1f} MB"

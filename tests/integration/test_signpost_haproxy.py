@@ -14,7 +14,7 @@ from actions.proxies.haproxy import HAProxyOptions, HAProxySignpost
 from actions.signpost import Leader
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
-from tests.polling import eventually, eventually_async
+from tests.polling import PATIENCE_S, eventually, eventually_async
 from tests.servers.haproxy import BACKEND, HAProxyServer
 from tests.servers.named_backend import name_behind, named_backend
 
@@ -72,7 +72,7 @@ async def test_a_server_whose_name_was_changed_by_the_socket_is_ready_or_out_as_
 async def test_clients_of_the_old_leader_are_cut_off_unless_they_may_stay(haproxy: HAProxyServer, close_sessions: bool) -> None:
     one = signpost(haproxy, close_sessions=close_sessions)
     await one.turn(PG1, GUARD)
-    client = http.client.HTTPConnection("127.0.0.1", haproxy.port, timeout=5)
+    client = http.client.HTTPConnection("127.0.0.1", haproxy.port, timeout=PATIENCE_S)
     client.request("GET", "/")
     assert client.getresponse().read() == b"pg1"
     assert client.sock is not None

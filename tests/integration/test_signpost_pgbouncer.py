@@ -108,7 +108,7 @@ async def test_clients_of_a_host_that_is_gone_without_a_word_are_cut_off(
         waiting = asyncio.ensure_future(asyncio.to_thread(port_behind, client))
         try:
             await signpost(server, patience="300ms").turn(to, GUARD)
-            assert await asyncio.wait_for(asyncio.shield(waiting), 10) is None
+            assert await asyncio.wait_for(asyncio.shield(waiting), PATIENCE_S) is None
         finally:
             nodes["pg1"].kill()  # whoever still waited for it would wait for ever
             await waiting

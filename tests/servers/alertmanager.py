@@ -13,7 +13,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import eventually
+from tests.polling import PATIENCE_S, eventually
 from tests.servers.one_process import OneProcess
 
 OK = 200
@@ -64,7 +64,7 @@ class Alertmanager(OneProcess):
 
     def _ask(self, path: str, value: object = None) -> None:
         body = None if value is None else json.dumps(value).encode()
-        with closing(HTTPConnection("127.0.0.1", self.port, timeout=5)) as connection:
+        with closing(HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)) as connection:
             connection.request("GET" if body is None else "POST", path, body, {"Content-Type": "application/json"})
             answer = connection.getresponse()
             said = answer.read()

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import eventually
+from tests.polling import PATIENCE_S, eventually
 from tests.servers.one_process import OneProcess
 
 BACKEND = "app"
@@ -25,8 +25,8 @@ resolvers names
 defaults
   mode tcp
   timeout connect 1s
-  timeout client 30s
-  timeout server 30s
+  timeout client 1h
+  timeout server 1h
 frontend clients
   bind 127.0.0.1:{port}
   default_backend app
@@ -70,7 +70,7 @@ class HAProxyServer(OneProcess):
         """Its answer to one line; empty: there is none."""
         try:
             with socket.socket(socket.AF_UNIX) as connection:
-                connection.settimeout(5)
+                connection.settimeout(PATIENCE_S)
                 connection.connect(self.socket)
                 connection.sendall(f"{command}\n".encode())
                 with connection.makefile("r") as answer:

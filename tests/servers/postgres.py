@@ -52,7 +52,7 @@ def all_bin_dirs() -> dict[str, Path]:
 @functools.cache
 def major_version(bin_dir: Path) -> str:
     """`15`, `16`, `18`."""
-    answer = subprocess.run([bin_dir / "postgres", "--version"], check=True, capture_output=True, text=True, timeout=30)
+    answer = subprocess.run([bin_dir / "postgres", "--version"], check=True, capture_output=True, text=True, timeout=PATIENCE_S)
     return answer.stdout.split()[2].split(".")[0]
 
 
@@ -95,6 +95,10 @@ class PostgresServer(throwaway_postgres.PostgresServer):
         self.config_dir = self.data_dir if config_inside else self.directory
         self.settings |= settings or {}
         self.os_user = OS_USER
+
+    def psql(self, sql: str, *, user: str = "postgres", timeout_s: float = 2 * PATIENCE_S) -> str:
+        """As the demo's, with a test's patience: a large INSERT that takes seconds elsewhere takes a minute on a busy machine."""
+        return super().psql(sql, user=user, timeout_s=timeout_s)
 
     def signal_postmaster(self, number: signal.Signals) -> None:
         """Send a signal to the first process only (SIGSTOP: it hangs; SIGKILL: it crashes and its children follow)."""

@@ -48,8 +48,8 @@ def is_alive(pid: int) -> bool:
 
 async def test_one_that_takes_too_long_is_killed_with_all_that_it_started(tmp_path: Path) -> None:
     script = f"sleep 60 & echo $! > {tmp_path}/child; echo begun; wait"
-    with pytest.raises(ActionTimeout, match=r"took longer than 0.5 s and was ended: begun"):
-        await shell(script, timeout_s=0.5)
+    with pytest.raises(ActionTimeout, match=r"took longer than 2 s and was ended: begun"):
+        await shell(script, timeout_s=2)
     child = int((tmp_path / "child").read_text(encoding="ascii"))
     assert eventually(lambda: not is_alive(child))
 

@@ -33,8 +33,8 @@ def test_the_most_telling_line() -> None:
 
 
 async def test_a_late_one_is_named_with_its_last_words(tmp_path: Path) -> None:
-    with pytest.raises(ActionTimeout, match=r"tool took longer than 0.5 s and was ended: working"):
-        await run(with_program(tmp_path, "echo working; sleep 60"), "tool", timeout_s=0.5)
+    with pytest.raises(ActionTimeout, match=r"tool took longer than 2 s and was ended: working"):
+        await run(with_program(tmp_path, "echo working; sleep 60"), "tool", timeout_s=2)
 
 
 async def test_the_password_goes_through_the_environment_and_ours_does_not(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -58,5 +58,5 @@ async def test_what_cannot_be_run_is_one_sentence(tmp_path: Path, monkeypatch: p
 async def test_the_buffer_lent_is_filled_even_when_it_is_late(tmp_path: Path) -> None:
     said = Tail(KEPT_BYTES)
     with pytest.raises(ActionTimeout):
-        await run(with_program(tmp_path, "echo need to copy; sleep 60"), "tool", timeout_s=0.5, said=said)
+        await run(with_program(tmp_path, "echo need to copy; sleep 60"), "tool", timeout_s=2, said=said)
     assert "need to copy" in said.text

@@ -9,6 +9,7 @@ from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
 from actions.postgres.instance import Upstream
 from actions.postgres.session import PostgresSession, upstream_connection, words_of
+from tests.polling import PATIENCE_S
 from tests.servers.misbehaving import hung, refused
 from tests.unit.actions.examples import instance
 
@@ -37,7 +38,7 @@ async def test_a_listener_that_never_answers_is_not_waited_for(tmp_path: Path) -
         listener.listen()
         session = PostgresSession(instance(socket_dir=tmp_path))
         with pytest.raises(ActionTimeout, match=r"did not answer within 0.2 s"):
-            await asyncio.wait_for(session.rows("SELECT 1", timeout_s=0.2), 2)
+            await asyncio.wait_for(session.rows("SELECT 1", timeout_s=0.2), PATIENCE_S)
         await session.drop()
 
 

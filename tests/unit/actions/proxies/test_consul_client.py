@@ -35,7 +35,7 @@ async def consul(status: int, text: str, seen: list[web.Request] | None = None) 
 
 
 def client(url: str, **more: object) -> ConsulClient:
-    return ConsulClient(ConsulPlace.model_validate({"url": url, "timeout": "500ms", **more}))
+    return ConsulClient(ConsulPlace.model_validate({"url": url, "timeout": "60s", **more}))
 
 
 async def test_it_reads_consistently_and_shows_its_token(tmp_path: Path) -> None:
@@ -74,7 +74,7 @@ async def test_a_stale_index_is_told_from_errors() -> None:
 async def test_no_consul_there_is_one_sentence(tmp_path: Path) -> None:
     async with hung() as port:
         with pytest.raises(ActionTimeout, match=f"^Consul at http://127.0.0.1:{port} gave no answer within 0.5 s$"):
-            await client(f"http://127.0.0.1:{port}").read("x")
+            await client(f"http://127.0.0.1:{port}", timeout="500ms").read("x")
     async with answering(b"who is there?") as port:
         with pytest.raises(ActionError, match="cannot be asked"):
             await client(f"http://127.0.0.1:{port}").read("x")

@@ -33,10 +33,11 @@ def test_it_says_who_lives_and_the_worst_that_it_sees() -> None:
 async def test_it_goes_on_whatever_the_other_side_says() -> None:
     async with receiving() as watch:
         watch.status = 500
-        pulse = Pulse("pulse", WebhookWay(Webhook(url=SecretStr(watch.url)), "pg1"), 0.01, ShiftedClock(), Metrics(), document)
+        pulse = Pulse("pulse", WebhookWay(Webhook(url=SecretStr(watch.url)), "pg1"), 0.05, ShiftedClock(), Metrics(), document)
         beating = asyncio.create_task(pulse.run())
         await eventually_async(lambda: len(watch.bodies) > 2)
-        assert pulse.problem == f"webhook at 127.0.0.1:{watch.port}: it answered 500: ok"
+        refused = f"webhook at 127.0.0.1:{watch.port}: it answered 500: ok"
+        await eventually_async(lambda: pulse.problem == refused, what=refused)  # an answer that is later than one period is none
         watch.status = 200
         await eventually_async(lambda: watch.taken and not pulse.problem)
         beating.cancel()

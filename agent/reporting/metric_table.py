@@ -1,6 +1,6 @@
 """Every metric, in one table. Most are read out of the status document when Prometheus asks; the rest count what happened.
 
-A metric that is not in TABLE does not exist; tests/tidy wants each of them in alerts/ or grafana/. Every label value is one of the
+A metric that is not in TABLE does not exist. Every label value is one of the
 configuration's names or of an enum; no text of a person or a server ever becomes one.
 """
 

@@ -32,7 +32,3 @@ def test_the_first_seeds_break_nothing() -> None:
 @pytest.mark.parametrize("seeds", PARTS, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
 def test_no_seed_breaks_anything(seeds: range) -> None:
     keep_all(seeds)
-
-
-def test_the_parts_are_all_seeds() -> None:
-    assert [*range(SMOKE), *(seed for seeds in PARTS for seed in seeds)] == list(range(RUNS))

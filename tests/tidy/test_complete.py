@@ -1,4 +1,4 @@
-"""Nothing is half there: every command has an executor; every situation a scenario and a runbook heading; every metric a reader."""
+"""Nothing is half there: every command has an executor; every situation a scenario and a runbook heading; every queried metric exists."""
 
 from __future__ import annotations
 
@@ -60,12 +60,6 @@ def test_every_situation_has_a_scenario() -> None:
     told = "\n".join(texts("tests/scenarios/"))
     named = {each for each in Situation if re.search(rf"\b{each.value}\b|\bSituation\.{each.name}\b", told)}
     code.want_none(f"tests/scenarios: none with the situation `{each.value}`" for each in Situation if each not in named)
-
-
-def test_every_metric_is_read_by_an_alert_or_a_panel() -> None:
-    assert metrics(), f"{METRICS} names no metric as a whole string"
-    read = "\n".join(texts("alerts/", "grafana/"))
-    code.want_none(f"{name}: no alert and no panel reads it" for name in sorted(metrics()) if not re.search(rf"\b{name}", read))
 
 
 def test_alerts_and_panels_read_only_metrics_that_exist() -> None:

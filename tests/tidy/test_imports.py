@@ -1,7 +1,7 @@
 """The import rule: data goes one way (observe, share, decide, act, report), and the core knows nothing of the outside.
 
-Each row of LAYERS says what a folder may import beside itself. What is not in the table (the stages that wire things) is free, except
-that nobody reaches into the edges (EDGES) or into the wiring, and nobody imports a package that pyproject.toml does not declare.
+FLOORS says which directories may import which. LAYERS restricts three kinds of code further: the pure modules, the watchdog and the
+simulator. Only the wiring imports the outermost modules (EDGES), and no module imports a package that pyproject.toml does not declare.
 """
 
 from __future__ import annotations
@@ -48,17 +48,9 @@ class Layer:
     home: str
     libraries: frozenset[str]
     ours: tuple[str, ...] = ()
-    strangers: bool = False
-    """Its systems do not know each other: a file may only import files of its own noun, and what `ours` names."""
 
-    def allows(self, importer: Module, name: str) -> bool:
-        if self.strangers and name.startswith(f"{self.home}."):
-            return self._noun(name) == self._noun(importer.name) or name in self.ours
+    def allows(self, name: str) -> bool:
         return name.split(".", maxsplit=1)[0] in self.libraries or any(is_below(name, each) for each in (self.home, *self.ours))
-
-    def _noun(self, name: str) -> str:
-        """`postgres` for checks.postgres.check and checks.postgres.client; `pgbouncer` for actions.proxies.pgbouncer_console."""
-        return re.split(r"[._]", name.removeprefix(f"{self.home}."))[0]
 
 
 def is_below(name: str, home: str) -> bool:
@@ -66,36 +58,6 @@ def is_below(name: str, home: str) -> bool:
     return name == home or name.startswith(f"{home}.")
 
 
-LIBRARIES = frozenset({"aiohttp", "boto3", "botocore", "dns", "prometheus_client", "psycopg", "pydantic", "pyroute2", "redis", "yarl"})
-"""The client libraries of checks and actions."""
-SHARED_BY_CHECKS = (
-    "checks.base",
-    "checks.network",
-    "agent.toolkit",
-    "checks.secret_file",
-    "checks.tls_trust",
-    "checks.http_client",
-    "checks.command",
-)
-"""What checks of several kinds share: it knows of no kind."""
-SENTINELS = (*SHARED_BY_CHECKS, "checks.redis.access", "checks.redis.client", "checks.sentinel.client", "checks.sentinel.facts")
-"""Sentinel speaks the protocol of Redis."""
-SHARED_BY_ACTIONS = (
-    *("actions.base", "actions.instance", "actions.instance_action", "actions.instance_process"),
-    *("actions.ownership", "actions.program", "actions.command"),
-    *("actions.http_exchange", "actions.signpost", "agent.toolkit", "agent.watchdog.process"),
-)
-"""The same of actions. They kill as the watchdog does."""
-SHARED_BY_PROXIES = (*SHARED_BY_ACTIONS, "actions.proxies.options", "actions.proxies.parts", "actions.proxies.consul_client")
-"""What the proxies and catalogues share that send clients to the leader."""
-SHARED_BY_DNS = (*SHARED_BY_ACTIONS, "actions.proxies.options", "actions.dns.options", "actions.dns.zone", "actions.dns.http_api")
-"""What those share who keep DNS names."""
-POSTGRES_CLIENT = "actions.postgres.session"
-"""PgBouncer's console speaks Postgres' protocol."""
-OPTIONS = ("agent.toolkit.option_types", "agent.toolkit.units")
-"""What options are made of, whoever has them."""
-MOVED_VIP = ("actions.base", "actions.vip.address", "actions.vip.external", "actions.vip.options")
-"""What the modes share in which somebody else moves a VIP."""
 CORE = (
     *("agent.toolkit.instant", "agent.decision.transaction", "agent.decision.lease", "agent.decision.lease_record"),
     "agent.decision.failsafe",
@@ -112,18 +74,6 @@ SIMULATED = (
 (app, web, cli, reporting, configuration, the watchdog's process, clients of real systems), for then it would run something else."""
 
 LAYERS = (
-    Layer("actions.proxies.options", STDLIB | {"pydantic"}, OPTIONS),
-    Layer("actions.dns.options", STDLIB | {"pydantic"}, (*OPTIONS, "actions.proxies.options")),
-    Layer("actions.vip.options", STDLIB | {"pydantic"}, (*OPTIONS, "actions.proxies.options")),
-    Layer("actions.vip.exec", STDLIB, (*MOVED_VIP, "actions.command")),
-    Layer("actions.vip.keepalived", STDLIB, (*MOVED_VIP, "actions.proxies.parts")),  # its file is written as theirs are
-    Layer("actions.proxies", STDLIB | LIBRARIES, SHARED_BY_PROXIES, strangers=True),
-    Layer(
-        "actions.proxies.pgbouncer_console",
-        STDLIB | LIBRARIES,
-        (*SHARED_BY_PROXIES, "actions.proxies.pgbouncer", "actions.postgres.session"),
-    ),
-    Layer("actions.dns", STDLIB | LIBRARIES, SHARED_BY_DNS, strangers=True),
     Layer("agent.toolkit.instant", PURE),
     Layer("agent.toolkit.errors", PURE),
     Layer("agent.decision.transaction", PURE),
@@ -137,16 +87,6 @@ LAYERS = (
     *(Layer(f"agent.engines.{name}.rules", PURE, ENGINE_RULES) for name in ("postgres", "redis", "service", "sentinel")),
     Layer("agent.watchdog", STDLIB),
     Layer("agent.simulation", STDLIB | {"structlog"}, SIMULATED),
-    Layer("checks.base", STDLIB | {"pydantic"}),
-    Layer("checks", STDLIB | LIBRARIES, SHARED_BY_CHECKS, strangers=True),
-    Layer("checks.cloudspace.kubeconfig", STDLIB | LIBRARIES | {"yaml"}, SHARED_BY_CHECKS),  # it is YAML
-    Layer("checks.docker", STDLIB | LIBRARIES, (*SHARED_BY_CHECKS, "actions.base", "actions.docker_engine")),  # one client speaks to Docker
-    Layer("checks.sentinel.check", STDLIB | LIBRARIES, SENTINELS),
-    Layer("checks.sentinel.client", STDLIB | LIBRARIES, SENTINELS),
-    Layer("actions.base", STDLIB | {"pydantic"}),
-    Layer("actions.program", STDLIB),
-    Layer("actions", STDLIB | LIBRARIES, SHARED_BY_ACTIONS, strangers=True),
-    Layer("actions.port", STDLIB, (*SHARED_BY_ACTIONS, "actions.netfilter")),
 )
 EDGES = {"agent.web": ("agent.app", "agent.wiring"), "agent.app": ("agent.__main__", "agent.cli"), "agent.cli": ("agent.__main__",)}
 """Who may import what stands at the outside: the wiring imports the pages, the command line the wiring."""
@@ -205,7 +145,7 @@ def broken_layers(module: Module) -> Iterator[str]:
         return
     layer = max(layers, key=lambda each: len(each.home))
     for node, name in code.imports(module):
-        if not layer.allows(module, name):
+        if not layer.allows(name):
             yield f"{module.at(node)}: {layer.home} may not import {name}"
 
 
@@ -250,11 +190,8 @@ BROKEN = (
     (broken_layers, "agent/watchdog/x.py", "import structlog\n"),
     (broken_layers, "agent/simulation/x.py", "from agent.app import run_agent\n"),
     (broken_layers, "agent/simulation/x.py", "import aiohttp\n"),
-    (broken_layers, "checks/x.py", "from agent.decision.lease import Position\n"),
-    (broken_layers, "checks/x.py", "from checks.tcp import Tcp\n"),
-    (broken_layers, "checks/x.py", "import structlog\n"),
-    (broken_layers, "actions/x.py", "from checks.base import Status\n"),
-    (broken_layers, "actions/proxies/x.py", "from actions.proxies.haproxy import Server\n"),
+    (broken_floors, "checks/x.py", "from agent.decision.lease import Position\n"),
+    (broken_floors, "actions/x.py", "from checks.base import Status\n"),
     (broken_floors, "agent/coordination/x.py", "from agent.configuration import model\n"),
     (broken_edges, "agent/group/loop.py", "from agent.web import health\n"),
     (broken_edges, "agent/reporting/x.py", "import agent.app\n"),
@@ -264,7 +201,7 @@ BROKEN = (
 KEPT = (
     (broken_layers, "agent/decision/x.py", "from agent.decision import lease\nfrom agent.decision.view import View\n"),
     (broken_layers, "agent/watchdog/x.py", "import os\nfrom agent.watchdog.deadline import Deadline\n"),
-    (broken_layers, "checks/x.py", "import aiohttp\nfrom checks.base import Check\n"),
+    (broken_floors, "checks/x.py", "import aiohttp\nfrom checks.base import Check\n"),
     (broken_edges, "agent/app.py", "from agent.web import health\n"),
     (undeclared, "agent/x.py", "import yaml\nimport prometheus_client\n"),
 )

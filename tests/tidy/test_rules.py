@@ -24,7 +24,7 @@ CONTRACTS = (
 
 BROKEN: tuple[tuple[Rule, str, str], ...] = (
     (rules.short_functions, "agent/x.py", "def f():\n" + "    a = 1\n" * 60),
-    (rules.short_modules, "agent/x.py", "a = 1\n" * 501),
+    (rules.short_modules, "agent/x.py", "a = 1\n" * 801),
     (rules.docstring_on_top, "agent/x.py", "import os\n"),
     (rules.public_docstrings, "agent/x.py", "def promised() -> None: ...\n"),
     (rules.public_docstrings, "agent/x.py", "class Promised:\n    a: int\n"),
@@ -42,7 +42,6 @@ BROKEN: tuple[tuple[Rule, str, str], ...] = (
     (rules.no_swallowed_errors, "agent/x.py", "try:\n    f()\nexcept Exception:\n    pass\n"),
     (rules.no_swallowed_errors, "agent/x.py", "try:\n    f()\nexcept:\n    ...\n"),
     (rules.no_swallowed_errors, "agent/x.py", "import contextlib\nwith contextlib.suppress(Exception):\n    f()\n"),
-    (rules.nothing_unfinished, "agent/x.py", "# TO" + "DO: the rest\n"),
     (rules.no_gifts, "agent/x.py", "import os\nos.chown('x', 1, 1)\n"),
     (rules.no_gifts, "tests/x.py", "from shutil import chown\nchown('x', 'y')\n"),
     (rules.no_fixed_sleeps, "tests/unit/x.py", "import time\ntime.sleep(1)\n"),

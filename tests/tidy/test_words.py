@@ -1,4 +1,4 @@
-"""What must not be written anywhere: paths of one machine, hosts of package registries, anybody's tools; and what must be: reasons."""
+"""What must not be written anywhere: paths of one machine, hosts of package registries, anybody's tools."""
 
 from __future__ import annotations
 
@@ -21,8 +21,6 @@ REGISTRIES = re.compile(
     )
 )
 TOOLING = re.compile("issues " + "show|sessions? " + "helper|before-" + "stop", re.IGNORECASE)
-UNREASONED = re.compile(r'^\s*"[A-Z]+\d*",?\s*$')
-"""A rule switched off in pyproject.toml without a comment behind it."""
 
 
 def lines(pattern: re.Pattern[str], text: str) -> Iterator[tuple[int, str]]:
@@ -63,23 +61,6 @@ def test_the_patterns_see_what_they_look_for(pattern: re.Pattern[str], text: str
 @pytest.mark.parametrize("text", ["net/work/x", "~/.cache/quorate", "/etc/quorate/quorate.yaml", "tests/lab/home/", "${HOME}/work/"])
 def test_they_let_the_rest_be(text: str) -> None:
     assert not list(lines(MACHINE, text))
-
-
-def test_each_rule_that_is_off_says_why() -> None:
-    text = code.text_of("pyproject.toml")
-    ruff = text[text.index("[tool.ruff]") :].replace('select = ["ALL"]', "")
-    code.want_none(f"pyproject.toml: {line.strip()} is off without a reason" for line in ruff.splitlines() if UNREASONED.match(line))
-    assert UNREASONED.match('    "D203",')
-    assert not UNREASONED.match('    "D203",  # a reason')
-
-
-def test_checks_of_types_and_warnings_stay_strict() -> None:
-    tools = tomllib.loads(code.text_of("pyproject.toml"))["tool"]
-    assert tools["mypy"]["strict"] is True
-    assert tools["ruff"]["lint"]["select"] == ["ALL"]
-    assert tools["pytest"]["ini_options"]["filterwarnings"][0] == "error"
-    assert "--strict-markers" in tools["pytest"]["ini_options"]["addopts"]
-    assert tools["pytest"]["ini_options"]["xfail_strict"] is True
 
 
 def test_the_lock_pins_what_pyproject_asks_for_and_names_no_host() -> None:

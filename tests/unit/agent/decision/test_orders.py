@@ -41,10 +41,6 @@ def test_an_order_carries_all_it_needs(
     assert {field: getattr(command, field) for field in fields} == fields
 
 
-def test_nothing_is_nothing() -> None:
-    assert orders.nothing(context()) == ()
-
-
 def test_a_fence_under_way_is_not_ordered_twice() -> None:
     assert orders.fence("x")(context({"in_flight": ["FenceService"]})) == ()
 

@@ -5,6 +5,8 @@ is started sealed, following nobody, until it has replayed to its end, and is st
 pg_rewind has to read. A copy is made whole in a folder of its own; only then the old files go, the control file first, and the new ones
 come, the control file's folder last: all by renames within one file system, so that the data directory itself (a mount point, its owner,
 its mode) stays, and an interrupted swap is gone on with.
+
+If the disk cannot hold two copies, the old data is removed first, but only if it is provably redundant: see `Copy._is_redundant`.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from actions.ownership import give_path
 from actions.postgres import files, keep, places
 from actions.postgres.action import PostgresAction
 from actions.postgres.commands import KEPT_BYTES, Finished, run
-from actions.postgres.instance import PostgresInstance, Upstream
+from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, format_lsn, slot_name
 from actions.postgres.lifecycle import Start, Stop, standby_settings
 from actions.postgres.offline import read_offline, read_setting
 from actions.postgres.process import current_postmaster, end_leftovers
@@ -57,8 +59,13 @@ TABLESPACES = """
 SELECT oid, pg_tablespace_location(oid), inet_client_addr() IS NOT DISTINCT FROM inet_server_addr()
 FROM pg_tablespace WHERE starts_with(pg_tablespace_location(oid), '/')
 """
+OWN_STATE = "SELECT pg_is_in_recovery(), current_setting('recovery_min_apply_delay'), system_identifier::text FROM pg_control_system()"
+OTHER_STANDBYS = """
+SELECT slot_name FROM pg_replication_slots WHERE active AND starts_with(slot_name, %s) AND slot_name <> %s AND restart_lsn >= %s::pg_lsn
+"""
 COMPLETE = "quorate-copy-complete"
 MOVING = "quorate-copy-moving"
+DISCARDED = "quorate-discarded"
 INNER_STAGING = "quorate-copy"
 
 
@@ -186,12 +193,16 @@ class Copy(_Rejoin):
         for program in ("pg_rewind", "pg_basebackup"):
             await end_leftovers(program, instance.data_dir)
             await end_leftovers(program, staging_folder(instance.data_dir))
+        must_discard = False
         if not await asyncio.to_thread(swap_is_unfinished, instance.data_dir):
-            await self._find_room()  # before anything is stopped
+            must_discard = await self._find_room(may_discard=True)  # before anything is stopped
             await self._places()
         await guard.step("stop")
         await Stop(self.instance, self.session).apply(guard)
         facts = await ask_upstream(instance, self.upstream)
+        if must_discard:
+            await guard.step("discard")
+            await asyncio.to_thread(_discard_tables, instance.data_dir)
         if not await asyncio.to_thread(swap_is_unfinished, instance.data_dir):
             await guard.step("fetch")
             await self._fetch()
@@ -241,14 +252,44 @@ class Copy(_Rejoin):
         locations = {int(oid): str(location) for oid, location, _ in rows}
         return places.places_of_copy(data_dir, instance.node, locations), wal and places.fresh_place(wal, instance.node)
 
-    async def _find_room(self) -> None:
-        """Raises ActionError when a second copy does not fit beside what is here. An earlier try's remains go first."""
-        needed, staging = await self._size_bytes() + SPARE_BYTES, staging_folder(self.instance.data_dir)
+    async def _find_room(self, *, may_discard: bool = False) -> bool:
+        """Whether the old data must be removed to make space. Raises ActionError if the copy does not fit. Removes an earlier attempt."""
+        data_dir = self.instance.data_dir
+        needed, staging = await self._size_bytes() + SPARE_BYTES, staging_folder(data_dir)
         await asyncio.to_thread(shutil.rmtree, staging, ignore_errors=True)
         place = staging.parent if staging.parent.exists() else staging.parent.parent
         free = shutil.disk_usage(place).free
-        if free < needed:
-            raise ActionError(f"no room for a base copy in {place}: {free >> 20} MiB are free, {needed >> 20} MiB are needed")
+        if free >= needed:
+            return False
+        shortage = f"not enough disk space for a base backup in {place}: {free >> 20} MiB free, {needed >> 20} MiB needed"
+        if not may_discard or free + await asyncio.to_thread(_tables_bytes, data_dir) < needed:
+            raise ActionError(f"{shortage}. Free some space or enlarge the volume")
+        if not await self._is_redundant():
+            raise ActionError(f"{shortage}. The old data is kept because it may be needed. Free some space or enlarge the volume")
+        return True
+
+    async def _is_redundant(self) -> bool:
+        """Whether both the upstream and another streaming member have everything that is here, so that one of them may still fail.
+
+        Only a running standby knows exactly where its WAL ends. A delayed standby keeps an earlier state on purpose.
+        """
+        instance = self.instance
+        if _is_discarded(instance.data_dir):
+            return True
+        with contextlib.suppress(ActionError, psycopg.Error):
+            in_recovery, delay, system_identifier = (await self.session.rows(OWN_STATE))[0]
+            if not in_recovery or delay != "0":
+                return False
+            own = await final_position(instance, self.session, self.goes_on)
+            facts = await ask_upstream(instance, self.upstream)
+            history = await asyncio.to_thread(files.read_history, instance.data_dir, own.timeline)
+            is_ancestor = history == facts.history[: len(history)] and not why_not_a_descendant(own, self.upstream, facts)
+            if system_identifier != facts.system_identifier or not is_ancestor:
+                return False
+            async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication, UPSTREAM_S) as source:
+                others = fetch(source, OTHER_STANDBYS, (SLOT_PREFIX, slot_name(instance.node), format_lsn(own.lsn)))
+                return bool(await within(source, others, UPSTREAM_S))
+        return False
 
     async def _size_bytes(self) -> int:
         """What the upstream's databases take, without other tablespaces; 0 when nobody may ask."""
@@ -267,6 +308,28 @@ class Copy(_Rejoin):
         keep.copy_own_files(kept if kept.is_dir() else self.instance.data_dir, staging)
         files.write_role_settings(staging, standby_settings(self.instance, self.upstream, facts.slot))
         files.write_durably(staging / COMPLETE, b"")
+
+
+def _tables_bytes(data_dir: Path) -> int:
+    """The space that `_discard_tables` would free."""
+    total = 0
+    for file in (data_dir / "base").glob("*/*"):
+        with contextlib.suppress(OSError):  # the server may still be running
+            total += file.lstat().st_blocks * 512
+    return total
+
+
+def _discard_tables(data_dir: Path) -> None:
+    """Remove the tables of the default tablespace. The control file goes first, so that the remainder can never be started."""
+    files.write_durably(data_dir / DISCARDED, b"")
+    (data_dir / "global" / "pg_control").unlink(missing_ok=True)
+    sync_folder(data_dir / "global")
+    shutil.rmtree(data_dir / "base", ignore_errors=True)
+
+
+def _is_discarded(data_dir: Path) -> bool:
+    """Whether an earlier attempt began to remove the old data."""
+    return (data_dir / DISCARDED).exists() and not files.is_initialised(data_dir)
 
 
 def staging_folder(data_dir: Path) -> Path:

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,11 +18,11 @@ from actions.instance import Login
 from actions.postgres import keep, rejoin
 from actions.postgres.files import is_sealed, newest_timeline
 from actions.postgres.instance import Upstream
-from actions.postgres.lifecycle import Start
+from actions.postgres.lifecycle import Start, Stop
 from actions.postgres.offline import ControlState, read_offline
 from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
-from actions.postgres.replication import StopReceiving
+from actions.postgres.replication import Follow, StopReceiving
 from tests.polling import eventually_async
 from tests.servers.postgres import PASSWORDS, free_port, oldest_and_newest, own, server_folder
 from tests.servers.postgres_member import Crash, Member, crash_at, member, new_server, standby_of
@@ -318,9 +319,48 @@ async def test_a_leftover_copy_of_a_killed_agent_is_ended_first(one_split: Split
 
 async def test_no_room_is_said_before_anything_is_fetched(one_split: Split, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rejoin, "SPARE_BYTES", 1 << 60)
-    with pytest.raises(ActionError, match=r"no room for a base copy in .*: \d+ MiB are free, \d+ MiB are needed"):
+    with pytest.raises(ActionError, match=r"not enough disk space for a base backup in .*: \d+ MiB free, \d+ MiB needed"):
         await copy(one_split).apply(one_split.old.guard)
     assert (one_split.old.server.data_dir / "global" / "pg_control").exists()
+
+
+def leave_space_for_one_copy(monkeypatch: pytest.MonkeyPatch, data_dir: Path) -> None:
+    """The volume has 4 MiB to spare, plus whatever the old tables free."""
+    size_bytes = rejoin._tables_bytes(data_dir) + (4 << 20)
+    monkeypatch.setattr(rejoin, "SPARE_BYTES", 0)
+    monkeypatch.setattr(rejoin.shutil, "disk_usage", lambda _: SimpleNamespace(free=size_bytes - rejoin._tables_bytes(data_dir)))
+
+
+@pytest.mark.parametrize("own_data", ["redundant", "the only other copy", "diverged", "delayed"])
+async def test_without_space_for_two_copies_only_redundant_data_is_removed(own_data: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with AsyncExitStack() as stack:
+        primary = stack.enter_context(new_server(VERSIONS[0]))
+        primary.start()
+        delay = {"recovery_min_apply_delay": "1ms"} if own_data == "delayed" else {}
+        servers = {"a": primary, "b": stack.enter_context(standby_of(primary, "b", settings=delay))}
+        servers["c"] = stack.enter_context(standby_of(primary, "c"))
+        a, b, c = [await stack.enter_async_context(member(server, node)) for node, server in servers.items()]
+        await b.do(StopReceiving(b.instance, b.session))
+        if own_data == "diverged":
+            await b.do(Promote(b.instance, b.session))
+            await b.do(Stop(b.instance, b.session))
+            await b.do(Start(b.instance, b.session))
+        if own_data != "the only other copy":
+            await c.do(Follow(c.instance, c.session, a.upstream))
+        primary.psql("CREATE TABLE t AS SELECT 7 AS i")
+        ahead = "SELECT count(*) FROM pg_replication_slots WHERE restart_lsn >= pg_current_wal_flush_lsn()"
+        await eventually_async(lambda: own_data == "the only other copy" or primary.psql(ahead) == "1")
+        leave_space_for_one_copy(monkeypatch, b.server.data_dir)
+        if own_data != "redundant":
+            with pytest.raises(ActionError, match=r"not enough disk space .* The old data is kept"):
+                await Copy(b.instance, b.session, a.upstream).apply(b.guard)
+            assert b.server.psql("SELECT pg_is_in_recovery()") == "t"
+            return
+        with pytest.raises(Crash):
+            await Copy(b.instance, b.session, a.upstream).apply(crash_at("fetch")[0])
+        assert not (await read_offline(b.instance)).initialised
+        await b.do(Copy(b.instance, b.session, a.upstream))
+        assert b.server.psql("SELECT i FROM t") == "7"
 
 
 async def test_a_copy_keeps_tablespaces_and_wal_on_their_own_disks(split: Split) -> None:

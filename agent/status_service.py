@@ -208,9 +208,11 @@ class StatusService:
         if group in self._followed:
             return self._followed[group].explain()
         loop = self._groups.get(group)
-        if loop is None or loop.decision is None:
+        status = self.group(group)
+        if loop is None or loop.decision is None or status is None:
             return None
-        return build_explanation(group, self._node, loop.decision, loop.tools.knowledge.namesakes(self._clock.now()))
+        explanation = build_explanation(group, self._node, loop.decision, loop.tools.knowledge.namesakes(self._clock.now()))
+        return replace(explanation, last_errors=tuple((member.name, member.last_error) for member in status.members if member.last_error))
 
     def audit(self) -> EventLog:
         return self._audit

@@ -479,7 +479,7 @@ groups:                                # failover groups: one lease, one leader 
       #min_replicas_to_write: 1        # so many replicas must have answered within the lease's ttl (2s at least), or Redis itself refuses
                                        # writes: its own fence, without any of ours; 0: a leader that is alone goes on; without this
                                        # line what redis.conf says stands
-      #start_timeout: 1m               # a start, with loading the data, that takes longer has failed
+      #start_timeout: 1m               # a start has failed if loading makes no progress for this long
       #stop_timeout: 5s                # a clean stop that takes longer is ended by force, once a replica has everything
       #rejoin_timeout: 1h              # a whole copy that takes longer is begun anew
   scheduler:                           # anything of which one instance is active: a pair of proxies, a scheduler, a cron leader

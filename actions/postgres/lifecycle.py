@@ -15,7 +15,7 @@ from pathlib import Path
 import psycopg
 
 from actions.base import ActionError, ActionTimeout, Guard
-from actions.instance_process import Process, last_lines, signal_process, until
+from actions.instance_process import Process, signal_process, until
 from actions.ownership import created
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive import HANGS_S, NO_ARCHIVE, restoring_s
@@ -42,6 +42,7 @@ from actions.postgres.process import (
     wait_until_gone,
 )
 from actions.postgres.recovery import lock, must_recover_alone, recover_alone, unlock
+from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import NO_TARGET, read_standing
 
@@ -103,7 +104,7 @@ class Start(PostgresAction[Process]):
     def lateness(self) -> str:
         if current_postmaster(self.instance.data_dir) is None:
             return "it did not come up"
-        return f"it goes on recovering ({_last_log_line(self.instance.log_file, 0) or 'no word in its log'})"
+        return f"it goes on recovering ({start_error(self.instance) or 'no word in its log'})"
 
     def _refuse_unfit(self) -> None:
         data_dir = self.instance.data_dir
@@ -157,14 +158,14 @@ class Start(PostgresAction[Process]):
             starting.cancel()
 
     def _failed(self, done: Finished, seen: int) -> ActionError:
-        last = _last_log_line(self.instance.log_file, seen) or done.last_words
+        last = start_error(self.instance, seen) or done.last_words
         if current_postmaster(self.instance.data_dir) is not None:
             return ActionTimeout(f"it is not up yet and goes on recovering: {last}")
         return ActionError(f"it does not start: {last}")
 
     async def _answers(self) -> bool:
         if current_postmaster(self.instance.data_dir) is None:
-            last = _last_log_line(self.instance.log_file, 0)
+            last = start_error(self.instance)
             raise ActionError(f"it ended while it started: {last}")
         with contextlib.suppress(ActionError, psycopg.Error):
             await self.session.rows("SELECT 1")
@@ -198,12 +199,6 @@ def _size(path: Path) -> int:
         return path.stat().st_size
     except OSError:
         return 0
-
-
-def _last_log_line(path: Path, since: int) -> str:
-    """The last line that tells of trouble, else the last at all, of what was written after byte `since`."""
-    lines = last_lines(path, since)
-    return ([line for line in lines if "FATAL:" in line or "PANIC:" in line] or lines or [""])[-1]
 
 
 # ------------------------------------------------------------------ stopping

@@ -41,11 +41,15 @@ class DoesNotStart(ActionError):
 
 
 class Start(RedisAction[Process]):
-    """Start it as a replica of nobody. One that runs already and is a replica is left as it is."""
+    """Start it as a replica of nobody. One that runs already and is a replica is left as it is.
+
+    start_timeout counts from the last progress in loading the data, so a large data set may take as long as it needs.
+    """
 
     def __init__(self, instance: RedisInstance) -> None:
         super().__init__(instance)
         self.timeout_s = instance.start_timeout_s
+        self._loaded_bytes = ""
 
     async def _apply(self, guard: Guard) -> Process:
         instance = self.instance
@@ -75,10 +79,13 @@ class Start(RedisAction[Process]):
             return False
         if info["role"] != "slave":
             raise ActionError("it runs already and takes writes: a start is always read-only")
+        if info["loading"] != "0" and info.get("loading_loaded_bytes", "") != self._loaded_bytes:
+            self._loaded_bytes = info["loading_loaded_bytes"]
+            self.goes_on()
         return info["loading"] == "0"
 
     def lateness(self) -> str:
-        return "it goes on loading its data"
+        return "loading its data makes no progress" if self._loaded_bytes else "it does not answer"
 
 
 class StartAnew(Start):

@@ -25,7 +25,8 @@ from agent.configuration.shown import shown
 from agent.configuration.this_host import lacking, unready
 from agent.engines.contract import Findings
 from agent.engines.parts import parts_of
-from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
 
 app = typer.Typer(help="Judge, describe and print the configuration file.", no_args_is_help=True)
 
@@ -54,7 +55,7 @@ def check(
     What is right and yet costs something, such as no failsafe for want of a peer key, is a caution on standard error. No other file is
     opened unless --node is given: what the file names need not be on the host that checks it. With it also what would be in the way of a
     first start is a caution: a port that is taken, a program or a right that is missing. And each role logs in at each member's database,
-    if that runs; what is wrong at another one is a caution. Ask as the agent's user.
+    if that runs; what is wrong at another one is a caution. Consul must accept the node's token. Ask as the agent's user.
 
     Example: quorate config check --node pg1 /etc/quorate/quorate.yaml
     """
@@ -77,15 +78,37 @@ def check(
 
 
 def _ask_servers(configuration: Configuration, node: str) -> Findings:
-    """Of all groups that this node is a member of."""
+    """Of Consul, and of all groups that this node is a member of."""
     groups = [name for name, group in configuration.groups.items() if node in group.members and not group.is_led_elsewhere]
     judges = {name: parts_of(configuration, name).judge for name in groups}
 
     async def ask() -> list[Findings]:
-        return await asyncio.gather(*(judge(configuration, name, node) for name, judge in judges.items() if judge is not None))
+        services = (judge(configuration, name, node) for name, judge in judges.items() if judge is not None)
+        return await asyncio.gather(_ask_consul(configuration, node), *services)
 
     found = asyncio.run(ask())
     return Findings(tuple(fault for each in found for fault in each.faults), tuple(caution for each in found for caution in each.cautions))
+
+
+async def _ask_consul(configuration: Configuration, node: str) -> Findings:
+    """A denied token is a fault. A Consul that does not answer is a caution, because an agent starts without it."""
+    if configuration.coordination.consul is None:
+        return Findings()
+    from agent.coordination.consul.permissions import check_permissions  # noqa: PLC0415 - only where Consul is configured
+    from agent.wiring import open_coordinator  # noqa: PLC0415 - the same
+
+    coordinator = await open_coordinator(configuration, SystemClock())
+    try:
+        for name, group in configuration.groups.items():
+            if not group.is_led_elsewhere and (node in group.members or node in group.witnesses):
+                await check_permissions(coordinator, name, node)
+    except CoordinationRefused as error:
+        return Findings(faults=(f"coordination.consul: {error}. Use a valid ACL token with the policy in config/consul/policy.hcl",))
+    except CoordinationError as error:
+        return Findings(cautions=(f"coordination.consul: {error}",))
+    finally:
+        await coordinator.close()
+    return Findings()
 
 
 @app.command()

@@ -123,6 +123,9 @@ def explain_lines(explanation: Explanation) -> list[str]:
     if explanation.rejected:
         lines.append("Who could not:")
         lines += [f"  {member}: {reason}" for member, reason in explanation.rejected]
+    if explanation.last_errors:
+        lines.append("Last errors:")
+        lines += [f"  {member}: {error}" for member, error in explanation.last_errors]
     return lines
 
 

@@ -27,6 +27,7 @@ from agent.reporting.status import (
     WatchdogStatus,
     lasting,
 )
+from agent.reporting.verdict import error_line
 
 COLOURS = {"healthy": "green", "degraded": "yellow", "unhealthy": "red", "unknown": "yellow"}
 GATE_COLOURS = {"open": "green", "closed": "red", "unknown": "yellow"}
@@ -104,6 +105,8 @@ def _group(group: GroupStatus, columns: int, *, details: bool) -> Iterator[Rende
         yield Text("  " + ", ".join(_facts(group)))
     yield _members(group.members, columns)
     for member in group.members:
+        if member.last_error and (line := error_line(member.name, member.last_error)) not in said:
+            yield Text(f"  {line}", "red")
         for stranger in member.strangers:
             yield Text(f"  {member.name} also sends to {stranger}: no member, nobody waits for it")
     for intent in group.intents:

@@ -178,7 +178,7 @@ class Redis(Instance):
     min_replicas_to_write: Annotated[int, Field(ge=0, le=100)] | None = None
     """So many replicas must have answered within the lease's ttl (2 s at least), or Redis itself refuses writes. Else redis.conf counts."""
     start_timeout: Duration = 60.0
-    """A start, with loading the data, that takes longer has failed."""
+    """A start has failed if loading makes no progress for this long."""
     stop_timeout: Duration = 5.0
     """A clean stop that takes longer is ended by force, once a replica has everything."""
     rejoin_timeout: Duration = 3600.0

@@ -66,6 +66,7 @@ class MemberValue:
     replays_late: bool = False
     host: str = ""
     """Where its agent runs, for people: a copied file or a cloned host gives two agents one name."""
+    last_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)

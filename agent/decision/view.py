@@ -114,6 +114,8 @@ class ServiceView:
     """Who else receives from it: no member, whatever it calls itself."""
     streams_as: str = ""
     """The name under which it receives, and commits wait for it; empty: that of its node."""
+    error: str = ""
+    """The server's own reason for not serving: why it exited, or that it is loading. Reported only; no rule reads it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -311,6 +313,8 @@ class MemberView:
     """Its service does so on purpose."""
     is_double: bool = False
     """Two agents have its name: nobody can tell whose service has what it says."""
+    last_error: str = ""
+    """Why it does not work, from group/last_error.py. Reported only; no rule reads it."""
 
 
 @dataclass(frozen=True, slots=True)

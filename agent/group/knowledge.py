@@ -12,7 +12,7 @@ from agent.coordination.coordinator import Snapshot
 from agent.coordination.reading import NOTHING, GroupReading, Sightings, published, read_group
 from agent.coordination.values import MemberValue, alike
 from agent.decision import failsafe
-from agent.decision.command import Command, FollowLeader, RunHooks
+from agent.decision.command import Command, RunHooks
 from agent.decision.durability import SyncWait, with_signs_of_life
 from agent.decision.failsafe import Promise, Question
 from agent.decision.group import FenceLayer, GroupSpec
@@ -39,6 +39,7 @@ from agent.decision.view import (
 from agent.engines.rules import ENGINES
 from agent.group.changes import is_told_at_once, tells_news
 from agent.group.disk.state_folder import SentVote
+from agent.group.last_error import Failure, after_poll, last_error
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
@@ -52,7 +53,6 @@ class LeaderWord:
 
 
 KEPT_TERMS = 3
-MOST_CAUTION = 200
 """Earlier shared terms that a node remembers: an edit may take a second try before it reaches the leader."""
 
 
@@ -117,6 +117,9 @@ class Knowledge:
     beat: int = 0
     host: str = ""
     """Where this agent runs, for people."""
+    failure: Failure | None = None
+    coordinator_errors: Mapping[str, str] = field(default_factory=dict)
+    """By kind of request, the error of the last one, until one succeeds."""
 
     # ------------------------------------------------------------------ what comes in
 
@@ -228,6 +231,7 @@ class Knowledge:
         if final is not None and seen.position is not None and seen.position.timeline == final.timeline:
             seen = replace(seen, position=final)
         seen = with_signs_of_life(before, seen, now)
+        self.failure = after_poll(self.failure, before, seen, now, replicates=ENGINES[self.group.engine].has_data)
         seen = replace(seen, must_restart=seen.must_restart or self.restart_wanted)
         own = {"stopped_for_epoch": self.stopped_for_epoch, "is_stranded": self.is_stranded, "own_timelines": self.own_timelines}
         self.service = replace(seen, seen=now, since=since, took_writes=self.took_writes, **own)  # type: ignore[arg-type]
@@ -240,6 +244,11 @@ class Knowledge:
         in_a_row = before is not None and (not isinstance(command, RunHooks) or command == before.command)
         failures = 0 if ok else 1 + (before.failures if before is not None and in_a_row else 0)
         self.outcomes[name] = Outcome(command, ok, ended, sentence, failures)
+
+    def note_request(self, kind: str, error: str = "") -> None:
+        """Remember how the last request of this kind to the coordinator ended."""
+        if error or kind in self.coordinator_errors:
+            self.coordinator_errors = {name: text for name, text in {**self.coordinator_errors, kind: error}.items() if text}
 
     # ------------------------------------------------------------------ what goes out
 
@@ -268,16 +277,9 @@ class Knowledge:
             refuses_writes=service.refuses_writes or ("" if self.sync_wait is None else self.sync_wait.sentence),
             strangers=self._strangers(now),
             is_double=bool(namesakes),
-            caution=service.caution or self._not_followed(),
-            **alike(service, MemberView, "refuses_writes", "strangers", "caution"),
+            last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
+            **alike(service, MemberView, "refuses_writes", "strangers"),
         )
-
-    def _not_followed(self) -> str:
-        """Why the last try to follow the leader failed, of a standby that follows nobody."""
-        last, service = self.outcomes.get(FollowLeader.stored_as), self.service
-        if last is None or last.ok or service.state is not ServiceState.STANDBY or service.upstream is not None:
-            return ""
-        return last.sentence[:MOST_CAUTION]
 
     def _strangers(self, now: Instant) -> tuple[str, ...]:
         """Who receives from here and is no member. A member behind a translated address looks like one, and says that it receives."""

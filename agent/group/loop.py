@@ -29,6 +29,7 @@ from agent.engines.rules import ENGINES, decide
 from agent.group.changes import what_matters
 from agent.group.commands.executor import Executor
 from agent.group.commands.lease import hand_over
+from agent.group.last_error import after_command
 from agent.group.promise_desk import forget_loss, settle_vote
 from agent.group.standing_fences import needs_no_deadline, standing_now
 from agent.group.tools import GroupTools
@@ -168,6 +169,7 @@ class GroupLoop:
         return decision.wake_up
 
     def _finished(self, finished: Finished) -> None:
+        self._knowledge.failure = after_command(self._knowledge.failure, finished, self._knowledge.service, self._clock.now())
         for report in self._reports.finished:
             report(finished)
         if not finished.ok:
@@ -189,10 +191,12 @@ class GroupLoop:
                     await self._ensure_session()
                 await self._read(wait=True)
                 trouble.over()
+                self._knowledge.note_request("read")
                 for node, sentence in self._knowledge.namesakes(self._clock.now()).items():
                     namesakes.tell(f"{node}: {sentence}")
             except (QuorateError, TimeoutError) as error:
                 trouble.tell(str(error))
+                self._knowledge.note_request("read", str(error))
                 self.wake()
                 await asyncio.sleep(min(0.2, self._knowledge.group.renew_s))
 
@@ -207,8 +211,10 @@ class GroupLoop:
             try:
                 await self._ensure_session()
                 trouble.over()
+                self._knowledge.note_request("session")
             except (QuorateError, TimeoutError) as error:
                 trouble.tell(str(error) or "it did not say in time whether the session lives")
+                self._knowledge.note_request("session", str(error))
                 self._doubts_session.set()
             await asyncio.sleep(min(0.2, self._knowledge.group.renew_s))
 
@@ -450,8 +456,10 @@ class GroupLoop:
             try:
                 await self._publish()
                 trouble.over()
+                self._knowledge.note_request("heartbeat")
             except CoordinationError as error:
                 trouble.tell(str(error))
+                self._knowledge.note_request("heartbeat", str(error))
                 await asyncio.sleep(min(0.2, self._knowledge.group.renew_s))
             await asyncio.sleep(SETTLE_S)
 

@@ -38,6 +38,8 @@ class Explanation:
     """The stable names of all that blocks or delays."""
     waiting: str = ""
     """For which standby commits wait in vain, and until when; empty: for none."""
+    last_errors: tuple[tuple[str, str], ...] = ()
+    """(member, its last error), for each member that has one."""
 
 
 def build_explanation(group: str, node: str, decision: Decision, namesakes: Mapping[str, str] = NOBODY) -> Explanation:

@@ -113,6 +113,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         routes=() if seen is None else tuple(VipStatus(r.name, r.state, r.present, r.rival, r.sentence) for r in seen.routes),
         signposts=() if seen is None else seen.signposts,
         strangers=() if seen is None else seen.strangers,
+        last_error="" if seen is None or problem in UNHEARD or seen.last_error in problem else seen.last_error,
     )
 
 

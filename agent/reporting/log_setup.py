@@ -19,7 +19,7 @@ from typing import Any
 
 import structlog
 
-from agent.toolkit.secrets import is_secret_key
+from agent.toolkit.secrets import MASK, hide_secrets, is_secret_key
 
 MAX_TEXT = 2000
 MAX_FIELDS = 40
@@ -28,28 +28,13 @@ MAX_DEPTH = 4
 QUEUE_LINES = 2000
 FLUSH_S = 1.0
 """How long the end of the process waits for the last lines to be written."""
-MASK = "********"
 
-_SECRET_TEXT = re.compile(
-    r"""(?ix) ( \b (?: password | passwd | pwd | token | secret ) \s* [=:] \s* ) ( '(?:[^'\\]|\\.)*' | "[^"]*" | [^\s&,;]+ )
-      | ( \b (?: bearer | basic ) \s+ ) ( [A-Za-z0-9._~+/=-]{8,} )
-      | ( :// [^/\s:@]* : ) ( [^/\s@]+ ) (?= @ )"""
-)
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 
 EventDict = MutableMapping[str, Any]
 
 
 # ------------------------------------------------------------------ values
-
-
-def hide_secrets(text: str) -> str:
-    """The text without passwords in connection strings and URLs, and without tokens."""
-
-    def mask(found: re.Match[str]) -> str:
-        return f"{found[1] or found[3] or found[5]}{MASK}"
-
-    return _SECRET_TEXT.sub(mask, text)
 
 
 def bound(value: object, depth: int = 0) -> object:

@@ -29,7 +29,22 @@ STEPS: Mapping[str, Step] = MappingProxyType(
 
 def judged(group: GroupStatus, asked: str) -> GroupStatus:
     """The status with its verdict, as the node `asked` sees it."""
-    return group if group.writes is None else replace(group, verdict=_verdict(group, group.writes, asked))
+    if group.writes is None:
+        return group
+    verdict = _verdict(group, group.writes, asked)
+    error = "" if verdict.level is Level.GOOD else _first_error(group, asked)
+    return replace(group, verdict=replace(verdict, why=f"{verdict.why}; {error}") if error else verdict)
+
+
+def error_line(node: str, error: str) -> str:
+    """A member's last error, worded the same wherever it appears."""
+    return f"last error on {node}: {error}"
+
+
+def _first_error(group: GroupStatus, asked: str) -> str:
+    """The error that most likely explains the verdict: unhealthy members first, and among them the leader, then this node."""
+    members = sorted(group.members, key=lambda member: (member.healthy, member.name != group.leader, member.name != asked))
+    return next((error_line(member.name, member.last_error) for member in members if member.last_error), "")
 
 
 def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:

@@ -16,6 +16,21 @@ LONGEST_SECRET_BYTES = 4096
 _SECRET_KEY = re.compile(
     r"(?:pass(?:word|wd|phrase)?|pwd|secret|token|authorization|cookie|header|dsn|api[-_]?key|private[-_]?key)s?$", re.IGNORECASE
 )
+MASK = "********"
+_SECRET_TEXT = re.compile(
+    r"""(?ix) ( \b (?: password | passwd | pwd | token | secret ) \s* [=:] \s* ) ( '(?:[^'\\]|\\.)*' | "[^"]*" | [^\s&,;]+ )
+      | ( \b (?: bearer | basic ) \s+ ) ( [A-Za-z0-9._~+/=-]{8,} )
+      | ( :// [^/\s:@]* : ) ( [^/\s@]+ ) (?= @ )"""
+)
+
+
+def hide_secrets(text: str) -> str:
+    """The text without passwords in connection strings and URLs, and without tokens."""
+
+    def mask(found: re.Match[str]) -> str:
+        return f"{found[1] or found[3] or found[5]}{MASK}"
+
+    return _SECRET_TEXT.sub(mask, text)
 
 
 def is_secret_key(key: str) -> bool:

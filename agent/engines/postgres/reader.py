@@ -9,6 +9,7 @@ unwell.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -23,6 +24,7 @@ from actions.postgres.files import newest_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
 from actions.postgres.offline import read_offline
 from actions.postgres.process import was_started_with
+from actions.postgres.server_log import exit_cause
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
 from agent.engines.postgres.disk_space import DiskSpace
@@ -44,6 +46,8 @@ LIVES = OURS | {Reason.FULL}
 
 
 YOUNG_S = 1.0
+LOG_S = 0.1
+"""Deadline for reading the log of a server that has exited. A failover waits for it."""
 STILL_S = 10.0
 """How long nothing reaches the WAL disk while somebody waits for it, before it counts as hanging: one that is only slow takes less."""
 STRANGER = "an unknown server"
@@ -59,6 +63,7 @@ class Offline:
     system_identifier: str | None
     initialised: bool = True
     """Whether it could be started at all: a rewind or a copy that was cut short leaves nothing that may."""
+    exit_cause: str = ""
 
 
 class PostgresReader:
@@ -201,6 +206,7 @@ class PostgresReader:
             system_identifier=self._offline.system_identifier,
             sealed=self._is_sealed(),
             unwell=self._room.shortage(),
+            error=self._offline.exit_cause,
         )
 
     def _at_least(self, position: Position | None) -> Position | None:
@@ -287,13 +293,18 @@ class PostgresReader:
     async def _read_files(self) -> Offline:
         try:
             facts = await read_offline(self._instance)
-        except ActionError:
-            return Offline(None, (), None)
+        except ActionError as error:
+            return Offline(None, (), None, exit_cause=str(error))
         if not facts.initialised:
             return Offline(None, (), None, initialised=False)
         timeline = max(facts.timeline, await asyncio.to_thread(newest_timeline, self._data_dir))  # pg_control lags behind a promotion
         history = await asyncio.to_thread(self._history, timeline)
-        return Offline(Position(timeline, facts.at_least_lsn), history, facts.system_identifier)
+        return Offline(Position(timeline, facts.at_least_lsn), history, facts.system_identifier, exit_cause=await self._exit_cause())
+
+    async def _exit_cause(self) -> str:
+        with contextlib.suppress(TimeoutError):
+            return await asyncio.wait_for(asyncio.to_thread(exit_cause, self._instance), LOG_S)
+        return ""
 
     async def close(self) -> None:
         if self._connection is not None:

@@ -89,7 +89,8 @@ class RedisReader:
         in_vain = self._copies.hear(facts.link if _follows(facts) else None, self._clock.now())
         if facts.is_loading and facts.role is Role.REPLICA:
             left = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
-            return ServiceView(ServiceState.STARTING, sentence=f"it is loading its data and serves nothing yet{left}")
+            loading = f"it is loading its data and serves nothing yet{left}"
+            return ServiceView(ServiceState.STARTING, sentence=loading, error=loading)
         try:
             known = await self._timeline_of(facts)
             if known is None and facts.role is Role.MASTER:

@@ -88,12 +88,12 @@ function cardOf(one, writes) {
   const bytes = one.lag_bytes > NOTHING_BYTES ? `${one.lag_bytes.toLocaleString("en")} B` : "";
   const behind = [bytes, one.lag_s >= 1 ? lasting(one.lag_s) : ""].filter(Boolean);
   const late = behind.length ? `${behind.join(", ")} behind` : "";
-  return { name: one.name, role: one.role, problem, late, here: here.join(", ") };
+  return { name: one.name, role: one.role, problem, error: one.last_error ?? "", late, here: here.join(", ") };
 }
 
 function card(one) {
   const level = one.problem ? "bad" : "good";
-  const more = [one.late, one.here].filter(Boolean).map((text) => element("span", text, "small"));
+  const more = [one.error && `Last error: ${one.error}`, one.late, one.here].filter(Boolean).map((text) => element("span", text, "small"));
   const who = [element("strong", one.name), element("span", one.role, "role")];
   return within("li", one.role, symbol(level), ...who, element("span", one.problem || "healthy", level), ...more);
 }

@@ -6,7 +6,7 @@ import pytest
 from actions.base import ActionError
 from actions.postgres.instance import Upstream
 from actions.postgres.keep import begin_keeping
-from actions.postgres.lifecycle import Fence, Start, _last_log_line, _shell_safe, standby_settings
+from actions.postgres.lifecycle import Fence, Start, _shell_safe, standby_settings
 from actions.postgres.session import PostgresSession
 from tests.guards import GUARD
 from tests.unit.actions.examples import instance
@@ -26,18 +26,6 @@ def test_a_path_that_means_something_to_a_shell_is_refused(sign: str) -> None:
     with pytest.raises(ActionError, match="cannot pass on"):
         _shell_safe(Path(f"/etc/a{sign}b"))
     assert _shell_safe(Path("/etc/with space")) == "/etc/with space"
-
-
-def test_the_last_line_of_trouble(tmp_path: Path) -> None:
-    log = tmp_path / "log"
-    assert _last_log_line(log, 0) == ""
-    log.write_text("old FATAL:  before\n")
-    seen = log.stat().st_size
-    with log.open("a") as file:
-        file.write("LOG:  starting\nFATAL:  no room\nLOG:  shut down\n")
-    assert _last_log_line(log, seen) == "FATAL:  no room"
-    log.write_text("LOG:  one\nLOG:  two\n\n")
-    assert _last_log_line(log, 0) == "LOG:  two"
 
 
 async def test_what_is_no_whole_cluster_is_not_started(tmp_path: Path) -> None:

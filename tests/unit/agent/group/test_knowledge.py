@@ -9,7 +9,7 @@ from actions.base import ActionError
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.reading import GroupReading
 from agent.coordination.values import MemberValue, encode
-from agent.decision.command import FenceService, FollowLeader, StartService
+from agent.decision.command import FenceService, StartService
 from agent.decision.failsafe import Promise, Question
 from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import HighWaterMark
@@ -282,15 +282,6 @@ def test_failures_in_a_row_are_counted_by_kind() -> None:
 
 
 # ---------------------------------------------------------------------------------------------------- what goes out
-
-
-def test_the_heartbeat_says_why_the_leader_is_not_followed() -> None:
-    knowledge = knowing(service=ServiceView(ServiceState.STANDBY))
-    follow = FollowLeader(2, "pg2")
-    knowledge.note_outcome(follow, ok=False, ended=NOW, sentence="pg2 takes no connection as replicator")
-    assert knowledge.member_value(NOW).caution == "pg2 takes no connection as replicator"
-    knowledge.note_outcome(follow, ok=True, ended=NOW, sentence="")
-    assert not knowledge.member_value(NOW).caution
 
 
 def test_the_heartbeat_says_which_old_primaries_were_seen() -> None:

@@ -167,3 +167,9 @@ def test_fences_are_sorted_and_whole() -> None:
     assert (fences.watchdog_alive, fences.armed_epoch, fences.refused) == (True, 3, "")
     view = leading_view()
     assert build(replace(view, fences=replace(view.fences, kernel_problem="no right"))).fences.kernel_problem == "no right"
+
+
+def test_the_last_error_is_shown_only_while_its_agent_is_reachable() -> None:
+    down = replace(member("pg2", ServiceState.DOWN, 1), last_error="PANIC: no space")
+    assert member_of(with_member(down), "pg2").last_error == "PANIC: no space"
+    assert member_of(with_member(replace(down, moved=NOW.after(-60))), "pg2").last_error == ""

@@ -13,7 +13,8 @@ import pytest
 import structlog
 
 from agent.reporting import log_setup
-from agent.reporting.log_setup import MASK, MAX_FIELDS, MAX_TEXT, LineWriter, bound, configure_logging, hide_secrets
+from agent.reporting.log_setup import MAX_FIELDS, MAX_TEXT, LineWriter, bound, configure_logging
+from agent.toolkit.secrets import MASK, hide_secrets
 
 
 class Pipe:

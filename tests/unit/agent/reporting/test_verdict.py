@@ -64,3 +64,11 @@ def test_the_worst_of_several_decides_the_exit_code() -> None:
 def test_every_step_names_a_blocker_and_a_command() -> None:
     assert set(STEPS) <= set(Blocker)
     assert all(step.words and step.command for step in STEPS.values())
+
+
+def test_the_reason_ends_with_the_error_of_the_member_that_is_unhealthy() -> None:
+    errors = {"pg1": "a hook failed", "pg2": "FATAL: no such directory"}
+    group = replace(WELL, members=tuple(replace(m, last_error=errors.get(m.name, "")) for m in WELL.members))
+    assert verdict_of(group, "pg1").why == ""
+    ill = verdict_of(with_problems(group, pg2="its service is down"), "pg1")
+    assert ill.why == "pg2: its service is down; last error on pg2: FATAL: no such directory"

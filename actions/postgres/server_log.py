@@ -1,0 +1,69 @@
+"""Why a Postgres server exited or did not start, according to its log. Only English messages in the plain-text format are recognised.
+
+Most FATAL lines end one client's session and say nothing about the server, so the last one is not necessarily the cause.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Sequence
+from pathlib import Path
+
+from actions.instance_process import last_lines
+from actions.postgres.instance import PostgresInstance
+
+_MESSAGE = re.compile(r"\b(?:DEBUG|LOG|INFO|NOTICE|WARNING|ERROR|FATAL|PANIC|DETAIL|HINT|CONTEXT|STATEMENT|QUERY|LOCATION):  .*")
+_SESSION_ERROR = re.compile(
+    r"the database system is |terminating |authentication failed|pg_hba\.conf (entry|rejects)|too many clients|connection slots"
+    r"|connection to client lost|(role|database) \".*\" does not exist|could not (connect to the primary|receive data from WAL|start WAL)"
+)
+_STARTED = ("LOG:  starting PostgreSQL", "LOG:  database system is ready to accept")
+_STARTUP_FAILED = re.compile(r"LOG:  startup process \(PID \d+\) exited with exit code")
+_KILLED = re.compile(r"LOG:  .* \(PID \d+\) was terminated by signal")
+
+
+def exit_cause(instance: PostgresInstance) -> str:
+    """The error that ended the server's last run; empty after a clean shutdown, or if the log does not say. Blocks."""
+    with contextlib.suppress(OSError):
+        last_run_ns = (instance.data_dir / "global" / "pg_control").stat().st_mtime_ns
+        for log in (_collector_log(instance.data_dir), instance.log_file):
+            if log is not None and log.is_file() and log.stat().st_mtime_ns >= last_run_ns and (cause := cause_in(last_lines(log))):
+                return cause
+    return ""
+
+
+def start_error(instance: PostgresInstance, since: int = 0) -> str:
+    """Why a start failed, from what was logged after byte `since`; the last line if none is an error. Blocks."""
+    lines = last_lines(instance.log_file, since)
+    if lines and "Future log output will" in lines[-1]:  # logging_collector has the rest
+        return exit_cause(instance) or lines[-1]
+    return cause_in(lines) or _last_fatal(_last_run(lines)) or (lines or [""])[-1]
+
+
+def cause_in(lines: Sequence[str]) -> str:
+    """A PANIC, the error of a failed startup process, or the signal that killed a process, since the server last came up."""
+    messages = _last_run(lines)
+    if panic := next((message for message in messages if message.startswith("PANIC:")), ""):
+        return panic
+    for at, message in enumerate(messages):
+        if _STARTUP_FAILED.match(message):
+            return _last_fatal(messages[:at]) or message
+    return next((message for message in messages if _KILLED.match(message)), "")
+
+
+def _last_run(lines: Sequence[str]) -> list[str]:
+    """The messages, without log_line_prefix, since the server last started or began to accept connections."""
+    messages = [found[0] for line in lines if (found := _MESSAGE.search(line))]
+    return messages[max((at for at, message in enumerate(messages) if message.startswith(_STARTED)), default=0) :]
+
+
+def _last_fatal(messages: Sequence[str]) -> str:
+    return next((message for message in reversed(messages) if message.startswith("FATAL:") and not _SESSION_ERROR.search(message)), "")
+
+
+def _collector_log(data_dir: Path) -> Path | None:
+    """The file that logging_collector wrote last, if it is on."""
+    listed = data_dir / "current_logfiles"
+    lines = last_lines(listed) if listed.is_file() else []
+    return next((data_dir / line.removeprefix("stderr ") for line in lines if line.startswith("stderr ")), None)

@@ -1,0 +1,19 @@
+"""Whether Consul lets this node's token read and write a group's keys: the coordinator's part of `quorate config check --node`."""
+
+from __future__ import annotations
+
+from agent.coordination.coordinator import Coordinator
+from agent.decision.lease import group_folder, member_key
+from agent.decision.transaction import Operation, Verb
+
+TIMEOUT_S = 5.0
+NO_SUCH_INDEX = 1 << 62
+
+
+async def check_permissions(coordinator: Coordinator, group: str, node: str) -> None:
+    """Raises CoordinationRefused if Consul denies access, and CoordinationError if it does not answer. Changes nothing.
+
+    Consul checks the ACL before it compares the index, so a write that can never match tests the write permission.
+    """
+    await coordinator.read(group_folder(group), TIMEOUT_S)
+    await coordinator.transact((Operation(Verb.CAS, member_key(group, node), index=NO_SUCH_INDEX, value=b""),), TIMEOUT_S)

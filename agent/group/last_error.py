@@ -1,0 +1,72 @@
+"""A member's last error: the one message that says why it does not work. Pure.
+
+It travels in the heartbeat and appears in `status`, `explain` and the web UI. No rule reads it. To report a new kind of error, raise
+ActionError from a command, or set `ServiceView.error` in the engine's reader.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from actions.base import ActionLeft
+from agent.decision.command import Finished, FollowLeader, PromoteService, RejoinService, Resource, StartService
+from agent.decision.context import BACKOFF_MAX_S
+from agent.decision.view import ServiceState, ServiceView
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.secrets import hide_secrets
+from agent.toolkit.words import clean
+
+MAX_LENGTH = 300
+KEPT_S = BACKOFF_MAX_S + 5.0
+"""How long a failure stays while the service works. Longer than the longest retry delay, so that a repeated failure does not flicker."""
+REPORTED = frozenset({Resource.SERVICE, Resource.SETTINGS, Resource.HOOKS, Resource.REMOTE})
+"""A lost race for the lease or a vote is routine, and VIPs and DNS records report their own errors."""
+RECOVERY = frozenset(kind.stored_as for kind in (StartService, FollowLeader, RejoinService, PromoteService))
+"""Commands whose failure is irrelevant as soon as the service works."""
+RUNNING = (ServiceState.PRIMARY, ServiceState.STANDBY)
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """The most recent failure. `command` is the name of the command that failed; it is empty if the server exited with an error."""
+
+    message: str
+    at: Instant
+    command: str = ""
+
+
+def printable(text: str) -> str:
+    """The text as one bounded line without passwords or tokens."""
+    return clean(hide_secrets(text[: 10 * MAX_LENGTH]), MAX_LENGTH) if text else ""
+
+
+def after_command(failure: Failure | None, finished: Finished, service: ServiceView, now: Instant) -> Failure | None:
+    """The failure to remember after a command has ended."""
+    command = finished.command
+    if finished.ok:
+        return None if failure is not None and failure.command == command.stored_as else failure
+    was_cancelled = finished.error is None or isinstance(finished.error, ActionLeft)
+    lost_its_server = service.state is ServiceState.DOWN and bool(service.error) and not isinstance(command, StartService | RejoinService)
+    if was_cancelled or lost_its_server or command.resource not in REPORTED:
+        return failure
+    return Failure(finished.sentence, now, command.stored_as)
+
+
+def after_poll(failure: Failure | None, before: ServiceView, service: ServiceView, now: Instant, *, replicates: bool) -> Failure | None:
+    """The failure to remember after a poll of the service. `replicates`: a working standby of this engine streams."""
+    if service.state is ServiceState.DOWN and service.error and (before.state, before.error) != (service.state, service.error):
+        return Failure(service.error, now)
+    if failure is None or service.state not in RUNNING:
+        return failure
+    works = service.state is ServiceState.PRIMARY or service.receiving or not replicates
+    is_over = works and (failure.command in RECOVERY or observer_elapsed_s(failure.at, now) >= KEPT_S)
+    return None if is_over or failure.command == StartService.stored_as else failure
+
+
+def last_error(failure: Failure | None, service: ServiceView, coordinator_error: str) -> str:
+    """The message to publish: what the running server reports now, else the most recent failure; empty if there is no error."""
+    if service.state in (ServiceState.HUNG, ServiceState.UNKNOWN):
+        current = service.error or service.sentence
+    else:
+        current = "" if service.state is ServiceState.DOWN else service.error
+    return printable(current or coordinator_error or ("" if failure is None else failure.message))

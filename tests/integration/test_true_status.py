@@ -1,0 +1,121 @@
+"""What the agent reports of real servers that are in trouble: the cause of an exit, refused writes, replay lag, and differences."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from actions.redis import lifecycle as redis_lifecycle
+from agent.cli.config_commands import _ask_consul
+from agent.configuration.loader import parse
+from agent.decision.view import ServiceState, ServiceView
+from agent.engines.contract import Findings, Service
+from agent.engines.postgres.adapter import PostgresAdapter
+from agent.engines.redis.adapter import RedisAdapter
+from tests.lab.servers.consul.consul import Acl, loopback_cluster
+from tests.plugins.left_out import require_part
+from tests.polling import PATIENCE_S, eventually_async
+from tests.servers.postgres import oldest_and_newest
+from tests.servers.postgres_member import Member, hurry, member, new_server, standby_of
+from tests.servers.redis_member import RedisMember
+
+pytestmark = pytest.mark.slow
+POLICY = Path(__file__).parents[2] / "config" / "consul" / "policy.hcl"
+
+
+@dataclass
+class Pair:
+    """A primary and its standby, each with the adapter through which its agent sees it."""
+
+    a: Member
+    b: Member
+    primary: PostgresAdapter
+    standby: PostgresAdapter
+
+
+@pytest.fixture
+async def pair(request: pytest.FixtureRequest) -> AsyncIterator[Pair]:
+    async with AsyncExitStack() as stack:
+        settings = getattr(request, "param", {})
+        primary = stack.enter_context(new_server(oldest_and_newest()[-1], settings=settings))
+        primary.start()
+        standby = stack.enter_context(standby_of(primary, "b", settings=settings))
+        primary.wait_streaming(1)
+        a, b = [await stack.enter_async_context(member(server, node)) for server, node in ((primary, "a"), (standby, "b"))]
+        adapters = PostgresAdapter(a.instance, {"b": b.upstream}, 1.0), PostgresAdapter(b.instance, {"a": a.upstream}, 1.0)
+        for adapter in adapters:
+            stack.push_async_callback(adapter.close)
+        yield Pair(a, b, *adapters)
+
+
+async def seen_when(service: Service, condition: Callable[[ServiceView], object]) -> ServiceView:
+    """Poll as the agent does, until the condition holds."""
+    views: list[ServiceView] = []
+
+    async def holds() -> bool:
+        views[:] = [await service.read(PATIENCE_S)]
+        return bool(condition(views[0]))
+
+    await eventually_async(holds)
+    return views[0]
+
+
+# ------------------------------------------------------------------ the last error
+
+
+@pytest.mark.parametrize("pair", [{}, {"logging_collector": "on"}], indirect=True, ids=["stderr", "logging_collector"])
+async def test_a_standby_that_exits_during_replay_reports_the_fatal_error(pair: Pair) -> None:
+    directory = pair.a.server.data_dir.with_name("fast_space")
+    pair.b.server.psql("SELECT pg_wal_replay_pause()")
+    pair.a.server.psql(f"COPY (SELECT) TO PROGRAM 'mkdir {directory}'")
+    pair.a.server.psql(f"CREATE TABLESPACE fast LOCATION '{directory}'")
+    directory.rename(directory.with_name("elsewhere"))
+    await asyncio.to_thread(_resume_replay, pair.b)
+    seen = await seen_when(pair.standby, lambda seen: seen.state is ServiceState.DOWN)
+    assert seen.error == f'FATAL:  directory "{directory}" does not exist'
+
+
+def _resume_replay(standby: Member) -> None:
+    with suppress(RuntimeError):  # the server may exit before it answers
+        standby.server.psql("SELECT pg_wal_replay_resume()")
+
+
+async def test_redis_may_load_for_longer_than_start_timeout(redis_binary: Path) -> None:
+    slow = {"key-load-delay": "10000", "loading-process-events-interval-bytes": "1024", "rdbcompression": "no"}
+    with RedisMember(redis_binary, "n1", slow) as one:
+        await one.do(redis_lifecycle.Start(one.instance))
+        await one.ask("CONFIG", "SET", "replica-read-only", "no")
+        await one.ask("EVAL", "for n = 1, 600 do redis.call('SET', n, string.rep('x', 1024)) end", 0)
+        await one.ask("SAVE")
+        one.kill()
+        service, action = RedisAdapter(one.instance, {}, {}, 1.0), redis_lifecycle.Start(one.instance)
+        starting = asyncio.ensure_future(action.apply(one.guard))
+        await seen_when(service, lambda seen: "loading" in seen.error)
+        hurry(action, 3.0)  # loading takes at least 6 s
+        await starting
+        assert (await one.ask("DBSIZE"), (await service.read(PATIENCE_S)).error) == (600, "")
+        await service.close()
+
+
+async def test_config_check_tests_the_consul_token() -> None:
+    with loopback_cluster(require_part("Consul"), servers=1, acl=Acl()) as cluster:
+
+        async def check(token: str) -> Findings:
+            text = f"""
+                coordination: {{consul: {{url: "{cluster.urls[0]}", token: "{token}"}}}}
+                nodes: {{r1: {{}}}}
+                groups: {{cache: {{engine: redis, members: {{r1: {{}}}}, redis: {{data_dir: /data, config_file: /redis.conf}}}}}}
+            """
+            return await _ask_consul(parse(text, "f", {}), "r1")
+
+        policy = POLICY.read_text(encoding="utf-8")
+        assert await check(cluster.token_for(policy)) == Findings()
+        (read_only,) = (await check(cluster.token_for(policy.replace('"write"', '"read"')))).faults
+        assert "Permission denied" in read_only
+        (expired,) = (await check("aaaaaaaa-aaaa-4aaa-8aaa-aaaaaaaaaaaa")).faults
+        assert "ACL not found" in expired

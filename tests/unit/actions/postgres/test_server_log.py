@@ -1,0 +1,49 @@
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from actions.postgres.server_log import cause_in, exit_cause, start_error
+from tests.unit.actions.examples import instance
+
+READY = "LOG:  database system is ready to accept connections"
+PANIC = 'PANIC:  could not write to file "pg_wal/xlogtemp.9": No space left on device'
+KILLED = "LOG:  server process (PID 9) was terminated by signal 9: Killed"
+FATAL = 'FATAL:  directory "/ssd" does not exist'
+CLIENT = "FATAL:  the database system is starting up"
+FAILED = "LOG:  startup process (PID 7) exited with exit code 1"
+
+
+@pytest.mark.parametrize(
+    ("messages", "cause"),
+    [
+        ([READY, PANIC, KILLED, CLIENT], PANIC),
+        ([READY, KILLED], KILLED),
+        ([FATAL, CLIENT, FAILED], FATAL),
+        ([PANIC, READY, "LOG:  database system is shut down"], ""),
+        ([READY, 'FATAL:  password authentication failed for user "shop"'], ""),
+        ([READY, "STATEMENT:  SELECT 'PANIC:  a client wrote this'"], ""),
+    ],
+)
+def test_only_what_ended_the_last_run_is_its_cause(messages: list[str], cause: str) -> None:
+    assert cause_in([f"2026-01-01 00:00:00 UTC [7] {message}" for message in messages]) == cause
+
+
+def test_a_failed_start_is_explained_by_its_own_lines(tmp_path: Path) -> None:
+    one = instance(data_dir=tmp_path, log_file=tmp_path / "log")
+    assert start_error(one) == ""
+    one.log_file.write_text(f"{PANIC}\n{FATAL}\n{CLIENT}\nLOG:  shut down\n")
+    assert start_error(one, len(PANIC)) == FATAL
+    assert start_error(one, len(PANIC) + len(FATAL) + 1) == "LOG:  shut down"
+
+
+def test_a_log_from_before_the_last_run_explains_nothing(tmp_path: Path) -> None:
+    one = instance(data_dir=tmp_path, log_file=tmp_path / "log")
+    (tmp_path / "global").mkdir()
+    (tmp_path / "global" / "pg_control").touch()
+    one.log_file.write_text(PANIC)
+    assert exit_cause(one) == PANIC
+    os.utime(one.log_file, (1, 1))
+    assert exit_cause(one) == ""

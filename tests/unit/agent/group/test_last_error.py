@@ -1,0 +1,105 @@
+"""What a member publishes as its last error, through a sequence of polls and commands."""
+
+from __future__ import annotations
+
+import pytest
+
+from actions.base import ActionError, ActionLeft
+from agent.coordination.values import MemberValue, decode, encode
+from agent.decision.command import CastVote, Command, Finished, FollowLeader, RejoinMode, RejoinService, SetSyncNames, StartService
+from agent.decision.high_water_mark import HighWaterMark
+from agent.decision.view import ServiceState, ServiceView
+from agent.group.knowledge import Knowledge
+from agent.group.last_error import KEPT_S, MAX_LENGTH, after_command
+from agent.toolkit.instant import Instant
+from tests.unit.agent.stage import SPEC
+
+START, FOLLOW, REJOIN = StartService(1), FollowLeader(1, "pg2"), RejoinService(1, "pg2", RejoinMode.COPY)
+FATAL = 'FATAL: directory "/ssd" does not exist'
+EXITED = ServiceView(ServiceState.DOWN, error=FATAL)
+IDLE, STREAMING = ServiceView(ServiceState.STANDBY), ServiceView(ServiceState.STANDBY, receiving=True)
+
+
+class Member:
+    """Each step returns the last error as another node reads it from the heartbeat."""
+
+    def __init__(self) -> None:
+        self.knowledge = Knowledge("pg1", "life-1", SPEC, HighWaterMark())
+        self.now = Instant(10**11, 10**11)
+
+    def published(self) -> str:
+        value = decode(MemberValue, encode(self.knowledge.member_value(self.now)))
+        assert value is not None
+        return value.last_error
+
+    def poll(self, service: ServiceView, after_s: float = 0.5) -> str:
+        self.now = self.now.after(after_s)
+        self.knowledge.take_service(service, self.now)
+        return self.published()
+
+    def end(self, command: Command, error: Exception | None = None) -> str:
+        finished = Finished(command, error is None, str(error), 0.1, error)
+        self.knowledge.failure = after_command(self.knowledge.failure, finished, self.knowledge.service, self.now)
+        return self.published()
+
+
+def test_the_cause_of_a_crash_loop_stays_until_the_server_keeps_running() -> None:
+    member = Member()
+    for _ in range(2):
+        assert member.poll(EXITED, KEPT_S) == FATAL
+        assert member.end(FOLLOW, ActionError("the connection was closed")) == FATAL
+        assert member.poll(ServiceView(ServiceState.STARTING, sentence="it is starting")) == FATAL
+        assert member.end(START) == FATAL
+        assert member.poll(STREAMING) == FATAL
+    assert member.poll(STREAMING, KEPT_S) == ""
+
+
+@pytest.mark.parametrize("command", [FOLLOW, REJOIN])
+def test_a_failed_command_is_reported_until_it_succeeds_or_is_not_needed(command: Command) -> None:
+    member = Member()
+    member.end(command, ActionError("no space"))
+    assert member.poll(IDLE, 10 * KEPT_S) == "no space"
+    assert member.end(command) == ""
+    member.end(command, ActionError("no space"))
+    assert member.poll(STREAMING) == ""
+
+
+def test_a_failed_rejoin_is_not_hidden_by_an_earlier_exit() -> None:
+    member = Member()
+    member.poll(EXITED)
+    member.end(REJOIN, ActionError("no space"))
+    assert member.poll(EXITED) == "no space"
+
+
+def test_a_failure_beside_a_working_service_ends_when_it_is_not_repeated() -> None:
+    member, primary = Member(), ServiceView(ServiceState.PRIMARY)
+    member.end(SetSyncNames(1, ()), ActionError("read-only file system"))
+    assert [member.poll(primary, KEPT_S - 1), member.poll(primary, 1)] == ["read-only file system", ""]
+
+
+def test_routine_failures_are_not_errors() -> None:
+    member = Member()
+    assert member.end(FOLLOW, ActionLeft("pg2 no longer leads")) == ""
+    assert member.end(CastVote(1, down=True, over_index=0, evidence=""), ActionError("another vote came first")) == ""
+
+
+def test_what_the_running_server_reports_comes_first_and_ends_with_it() -> None:
+    member = Member()
+    member.end(START, ActionError("the port is in use"))
+    assert member.poll(ServiceView(ServiceState.STARTING, error="loading")) == "loading"
+    assert member.poll(IDLE) == ""
+    assert member.poll(ServiceView(ServiceState.UNKNOWN, sentence="wrong password")) == "wrong password"
+
+
+def test_a_coordinator_error_lasts_until_that_kind_of_request_succeeds() -> None:
+    member = Member()
+    member.knowledge.note_request("heartbeat", "Permission denied")
+    member.knowledge.note_request("read")
+    assert member.poll(STREAMING) == "Permission denied"
+    member.knowledge.note_request("heartbeat")
+    assert member.published() == ""
+
+
+def test_the_message_is_one_bounded_line_without_secrets() -> None:
+    error = Member().end(START, ActionError("invalid 'host=a password=hunter2'\n\x1b[2J" + "x" * 10_000))
+    assert (error[:46], len(error)) == ("invalid 'host=a password=******** [2Jxxxxxxxxx", MAX_LENGTH)

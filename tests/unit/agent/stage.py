@@ -35,6 +35,7 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant
 from agent.watchdog.deadline import Kind
+from tests.polling import POLL_S, eventually_async
 from tests.unit.agent.reporting.samples import group_spec
 
 NODE = "pg1"
@@ -44,17 +45,28 @@ TIMEOUT_S = 10.0
 
 
 class ShiftedClock:
-    """The machine's clock, which a test may set on."""
+    """A clock that stands still until the test changes `shift_s`. It starts at the machine's current time."""
 
     def __init__(self) -> None:
         self._clock = SystemClock()
+        self._start = self._clock.now()
+        self._start_wall_s = self._clock.wall_s()
         self.shift_s = 0.0
 
     def now(self) -> Instant:
-        return self._clock.now().after(self.shift_s)
+        return self._start.after(self.shift_s)
 
     def wall_s(self) -> float:
-        return self._clock.wall_s() + self.shift_s
+        return self._start_wall_s + self.shift_s
+
+    async def advance_until(self, condition: Callable[[], object], what: str = "") -> None:
+        """Move the clock in small steps until `condition` holds, for code that runs on a schedule."""
+
+        def step() -> object:
+            self.shift_s += POLL_S
+            return condition()
+
+        await eventually_async(step, what=what)
 
     def nonce(self) -> str:
         return self._clock.nonce()

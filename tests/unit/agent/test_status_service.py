@@ -106,7 +106,7 @@ async def test_who_was_silent_when_the_agent_began_has_no_age(faced: Faced) -> N
     assert age_s() is None
     await beat(2)
     await faced.group.loop.refresh_reading()
-    assert (age_s() or 60) < 60
+    assert age_s() == 0.0
 
 
 async def test_a_rule_that_only_waits_is_not_shown(faced: Faced) -> None:

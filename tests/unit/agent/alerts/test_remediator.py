@@ -98,14 +98,14 @@ async def test_two_runs_never_take_a_step_at_the_same_time(tmp_path: Path) -> No
     async with acting(tmp_path, step) as one:
         await one.write("one", RUN)
         await one.write("two", replace(RUN, identity="r2"))
-        await eventually_async(lambda: len(one.told(EventKind.REMEDIATION_STEP)) == 2, 30)
+        await one.clock.advance_until(lambda: len(one.told(EventKind.REMEDIATION_STEP)) == 2)
         assert not (tmp_path / "both").exists()
 
 
 async def test_a_step_that_an_earlier_life_began_counts_and_is_not_repeated(tmp_path: Path) -> None:
     async with acting(tmp_path, f"touch {tmp_path}/done") as one:
         await one.write("one", replace(RUN, taken_by="n1", past=(StoredPast("r1", 0.0),)))
-        await eventually_async(lambda: one.has_ended("one"), 30)
+        await one.clock.advance_until(lambda: one.has_ended("one"))
         run = await one.run("one")
         assert (run.end, run.next_step, run.past[0].helped) == (Verdict.GIVE_UP, 1, False)
         assert not (tmp_path / "done").exists()
@@ -114,10 +114,10 @@ async def test_a_step_that_an_earlier_life_began_counts_and_is_not_repeated(tmp_
 async def test_a_person_is_asked_once_and_may_agree(tmp_path: Path) -> None:
     async with acting(tmp_path, f"touch {tmp_path}/done", "ask") as one:
         await one.write("one", RUN)
-        await eventually_async(lambda: one.told(EventKind.REMEDIATION_ASKS), 30)
+        await one.clock.advance_until(lambda: one.told(EventKind.REMEDIATION_ASKS))
         kept = runs_in(await one.store.read(FOLDER, 5))["one", "n1"]
         await one.store.transact((writing("one", "n1", replace(kept.run, approved_by="anna"), kept.index),), 5)
-        await eventually_async((tmp_path / "done").exists, 30)
+        await one.clock.advance_until((tmp_path / "done").exists)
         assert one.told(EventKind.REMEDIATION_ASKS) == ["Down: one would take the step command for n1; a person has to agree"]
 
 
@@ -127,11 +127,12 @@ async def test_nothing_begins_while_a_person_has_paused_them(tmp_path: Path) -> 
         await one.store.transact((Operation(Verb.SET, PAUSE_KEY, value=pause),), 5)
         await one.write("one", RUN)
         await eventually_async(lambda: [run.identity for run in one.remediator.status.open] == ["r1"], 30)
+        one.clock.shift_s += 1.0
         assert one.remediator.status.paused == "anna: storage work"
         await holds_async(lambda: not (tmp_path / "done").exists(), 3.0, "it waits")
         entry = (await one.store.read(PAUSE_KEY, 5)).entries[PAUSE_KEY]
         await one.store.transact((Operation(Verb.DELETE_CAS, PAUSE_KEY, index=entry.index),), 5)
-        await eventually_async((tmp_path / "done").exists, 30)
+        await one.clock.advance_until((tmp_path / "done").exists)
 
 
 async def test_what_no_budget_counts_any_more_is_forgotten(tmp_path: Path) -> None:

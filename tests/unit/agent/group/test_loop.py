@@ -39,6 +39,7 @@ async def test_a_group_of_one_forms_leads_and_renews() -> None:
     async with looped(ALONE) as one:
         await one.loop.start()
         await one.until("PromoteService")
+        one.stage.clock.shift_s += 2 * SPEC.renew_s
         await one.until("RenewLease")
         record = decode_record((await one.stage.stored(KEY)) or b"")
         assert (record.holder, record.epoch) == (NODE, 1)
@@ -47,7 +48,7 @@ async def test_a_group_of_one_forms_leads_and_renews() -> None:
         assert one.loop.failed is None
         beat = await eventually_async(one.heartbeat, 5)
         assert beat is not None
-        await eventually_async(lambda: one.stage.knowledge.beat > beat.beat, 5, "the heart beats")
+        await one.stage.clock.advance_until(lambda: one.stage.knowledge.beat > beat.beat, "the heart beats")
 
 
 async def test_before_anything_is_decided_it_has_looked_at_everything(group: Looped) -> None:
@@ -112,6 +113,7 @@ async def test_a_session_that_ended_is_opened_anew(group: Looped) -> None:
     first = await eventually_async(lambda: group.stage.knowledge.session, 5)
     assert first is not None
     await group.stage.wires.close_session(first)
+    group.stage.clock.shift_s += 2 * SPEC.renew_s
     await eventually_async(lambda: group.stage.knowledge.session != first, 5)
 
 
@@ -120,6 +122,7 @@ async def test_stopping_ends_everything_and_leaves_the_service_as_it_is(group: L
     await eventually_async(lambda: group.decided, 5)
     await group.loop.stop(0.5)
     turns, beats = len(group.decided), group.stage.knowledge.beat
+    group.stage.clock.shift_s += 2 * SPEC.renew_s
     group.loop.wake()
     await holds_async(lambda: (len(group.decided), group.stage.knowledge.beat) == (turns, beats), 0.3)
     assert group.stage.service.closed
@@ -137,6 +140,7 @@ async def test_a_stopping_agent_begins_nothing_more() -> None:
         stopping = asyncio.create_task(one.loop.stop(5))
         await eventually_async(lambda: len(one.stage.knowledge.in_flight) == 1, 5, "no renewal is under way any more")
         renewals = sum(type(f.command) is RenewLease for f in one.finished)
+        one.stage.clock.shift_s += 2 * ALONE.renew_s
         await holds_async(lambda: sum(type(f.command) is RenewLease for f in one.finished) == renewals, 5 * ALONE.renew_s)
         held.set()
         await stopping
@@ -214,6 +218,7 @@ async def test_a_lease_that_a_reading_confirms_is_handed_over() -> None:
         await one.until("PromoteService")
         handed = len(stage.watchdog.handed)
         stage.wires.lose = CoordinationError("the answer was lost")
+        stage.clock.shift_s += 2 * SPEC.renew_s
         await eventually_async(lambda: len(stage.watchdog.handed) > handed, 5, "a renewal without an answer is handed over")
         assert not any(f.ok for f in one.finished[-1:] if f.command.stored_as == "RenewLease")
 
@@ -388,10 +393,12 @@ async def test_the_holders_service_is_looked_at_from_here(group: Looped) -> None
     first = group.stage.knowledge.observation
     assert first is not None
     assert (first.node, first.writable, first.sentence) == ("pg2", True, "it takes writes")
+    group.stage.clock.shift_s += SPEC.renew_s
     await eventually_async(lambda: group.stage.knowledge.observation != first, 5, "it is asked again")
     again = group.stage.knowledge.observation
     assert again is not None
     assert again.since == first.since
+    group.stage.clock.shift_s += SPEC.renew_s
     group.probe.answer = (False, "it refuses")
     await eventually_async(lambda: group.stage.knowledge.observation and group.stage.knowledge.observation.writable is False, 5)
     refused = group.stage.knowledge.observation
@@ -410,6 +417,7 @@ async def test_a_predecessor_that_the_record_waits_for_is_looked_at_and_told_of_
 
     await eventually_async(lambda: {"pg2", "edge1"} <= set(group.probe.asked), 5)
     await eventually_async(lambda: said() == {("pg2", 7), ("edge1", 6)}, 5, "the others read it")
+    group.stage.clock.shift_s += SPEC.renew_s
     group.probe.answer = (False, "it refuses")
     await eventually_async(lambda: not said(), 5, "it is taken back")
 

@@ -69,6 +69,7 @@ async def test_a_look_that_finds_all_as_it_was_is_no_reason_to_decide(group: Loo
         ({"replicas": (replace(OWES, flushed_lsn=102, reply="later"),)}, True),
         ({}, False),
     ):
+        group.stage.clock.shift_s += 0.001
         service.seen = replace(service.seen, **changes)  # type: ignore[arg-type]  # of several fields
         group.loop._woken.clear()
         await group.loop.refresh_service()
@@ -123,6 +124,7 @@ async def test_a_question_about_the_session_that_hangs_holds_up_no_reading(group
     await eventually_async(lambda: group.stage.knowledge.session and group.stage.knowledge.reading, 5)
     asked = len(group.stage.wires.session_questions)
     group.stage.wires.session_gate.clear()
+    group.stage.clock.shift_s += 2 * SPEC.renew_s
     await eventually_async(lambda: len(group.stage.wires.session_questions) > asked, 5, "it asks about its session")
     await group.write(first_record(holder="pg2"))
     try:

@@ -17,7 +17,6 @@ from agent.reporting.events import EventLog
 from agent.reporting.status import CloudspacePlace, GateStatus, HaStatus
 from checks.base import Result, Status
 from checks.cloudspace.facts import CloudspaceFacts, Cluster, Node, Pool
-from tests.polling import eventually_async
 from tests.unit.agent.monitoring.test_cloudspaces import RUNNERS
 from tests.unit.agent.monitoring.test_scheduler import ScriptedCheck, scheduled
 from tests.unit.agent.stage import ShiftedClock, Wires
@@ -67,8 +66,10 @@ class Keeping:
 
 
 @asynccontextmanager
-async def keeping(node: str, folder: Path, text: str = FILE, **results: Result) -> AsyncIterator[Keeping]:
-    clock = ShiftedClock()
+async def keeping(
+    node: str, folder: Path, text: str = FILE, clock: ShiftedClock | None = None, **results: Result
+) -> AsyncIterator[Keeping]:
+    clock = clock or ShiftedClock()
     wires, scheduler = Wires(await LocalCoordinator.open(folder / "store.sqlite", clock)), Scheduler(clock)
     audit = EventLog(clock, structlog.get_logger())
     one = Keeping(clock, wires, scheduler, audit, GateKeeper(node, clock, wires, scheduler, audit))
@@ -88,16 +89,17 @@ async def keeping(node: str, folder: Path, text: str = FILE, **results: Result) 
 
 @pytest.fixture
 async def two(tmp_path: Path) -> AsyncIterator[tuple[Keeping, Keeping]]:
+    clock = ShiftedClock()
     async with AsyncExitStack() as stack:
         yield (
-            await stack.enter_async_context(keeping("n1", tmp_path, east=EAST)),
-            await stack.enter_async_context(keeping("n2", tmp_path, east=EAST, west=WEST)),
+            await stack.enter_async_context(keeping("n1", tmp_path, clock=clock, east=EAST)),
+            await stack.enter_async_context(keeping("n2", tmp_path, clock=clock, east=EAST, west=WEST)),
         )
 
 
 async def all_well(*nodes: Keeping) -> None:
     for node in nodes:
-        await eventually_async(lambda node=node: node.gate().opens_in_s, 20, "all that it needs is well")  # type: ignore[misc]
+        await node.clock.advance_until(lambda node=node: node.gate().opens_in_s, "all that it needs is well")  # type: ignore[misc]
 
 
 async def test_every_node_judges_by_what_all_of_them_see(two: tuple[Keeping, Keeping]) -> None:
@@ -105,9 +107,9 @@ async def test_every_node_judges_by_what_all_of_them_see(two: tuple[Keeping, Kee
     await all_well(one, other)
     for node in two:
         await node.keeper.take(parse(FILE.replace("10m", "100ms"), "f", {}))
-    await eventually_async(lambda: one.gate().is_open and other.gate().is_open, 20)
+    await one.clock.advance_until(lambda: one.gate().is_open and other.gate().is_open)
     other.checks["west"].result = Result(Status.UNHEALTHY, "nobody answers")
-    await eventually_async(lambda: one.gate().state == "closed")
+    await one.clock.advance_until(lambda: one.gate().state == "closed")
     blocking = [(need.name, need.state, need.sentence) for need in one.gate().needs if need.blocks]
     assert blocking[0] == ("west", "not well", "n2 says unhealthy: nobody answers")
     told = [event.sentence for event in one.audit.recent() if event.kind is EventKind.GATE_CHANGED]
@@ -117,9 +119,9 @@ async def test_every_node_judges_by_what_all_of_them_see(two: tuple[Keeping, Kee
 
 async def test_each_shows_what_needs_a_look_on_the_others(two: tuple[Keeping, Keeping]) -> None:
     one, other = two
-    await eventually_async(lambda: [node.healthy_checks for node in one.keeper.others()] == [2], 20)
+    await one.clock.advance_until(lambda: [node.healthy_checks for node in one.keeper.others()] == [2])
     other.checks["west"].result = Result(Status.UNHEALTHY, "nobody answers")
-    await eventually_async(lambda: [[check.name for check in node.checks] for node in one.keeper.others()] == [["west"]], 20)
+    await one.clock.advance_until(lambda: [[check.name for check in node.checks] for node in one.keeper.others()] == [["west"]])
     (seen,) = one.keeper.others()[0].checks
     assert one.keeper.others()[0].page.startswith("http://")
     assert (seen.status, seen.sentence) == ("unhealthy", "nobody answers")
@@ -153,7 +155,7 @@ async def test_the_cloudspaces_are_known_on_every_node(two: tuple[Keeping, Keepi
         assert ha.secondary == CloudspacePlace("runners-2", "ord-1", "other"), "the pool that the gate names"
         assert ha.differences == ("min_nodes is 0 in runners and 3 in runners-2",)
     other.checks["west"].result = Result(Status.UNHEALTHY, "nobody answers")
-    await eventually_async(lambda: one.ha().effective_nodes_per_cloudspace is None)
+    await one.clock.advance_until(lambda: one.ha().effective_nodes_per_cloudspace is None)
     assert one.ha().secondary == CloudspacePlace("runners-2", "ord-1", "other"), "where it is stays known"
 
 
@@ -163,7 +165,7 @@ ALONE = FILE.replace('n1: {}, n2: {api: "127.0.0.1:8481"}', "n1: {}").replace(",
 async def test_one_node_needs_no_coordinator_and_without_ha_no_secondary(tmp_path: Path) -> None:
     text = ALONE.replace("ha: {primary", "ha: {enabled: false, primary")
     async with keeping("n1", tmp_path, text, east=EAST, west=Result(Status.UNHEALTHY, "nobody answers")) as node:
-        await eventually_async(lambda: node.gate().is_open)
+        await node.clock.advance_until(lambda: node.gate().is_open)
         assert node.wires.sent == []
         ha = node.ha()
         assert (ha.enabled, ha.secondary, ha.gate_passed, ha.effective_nodes_per_cloudspace) == (False, None, True, 4)
@@ -171,10 +173,10 @@ async def test_one_node_needs_no_coordinator_and_without_ha_no_secondary(tmp_pat
 
 async def test_a_changed_file_is_taken_as_it_runs(tmp_path: Path) -> None:
     async with keeping("n1", tmp_path, ALONE, east=EAST, west=west(FIRST)) as node:
-        await eventually_async(lambda: node.gate().needs[0].sentence == "n1 says unknown: west has no part other; it has: first")
+        await node.clock.advance_until(lambda: node.gate().needs[0].sentence == "n1 says unknown: west has no part other; it has: first")
         assert node.gate().state == "unknown"
         await node.keeper.take(parse(ALONE.replace("west/other", "west/first"), "f", {}))
-        await eventually_async(lambda: node.gate().is_open)
+        await node.clock.advance_until(lambda: node.gate().is_open)
         await node.keeper.take(parse(ALONE[: ALONE.index("gates:")], "f", {}))
         assert (node.keeper.gates(), node.keeper.ha(())) == ((), None)
 
@@ -183,6 +185,6 @@ async def test_a_degraded_check_counts_where_the_gate_says_so(tmp_path: Path) ->
     degraded = Result(Status.DEGRADED, "3 of 4 nodes")
     text = ALONE.replace(", west, west/other", "")
     async with keeping("n1", tmp_path, text, east=degraded) as node:
-        await eventually_async(lambda: node.gate().state == "closed")
+        await node.clock.advance_until(lambda: node.gate().state == "closed")
         await node.keeper.take(parse(text.replace("hold:", "allow_degraded: true, hold:"), "f", {}))
-        await eventually_async(lambda: node.gate().is_open)
+        await node.clock.advance_until(lambda: node.gate().is_open)

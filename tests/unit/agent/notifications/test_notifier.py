@@ -17,7 +17,6 @@ from agent.notifications.notifier import Notifier, page_of
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import StatusDocument
-from tests.polling import eventually_async
 from tests.servers.notice_receiver import Receiver, receiving
 from tests.unit.agent.reporting.samples import check_status, document
 from tests.unit.agent.stage import ShiftedClock
@@ -57,6 +56,7 @@ class Noting:
     notifier: Notifier
     audit: EventLog
     looks: Looks
+    clock: ShiftedClock
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ async def one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
     gates = GateKeeper("pg1", clock, store, scheduler, audit)
     looks = Looks(replace(document(), groups=(), checks=(check_status("web", status="unhealthy"),)))
     notifier = Notifier("pg1", clock, store, gates, audit, Metrics(), looks.look, tmp_path)
-    yield Noting(notifier, audit, looks)
+    yield Noting(notifier, audit, looks, clock)
     await notifier.stop()
     await store.close()
 
@@ -81,10 +81,10 @@ async def people() -> AsyncIterator[Receiver]:
 
 async def test_a_changed_file_is_taken_and_what_people_know_stays_known(one: Noting, people: Receiver) -> None:
     await one.notifier.take(file(people))
-    await eventually_async(people.told)
+    await one.clock.advance_until(people.told)
     await one.notifier.take(file(people, "check.changed, watchdog.*"))
     one.audit.note(EventKind.WATCHDOG_LOST, None, None, "the watchdog is gone")
-    await eventually_async(lambda: len(people.told()) > 1, 20)
+    await one.clock.advance_until(lambda: len(people.told()) > 1)
     assert [notice["event"] for notice in people.told()] == ["check.changed", "watchdog.lost"]
     assert people.told()[1]["sentence"] == "pg1: the watchdog is gone"
     await one.notifier.take(parse(FILE.partition("notifications:")[0].replace("{{", "{").replace("}}", "}"), "f", {}))
@@ -96,7 +96,7 @@ async def test_a_channel_that_fails_is_told_by_the_others(one: Noting, people: R
         broken.status = 500
         more = f'  sms: {{webhook: {{url: "{broken.url}"}}, after: 1ms}}'
         await one.notifier.take(file(people, "notification.failed", more))
-        await eventually_async(people.told, 20)
+        await one.clock.advance_until(people.told)
         (notice,) = people.told()
         assert notice["sentence"] == "pg1 could not send its last message by sms"
         assert notice["command"] == "quorate notify test sms"
@@ -106,7 +106,7 @@ async def test_a_channel_that_fails_is_told_by_the_others(one: Noting, people: R
 async def test_a_bug_does_not_silence_it(one: Noting, people: Receiver) -> None:
     one.looks.breaks = 2
     await one.notifier.take(file(people))
-    await eventually_async(people.told, 20)
+    await one.clock.advance_until(people.told)
     assert one.looks.breaks < 0
 
 

@@ -84,6 +84,7 @@ async def test_all_voters_but_itself_are_asked_the_same(stage: Stage, peers: Sta
     assert sorted(name for name, _ in peers.asked) == ["edge1", "pg2"]
     (question,) = {question for _, question in peers.asked}
     assert (question.holder, question.epoch) == (NODE, 1)
+    stage.clock.shift_s += SPEC.renew_s
     await ask_promises(stage.tools, COMMAND)
     assert peers.asked[-1][1].nonce != question.nonce
 

@@ -135,12 +135,12 @@ async def test_elected_it_is_asked_about_then_raised_and_dropped_before_the_give
         await one.until("RaiseRoutes")
         assert follower.calls[:2] == ["ask", "raise"]
         assert follower.here
-        await eventually_async(lambda: "renew" in follower.calls)
+        await one.stage.clock.advance_until(lambda: "renew" in follower.calls)
         beat = await eventually_async(one.heartbeat)
         assert beat is not None
         await eventually_async(lambda: [route.state for route in one.loop.fresh_view().routes] == [VipState.PRESENT])
         follower.here = False  # a hand took it off: it is mended
-        await eventually_async(lambda: follower.here)
+        await one.stage.clock.advance_until(lambda: follower.here)
         one.stage.service.seen = replace(one.stage.service.seen, state=ServiceState.DOWN)
         await one.loop.refresh_service()
         await one.until("DropRoutes")

@@ -171,7 +171,8 @@ async def test_a_lost_answer_stays_undecided_until_the_next_reading_dates_it(sta
     first = stage.knowledge.tenure
     assert first is not None
     stage.wires.lose = CoordinationError("the answer was lost")
-    sent_after = stage.clock.now()
+    stage.clock.shift_s += SPEC.renew_s
+    sent_at = stage.clock.now()
     with pytest.raises(CoordinationError, match="lost"):
         await lease_writer.renew_lease(stage.tools, renewal(stage))
     undecided = stage.knowledge.tenure
@@ -183,7 +184,7 @@ async def test_a_lost_answer_stays_undecided_until_the_next_reading_dates_it(sta
     settled = stage.knowledge.tenure
     assert settled is not None
     assert (settled.dated, settled.attempts, settled.record.sequence) == (undecided.attempts[0].sent, (), 2)
-    assert sent_after.boot_ns <= undecided.attempts[0].sent.boot_ns < stage.clock.now().after(-0.5).boot_ns
+    assert undecided.attempts[0].sent == sent_at
 
 
 async def test_an_attempt_that_never_arrived_stays_undecided_after_a_reading(stage: Stage) -> None:
@@ -411,6 +412,7 @@ async def test_without_an_acknowledgement_the_deadline_of_before_stays_in_force(
     await form(stage)
     before = stage.tools.owned_deadline
     stage.watchdog.error = "it is busy"
+    stage.clock.shift_s += SPEC.renew_s
     await lease_writer.renew_lease(stage.tools, renewal(stage))
     fences = stage.knowledge.fences
     assert (stage.tools.owned_deadline, fences.refused, fences.armed_deadline) == (before, "it is busy", before)

@@ -6,10 +6,10 @@ VENV := .venv/bin
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help install demo fast test walks sim lab bench check package
+.PHONY: help install demo fast test test-all walks sim lab bench check package
 
 help:  ## print these words
-	@awk -F':.*## ' '/^[a-z]+:.*## / {printf "make %-9s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "make %-10s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 install:  ## make .venv with quorate, its demo's Postgres and its test tools (PYTHON=/path/to/python3.11 or newer)
 	@command -v $(PYTHON) >/dev/null || { echo "install: there is no $(PYTHON); quorate needs Python 3.11 or newer: make PYTHON=/path/to/python3.11 ..." >&2; exit 1; }
@@ -22,7 +22,10 @@ demo: install  ## three Postgres on this machine, the primary killed; the timeli
 fast: install  ## tests for while you work: unit, scenarios, contract, tidy; a few minutes on two cores
 	@$(VENV)/python -m tests.run fast
 
-test: install  ## all tests; gets what they need and says what and why; the last line says what was left out
+test: install  ## the default tests, with failovers of real Postgres and Redis; changes nothing outside the checkout and its cache
+	@$(VENV)/python -m tests.run default
+
+test-all: install  ## every test, the walks included; asks before it installs system packages (YES=1 answers for scripts)
 	@$(VENV)/python -m tests.run all
 
 walks: install  ## the manual's other ways of installing: containers, from Patroni, repmgr and keepalived, pipx and uv; as root, 15 minutes

@@ -12,10 +12,13 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.install import needs
 from tests.servers.docker import DockerServer
 from tests.servers.postgres import PostgresServer, copy_new_cluster, find_bin_dir
 
-pytest_plugins = ["tests.plugins.left_out"]
+pytest_plugins = ["tests.plugins.left_out", "tests.plugins.selection"]
+
+needs.use_cache()  # before test modules are imported: some are parametrized by the Postgres versions that they find
 
 settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 """How long an example takes says how busy the machine is, not what is right."""

@@ -1,4 +1,4 @@
-"""Runs the tiers of tests in order and sums them up: `python -m tests.run fast` or `all`, which is what make does.
+"""Runs the tiers of tests in order and sums them up: `python -m tests.run fast`, `default` (`make test`) or `all` (`make test-all`).
 
 Each tier is a pytest of its own, so that one broken tier hides no other. The simulator's, on virtual time, runs beside all others with what
 they leave of the processors. No test asserts a duration: that is what `make lab` does. The last lines are a table, the sum, and what was
@@ -19,17 +19,19 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO
 
-from tests.install import needs
-from tests.install.parts import Missing
-from tests.plugins.left_out import is_ci
+from tests.extended import EXTENDED
+from tests.install import needs, system
+from tests.install.parts import Missing, Part
+from tests.plugins.left_out import BUILDING, DEFAULT_ONLY, is_ci
 
 ROOT = Path(__file__).resolve().parents[1]
 CORES = os.cpu_count() or 1
 NO_TESTS_COLLECTED = 5
+NOT_CONFIRMED = 2
 INTERRUPTED = 130
 CLEAN_UP_S = 60
 PATIENCE_S = 1800
@@ -43,14 +45,16 @@ class Tier:
     `also`: further folders in the same pytest. Those that mostly wait leave the processors to the others.
     `workers`: how many run side by side; more than there are processors where they mostly wait.
     `is_patient`: however slow the machine is, it says the same. So it runs beside the others, at a low priority.
-    `needs_built`: it does not begin before the parts are there that are built from their source.
+    `markers`: which of its tests run, as for pytest's `-m`.
+    `label`: its name in the report, if that is not the folder's.
     """
 
     name: str
     workers: int
     also: tuple[str, ...] = ()
     is_patient: bool = False
-    needs_built: bool = False
+    markers: str = "not walk"
+    label: str = ""
 
     @property
     def folder(self) -> Path:
@@ -67,15 +71,16 @@ class Tier:
 
 FAST = (
     Tier("tidy", min(CORES, 2), also=("scenarios",)),
-    Tier("unit", min(CORES, 4), needs_built=True),
-    Tier("contract", min(CORES + 3, 6), needs_built=True),
+    Tier("unit", min(CORES, 4)),
+    Tier("contract", min(CORES + 3, 6)),
     Tier("simulation", CORES, is_patient=True),
 )
+_WITH_SERVERS = (*FAST, Tier("integration", 4), Tier("lab", 2))
+DEFAULT = tuple(replace(tier, markers="not extended") for tier in _WITH_SERVERS)
 ALL = (
-    *FAST,
-    Tier("integration", 4, needs_built=True),
-    Tier("lab", 2, needs_built=True),
+    *_WITH_SERVERS,
     Tier("bench", 1),  # its pure parts; what measures the peers is no test: `make bench`
+    Tier("lab", 1, markers="walk", label="walks"),
 )
 
 
@@ -100,6 +105,8 @@ class Outcome:
     seconds: float = 0.0
     counts: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     left_out: Mapping[str, str] = field(default_factory=dict)
+    postponed: Sequence[str] = ()
+    """The ids of the tests that need a part which was still being built."""
     complaint: str = ""
 
     def total(self, outcome: str) -> int:
@@ -114,27 +121,50 @@ class Outcome:
 def main() -> int:
     """Run what the command line names; the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.run", description=__doc__.splitlines()[0] if __doc__ else None)
-    parser.add_argument("which", choices=("fast", "all"))
+    parser.add_argument("which", choices=("fast", "default", "all"))
     which = parser.parse_args().which
     try:
         if which == "fast":
             return report([run_fast(FAST)], ())
-        missing = prepare(is_built=False)
-        with ThreadPoolExecutor(1) as thread:
-            building = thread.submit(prepare, is_built=True)
-            outcomes = run(ALL, building.result)
-            return report(outcomes, (*missing, *building.result()))
+        if which == "all":
+            return prepare_and_run(ALL, tuple(needs.PARTS.values()), ())
+        os.environ[DEFAULT_ONLY] = "1"
+        return prepare_and_run(DEFAULT, [needs.PARTS[name] for name in needs.DEFAULT_PARTS], tuple(EXTENDED))
+    except system.NotConfirmed as error:
+        say(str(error))
+        return NOT_CONFIRMED
     except KeyboardInterrupt:
         say("interrupted")
         return INTERRUPTED
 
 
-def prepare(*, is_built: bool) -> tuple[Missing, ...]:
-    """Get the parts that are built from their source, or all others; what could not be had."""
-    parts = [part for part in needs.PARTS.values() if part.is_built is is_built]
-    with ThreadPoolExecutor(2 if is_built else 1) as threads:  # one waits for the disk, the other computes
-        found = threads.map(lambda part: needs.prepare_part(part, lambda sentence: say(f"needs: {sentence}")), parts)
-        return tuple(missing for missing in found if missing is not None)
+def prepare_and_run(tiers: Sequence[Tier], parts: Sequence[Part], left_to_all: Sequence[str]) -> int:
+    """Get the parts, run the tiers and report; the exit code. Tests that need a part which is still being built run last."""
+    missing = needs.install_system_packages(parts, _say_of_parts)
+    parts = [part for part in parts if part not in [each.part for each in missing]]
+    to_build = [part for part in parts if part.is_built and part.find() is None]
+    missing += prepare([part for part in parts if part not in to_build])
+    needs.use_cache()
+    with ThreadPoolExecutor(2) as threads:  # one build waits for the disk, the other computes
+        builds = {part.name: threads.submit(prepare, [part]) for part in to_build}
+        os.environ[BUILDING] = ",".join(builds)
+        try:
+            outcomes = run(tiers)
+        finally:
+            del os.environ[BUILDING]
+        missing += tuple(each for build in builds.values() for each in build.result())
+    for tier in tiers:
+        outcomes += [run_postponed(tier, each.postponed) for each in outcomes if each.name == (tier.label or tier.name) and each.postponed]
+    return report(outcomes, missing, left_to_all)
+
+
+def prepare(parts: Iterable[Part]) -> tuple[Missing, ...]:
+    """Get these parts; what could not be had."""
+    return tuple(missing for part in parts if (missing := needs.prepare_part(part, _say_of_parts)) is not None)
+
+
+def _say_of_parts(sentence: str) -> None:
+    say(f"needs: {sentence}")
 
 
 def say(line: str) -> None:
@@ -147,7 +177,7 @@ def run_fast(tiers: Sequence[Tier]) -> Outcome:
     folders = [folder for tier in tiers for folder in tier.folders]
     say(f"\n== fast: {', '.join(folder.name for folder in folders)} ({CORES} at a time)")
     side_by_side = ["-n", str(CORES), "--dist", "worksteal"]
-    outcome = _pytest("fast", ["-m", "not slow", *side_by_side, *map(str, folders)])
+    outcome = _pytest("fast", ["-m", "not slow and not extended", *side_by_side, *map(str, folders)])
     empty = [folder.name for folder in folders if not outcome.counts.get(folder.name)]
     if empty:
         outcome.exit_code = outcome.exit_code or 1
@@ -155,18 +185,13 @@ def run_fast(tiers: Sequence[Tier]) -> Outcome:
     return outcome
 
 
-def run(tiers: Iterable[Tier], wait_for_built: Callable[[], object] = tuple) -> list[Outcome]:
+def run(tiers: Iterable[Tier]) -> list[Outcome]:
     """One tier after the other; the patient ones beside them all."""
     present = tuple(tiers)
     with ExitStack() as ends:
         patient = [tier for tier in present if tier.is_patient and tier.exists]
         finishes = [ends.enter_context(beside(tier)) for tier in patient]
-        outcomes = []
-        for tier in present:
-            if tier not in patient:
-                if tier.needs_built:
-                    wait_for_built()
-                outcomes.append(run_tier(tier))
+        outcomes = [run_tier(tier) for tier in present if tier not in patient]
         outcomes += [finish() for finish in finishes]
     for outcome in outcomes:
         if outcome.exit_code == NO_TESTS_COLLECTED:
@@ -176,10 +201,17 @@ def run(tiers: Iterable[Tier], wait_for_built: Callable[[], object] = tuple) -> 
 
 def run_tier(tier: Tier) -> Outcome:
     """All of one tier."""
-    say(f"\n== {', '.join((tier.name, *tier.also))} ({tier.workers} at a time)")
+    say(f"\n== {', '.join((tier.label or tier.name, *tier.also))} ({tier.workers} at a time)")
     if not tier.exists:
         return Outcome(tier.name, exit_code=1, complaint="there is no test file in its folder")
-    return _pytest(tier.name, _selected(tier))
+    return _pytest(tier.label or tier.name, _selected(tier))
+
+
+def run_postponed(tier: Tier, test_ids: Sequence[str]) -> Outcome:
+    """The tests of a tier that had to wait for a build."""
+    name = f"{tier.label or tier.name} (2)"
+    say(f"\n== {name}: {len(test_ids)} tests that waited for a build")
+    return _pytest(name, _selected(tier, sorted(test_ids)))
 
 
 @contextmanager
@@ -215,9 +247,9 @@ def _ended_at_last(began: Sequence[subprocess.Popen[bytes]]) -> Iterator[None]:
                 os.killpg(process.pid, signal.SIGKILL)
 
 
-def _selected(tier: Tier) -> list[str]:
+def _selected(tier: Tier, test_ids: Sequence[str] = ()) -> list[str]:
     side_by_side = ["-n", str(tier.workers), "--dist", "worksteal"] if tier.workers > 1 else ["-p", "no:xdist"]
-    return ["-m", "not walk", *side_by_side, *map(str, tier.folders)]
+    return ["-m", tier.markers, *side_by_side, *(test_ids or map(str, tier.folders))]
 
 
 def _pytest(name: str, arguments: list[str], aside: Beside | None = None) -> Outcome:
@@ -234,8 +266,8 @@ def _pytest(name: str, arguments: list[str], aside: Beside | None = None) -> Out
             process = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=aside.output, stderr=aside.output, start_new_session=True)
             aside.began.append(process)
             exit_code = process.wait()
-        said = json.loads(tally.read_text(encoding="utf-8")) if tally.exists() else {"counts": {}, "left_out": {}}
-    return Outcome(name, exit_code, time.monotonic() - began_s, said["counts"], said["left_out"])
+        said = json.loads(tally.read_text(encoding="utf-8")) if tally.exists() else {"counts": {}, "left_out": {}, "postponed": []}
+    return Outcome(name, exit_code, time.monotonic() - began_s, said["counts"], said["left_out"], said["postponed"])
 
 
 def _wait(process: subprocess.Popen[bytes]) -> int:
@@ -250,13 +282,13 @@ def _wait(process: subprocess.Popen[bytes]) -> int:
         raise
 
 
-def report(outcomes: list[Outcome], missing: tuple[Missing, ...]) -> int:
+def report(outcomes: list[Outcome], missing: tuple[Missing, ...], left_to_all: Sequence[str] = ()) -> int:
     """Print the table, the sum and what was left out; the exit code."""
-    say(f"\n{'tier':<14}{'passed':>8}{'failed':>8}{'skipped':>9}{'seconds':>9}")
+    say(f"\n{'tier':<16}{'passed':>8}{'failed':>8}{'skipped':>9}{'seconds':>9}")
     for outcome in outcomes:
         complaint = f"  {outcome.complaint}" if outcome.complaint else ""
         numbers = f"{outcome.total('passed'):>8}{outcome.failed:>8}{outcome.total('skipped'):>9}{outcome.seconds:>9.1f}"
-        say(f"{outcome.name:<14}{numbers}{complaint}")
+        say(f"{outcome.name:<16}{numbers}{complaint}")
     unmet = [f"{each.part.name}: {each.cause}" for each in missing] if is_ci() else []
     for sentence in unmet:
         say(f"with CI=true a missing part is a failure: {sentence}")
@@ -264,17 +296,20 @@ def report(outcomes: list[Outcome], missing: tuple[Missing, ...]) -> int:
     failed = sum(outcome.failed for outcome in outcomes) + len(unmet)
     closing = f"{sum(outcome.total('passed') for outcome in outcomes)} passed, {failed} failed"
     say(f"{closing}, {skipped} skipped" if skipped else closing)
-    say(left_out_line(outcomes, missing))
+    if left_to_all:
+        say("\n  - ".join(("Left to `make test-all` (tests/extended.py):", *left_to_all)))
+    if (line := left_out_line(outcomes, missing)) or not left_to_all:
+        say(line or "Nothing was left out.")
     return next((outcome.exit_code for outcome in outcomes if outcome.exit_code), int(bool(unmet)))
 
 
 def left_out_line(outcomes: Iterable[Outcome], missing: Iterable[Missing]) -> str:
-    """The last line: everything that did not run, once each, and how to get it."""
+    """Everything that this machine could not run, once each, and how to get it; empty if there is nothing."""
     reasons = {each.part.left_out: each.part.how for each in missing}
     for outcome in outcomes:
         reasons |= outcome.left_out
     if not reasons:
-        return "Nothing was left out."
+        return ""
     return "LEFT OUT: " + "; ".join(f"{reason} ({how})" for reason, how in reasons.items())
 
 

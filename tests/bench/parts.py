@@ -1,8 +1,8 @@
 """The programs that the bench compares with, and how they come onto this machine. Only `make bench` gets them, never `make test`.
 
 Patroni goes into an environment of its own in the cache, so that nothing of it meets quorate's. repmgr is Debian's package beside
-Postgres 15, keepalived a package of its own; both need root, and Debian never starts their daemons. Redis Sentinel is Redis itself. Who
-needs what cannot be had is left out by name.
+Postgres 15; both are installed on the machine, after a question. Redis Sentinel is Redis itself. Who needs what cannot be had is left out
+by name.
 """
 
 from __future__ import annotations
@@ -18,9 +18,8 @@ from pathlib import Path
 
 from tests.bench.contenders import Contender, Product
 from tests.bench.services import POSTGRES
-from tests.install import needs
-from tests.install.debian import install_package
-from tests.install.parts import CannotObtain, Missing, Part, Say, cache_bin, find_program, run
+from tests.install import needs, system
+from tests.install.parts import CannotObtain, Missing, Part, Say, cache_bin, run
 
 PATRONI = "patroni[consul,psycopg3]>=4.1,<4.2"
 FOR_ALL = ("Consul", "nftables", "iproute2")
@@ -67,17 +66,10 @@ PARTS: Mapping[Product, Part] = {
         purpose="measure repmgrd beside quorate",
         how="as root: apt-get install postgresql-15-repmgr",
         find=find_repmgr,
-        obtain=lambda _: install_package("postgresql-15-repmgr"),
+        obtain=lambda say: system.install(("postgresql-15-repmgr",), say),
         cost="apt-get install postgresql-15-repmgr (about 10 s; nothing of it starts)",
     ),
-    Product.KEEPALIVED: Part(
-        name="keepalived",
-        purpose="measure it beside quorate",
-        how="as root: apt-get install keepalived",
-        find=lambda: find_program("keepalived"),
-        obtain=lambda _: install_package("keepalived"),
-        cost="apt-get install keepalived (about 10 s; nothing of it starts)",
-    ),
+    Product.KEEPALIVED: needs.PARTS["keepalived"],
 }
 
 
@@ -85,13 +77,20 @@ def parts_of(contender: Contender) -> list[Part]:
     """What this contender needs beside what all need: its service, and the product if it is a peer."""
     service = needs.PARTS[contender.service.part]
     if contender.service is POSTGRES:  # the very one that repmgr is built for, for all
-        service = replace(service, find=lambda: POSTGRES_BIN if (POSTGRES_BIN / "initdb").exists() else None, stand_in=None)
+        service = replace(
+            service,
+            find=lambda: POSTGRES_BIN if (POSTGRES_BIN / "initdb").exists() else None,
+            obtain=lambda say: system.install(("postgresql-15",), say),
+            cost="apt-get install postgresql-15",
+            stand_in=None,
+        )
     return [service, *([PARTS[contender.product]] if contender.product in PARTS else [])]
 
 
 def prepare(contenders: Sequence[Contender], say: Say) -> dict[str, Missing]:
     """Get what these need; the parts that could not be had, by name. CannotObtain when nobody can run without one."""
     os.environ["PG_BIN"] = str(POSTGRES_BIN)
+    needs.use_cache()
     if lacking := needs.prepare(say, FOR_ALL):
         raise CannotObtain("; ".join(f"{each.part.left_out}: {each.cause} ({each.part.how})" for each in lacking))
     wanted = {part.name: part for contender in contenders for part in parts_of(contender)}

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
-from pathlib import Path
 
-from tests.install.parts import CannotObtain, cache_bin, run
+from tests.install.parts import CannotObtain, cache_bin, link_into_cache, run
 
 
 def install_program(name: str, *packages: str) -> None:
@@ -20,12 +19,13 @@ def install_program(name: str, *packages: str) -> None:
     half = folder.with_name(f".{name}.{os.getpid()}")
     try:
         channel = ("--override-channels", "--channel", "conda-forge")
-        run("micromamba", "create", "--yes", "--prefix", str(half), *channel, *(packages or (name,)), error_mark="error")
+        own = cache_bin().parent / "micromamba"
+        settings = {"MAMBA_ROOT_PREFIX": str(own), "CONDA_PKGS_DIRS": str(own / "pkgs"), "XDG_CACHE_HOME": str(own)}
+        settings["MAMBA_REGISTER_ENVS"] = "false"  # it would list the directory in ~/.conda
+        command = ("micromamba", "create", "--yes", "--prefix", str(half), *channel, *(packages or (name,)))
+        run(*command, environment=settings, error_mark="error")
         shutil.rmtree(folder, ignore_errors=True)
         half.rename(folder)
     finally:
         shutil.rmtree(half, ignore_errors=True)
-    cache_bin().mkdir(parents=True, exist_ok=True)
-    link = cache_bin() / f".{name}.{os.getpid()}"
-    link.symlink_to(Path("..", name, "bin", name))  # relative: a cache may be copied elsewhere
-    link.replace(cache_bin() / name)
+    link_into_cache(folder / "bin" / name)

@@ -1,70 +1,153 @@
-"""Parts out of Debian's packages: programs unpacked into the cache (no root, nothing installed), or a whole package installed (root).
+"""Debian packages, unpacked into the cache. Needs no root and changes nothing else: apt works with package lists of its own.
 
-Works where apt-get update was never run. A package's service never starts by itself. Only the standard library.
+A package is unpacked together with the dependencies that this machine lacks. Its programs get a library search path relative to their own
+location, so they need no wrapper or environment variable, and the tree can be copied. Only the standard library.
 """
 
 from __future__ import annotations
 
+import atexit
+import fcntl
+import functools
 import os
 import shutil
+import stat
+import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.install.parts import CannotObtain, put_into_cache, run
+from tests.install.parts import CannotObtain, cache_bin, link_into_cache, run, scratch_directory
 
-POLICY = Path("/usr/sbin/policy-rc.d")
-"""Debian asks this program before a package's service starts; 101 = no."""
 QUIET = {"DEBIAN_FRONTEND": "noninteractive"}
-INSTALL = ("apt-get", "-q", "-y", "-oDPkg::Lock::Timeout=120", "--no-install-recommends", "install")
-"""Waits for whoever else installs something just now."""
+NO_HOOKS = """\
+#clear APT::Update::Pre-Invoke;
+#clear APT::Update::Post-Invoke;
+#clear APT::Update::Post-Invoke-Success;
+"""
+"""The machine's hooks write to /var. A list option can be emptied only from a configuration file."""
 
 
-def unpack_programs(package: str, *members: str) -> None:
-    """Take programs out of a Debian package into the cache. Needs neither root nor the machine's own package lists."""
-    _require_apt()
-    with tempfile.TemporaryDirectory(prefix="q-apt-") as name:
-        folder = Path(name)
-        for below in ("lists/partial", "cache/archives/partial"):
-            (folder / below).mkdir(parents=True)
-        options = [
-            f"-oDir::State::Lists={folder}/lists",
-            f"-oDir::Cache={folder}/cache",
-            "-oDir::State::status=/var/lib/dpkg/status",
-            "-oAPT::Sandbox::User=",
-            "-oAPT::Update::Post-Invoke=",
-            "-oDPkg::Post-Invoke=",
-        ]
-        run("apt-get", *options, "-q", "update", folder=folder, environment=QUIET)
-        run("apt-get", *options, "-q", "download", package, folder=folder, environment=QUIET)
-        archive = next(folder.glob(f"{package}_*.deb"))
-        run("dpkg-deb", "--extract", str(archive), str(folder / "tree"), folder=folder)
-        for member in members:
-            put_into_cache(folder / "tree" / member)
+def tree_of(package: str) -> Path:
+    """The directory that stands for `/` to an unpacked package."""
+    return cache_bin().parent / "debian" / package
 
 
-def install_package(package: str) -> None:
-    """apt-get install, as root, without its service starting; package lists are fetched if they do not know it."""
-    _require_apt()
-    if os.geteuid() != 0:
-        raise CannotObtain(f"apt-get install {package} needs root")
-    with _no_service_starts():
-        try:
-            run(*INSTALL, package, environment=QUIET)
-        except CannotObtain:
-            run("apt-get", "-q", "update", environment=QUIET)
-            run(*INSTALL, package, environment=QUIET)
+def find_file(package: str, pattern: str) -> Path | None:
+    """A file of the package, installed or else unpacked. `pattern` is a glob relative to `/`."""
+    return next((path for root in (Path("/"), tree_of(package)) for path in sorted(root.glob(pattern))), None)
+
+
+def unpack(packages: Sequence[str], programs: Sequence[str] = (), *, on_path: bool = True) -> None:
+    """Unpack packages into the tree of the first one. `programs` are globs within it; `on_path` links them into the cache's `bin`."""
+    tree = tree_of(packages[0])
+    with _apt() as apt, scratch_directory() as scratch:
+        new = scratch / "tree"
+        _extract(apt, packages, new)
+        found = [path for pattern in programs for path in sorted(new.glob(pattern))]
+        _set_library_path(apt, new, {path.resolve() for path in found})
+        tree.parent.mkdir(exist_ok=True)
+        if tree.exists():
+            tree.rename(scratch / "old")
+        new.rename(tree)
+        for program in found if on_path else ():
+            link_into_cache(tree / program.relative_to(new))
+
+
+def has_libraries(program: Path) -> bool:
+    """False for an unpacked program that needs a library which has been removed from the machine since."""
+    if not program.resolve().is_relative_to(tree_of("").resolve()):
+        return True
+    return "not found" not in _ldd(program.resolve())
+
+
+def _ldd(program: Path) -> str:
+    return subprocess.run(["/usr/bin/ldd", program], check=False, capture_output=True, text=True, timeout=240).stdout
+
+
+@functools.cache
+def for_all_users(path: Path) -> Path:
+    """`path`, or its counterpart in a temporary copy of its tree if root's cache is closed to the user that a server runs as."""
+    trees, real = tree_of("").resolve(), path.resolve()
+    if os.geteuid() != 0 or not real.is_relative_to(trees) or all(each.stat().st_mode & stat.S_IXOTH for each in real.parents):
+        return path
+    copy = Path(tempfile.mkdtemp(prefix="q-debian-", dir="/tmp"))
+    atexit.register(shutil.rmtree, copy, ignore_errors=True)
+    copy.chmod(0o755)
+    inside = real.relative_to(trees)
+    hard_links = ("--link",) if copy.stat().st_dev == real.stat().st_dev else ()
+    try:
+        run("cp", "--archive", *hard_links, str(trees / inside.parts[0]), str(copy))
+    except CannotObtain:  # hard links do not cross mount points, even on one device
+        run("cp", "--archive", "--remove-destination", str(trees / inside.parts[0]), str(copy))
+    return copy / inside
+
+
+@contextmanager
+def _apt() -> Iterator[tuple[str, ...]]:
+    """An apt-get command that writes only to the cache. One process uses it at a time."""
+    if shutil.which("apt-get") is None:
+        raise CannotObtain("this machine has no apt-get")
+    state = cache_bin().parent / "apt"
+    (state / "lists/partial").mkdir(parents=True, exist_ok=True)
+    with (state / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        (state / "apt.conf").write_text(NO_HOOKS, encoding="ascii")
+        options = {
+            "Dir::State::Lists": state / "lists",
+            "Dir::State::extended_states": state / "extended_states",
+            "Dir::Cache": state,
+            "Dir::Log": state,
+            "Debug::NoLocking": "true",
+            "APT::Sandbox::User": "",
+        }
+        apt = ("apt-get", "-q", "-y", f"--config-file={state}/apt.conf", *(f"-o{name}={value}" for name, value in options.items()))
+        _update(apt)
+        yield apt
+
+
+@functools.cache
+def _update(apt: tuple[str, ...]) -> None:
+    run(*apt, "update", environment=QUIET)
+
+
+def _download(apt: Sequence[str], packages: Sequence[str], target: Path, *options: str) -> list[Path]:
+    """Download the packages and their missing dependencies."""
+    (target / "partial").mkdir(parents=True)
+    where = f"-oDir::Cache::archives={target}"
+    run(*apt, where, *options, "--download-only", "--reinstall", "--no-install-recommends", "install", *packages, environment=QUIET)
+    return sorted(target.glob("*.deb"))
+
+
+def _extract(apt: Sequence[str], packages: Sequence[str], tree: Path) -> None:
+    with scratch_directory() as scratch:
+        for archive in _download(apt, packages, scratch):
+            run("dpkg-deb", "--extract", str(archive), str(tree))
+
+
+def _set_library_path(apt: Sequence[str], tree: Path, programs: set[Path]) -> None:
+    """Make the programs look in the tree first. An RPATH, unlike a RUNPATH, also applies to what their libraries and modules load."""
+    tree = tree.resolve()
+    libraries = sorted({path.parent for pattern in ("lib/*/lib*.so.*", "usr/lib/*/lib*.so.*") for path in tree.glob(pattern)})
+    if not libraries:
+        return
+    patchelf = tree_of("patchelf") / "usr/bin/patchelf"
+    if not patchelf.exists():
+        patchelf.parents[3].mkdir(exist_ok=True)
+        _extract(apt, ("patchelf",), tree_of("patchelf"))
+    for program in programs:
+        search_path = ":".join(f"$ORIGIN/{os.path.relpath(each, program.parent)}" for each in libraries)
+        run(str(patchelf), "--force-rpath", "--set-rpath", search_path, str(program))
 
 
 def make_tree(place: Path, *packages: str) -> None:
     """A Debian of this machine's release in a folder, with these packages and without package lists. No service starts there."""
-    install_package("debootstrap")
     release = run("sh", "-c", '. /etc/os-release; echo "$VERSION_CODENAME"').strip()
-    targets = run("apt-get", "indextargets", "--format", "$(CODENAME) $(REPO_URI)", "Created-By: Packages").splitlines()
+    with _apt() as apt:
+        targets = run(*apt, "indextargets", "--format", "$(CODENAME) $(REPO_URI)", "Created-By: Packages").splitlines()
     mirrors = [uri for codename, uri in (line.split(" ", 1) for line in targets) if codename == release]
     half = place.with_name(f".{place.name}.{os.getpid()}")
-    half.parent.mkdir(parents=True, exist_ok=True)
     try:
         with_them = ("--variant=minbase", f"--include={','.join(packages)}")
         run("debootstrap", "--foreign", *with_them, release, str(half), *mirrors[:1], timeout_s=900)
@@ -84,31 +167,11 @@ def extend_tree(tree: Path, place: Path, *packages: str) -> None:
     half = place.with_name(f".{place.name}.{os.getpid()}")
     try:
         run("cp", "-a", str(tree), str(half))
-        (half / "fetched/partial").mkdir(parents=True)
-        there = (f"-oDir::State::status={half}/var/lib/dpkg/status", f"-oDir::Cache::archives={half}/fetched", "-oAPT::Sandbox::User=")
-        run("apt-get", "-q", "update", environment=QUIET)
-        run(*INSTALL, *there, "--download-only", *packages, environment=QUIET)
+        with _apt() as apt:
+            _download(apt, packages, half / "fetched", f"-oDir::State::status={half}/var/lib/dpkg/status")
         install = "mkdir -p /var/lib/apt/lists/partial /var/cache/apt/archives/partial && apt-get -y install /fetched/*.deb"
         run("chroot", str(half), "sh", "-c", install, environment=QUIET)
         shutil.rmtree(half / "fetched")
         half.rename(place)
     finally:
         shutil.rmtree(half, ignore_errors=True)
-
-
-@contextmanager
-def _no_service_starts() -> Iterator[None]:
-    if POLICY.exists():  # the machine has a policy of its own; it stands
-        yield
-        return
-    POLICY.write_text("#!/bin/sh\nexit 101\n", encoding="ascii")
-    POLICY.chmod(0o755)
-    try:
-        yield
-    finally:
-        POLICY.unlink()
-
-
-def _require_apt() -> None:
-    if shutil.which("apt-get") is None:
-        raise CannotObtain("this machine has no apt-get")

@@ -1,7 +1,7 @@
 """Makes `.venv` with quorate (editable), its demo's Postgres and its test tools: what `make install` runs.
 
 Runs on the machine's own Python before anything is installed, so it imports only the standard library. It must never touch anything
-outside the checkout, never need root, and be quick when nothing changed: a stamp in `.venv` names what it was made from.
+outside the checkout and its cache, never need root, and be quick when nothing changed: a stamp in `.venv` names what it was made from.
 Everything it says goes to standard error: `make demo ARGS="--output json"` has standard output to itself.
 """
 
@@ -163,6 +163,7 @@ def _pip(venv: Path, *arguments: str, constraints: Path | None) -> None:
     """Run pip with a line of progress every two seconds; InstallError with the cause in one line."""
     environment = os.environ | {"PIP_DISABLE_PIP_VERSION_CHECK": "1", "PIP_NO_INPUT": "1"}
     environment.setdefault("PIP_RETRIES", "2")
+    environment.setdefault("PIP_CACHE_DIR", str(Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "quorate", "pip")))
     if constraints is not None:
         environment["PIP_CONSTRAINT"] = str(constraints)  # the variable also holds for the build's own tools; -c does not
     command = [str(venv / "bin/python"), "-m", "pip", *arguments, "--progress-bar", "off"]

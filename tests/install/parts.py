@@ -8,11 +8,14 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-from collections.abc import Callable, Mapping
+import tempfile
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 Say = Callable[[str], None]
+SBIN = "/usr/sbin:/sbin"
 
 
 class CannotObtain(Exception):
@@ -32,7 +35,9 @@ class Part:
     cost: str
     stand_in: str | None = None
     is_built: bool = False
-    """It takes minutes, so tests/run.py gets it while the tiers run that need none of it."""
+    """It takes minutes, so tests/run.py gets it in the background and postpones the tests that need it."""
+    system_packages: tuple[str, ...] = ()
+    """What has to be installed on the machine before `obtain` runs. Never set for a part of `make test`."""
 
     @property
     def left_out(self) -> str:
@@ -54,9 +59,17 @@ def cache_bin() -> Path:
     return Path(base) / "quorate" / "bin"
 
 
+@contextmanager
+def scratch_directory() -> Iterator[Path]:
+    """A temporary directory in the cache, so that its contents can be renamed into place."""
+    cache_bin().parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix=".scratch-", dir=cache_bin().parent) as name:
+        yield Path(name)
+
+
 def find_program(name: str, version: str | None = None, ask: tuple[str, ...] = ("version",)) -> Path | None:
     """Where a program is: on PATH (also where only root's PATH looks) or in the cache. With `version`: one that names it when asked."""
-    on_path = shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
+    on_path = shutil.which(name) or shutil.which(name, path=SBIN)
     candidates = [Path(each) for each in (on_path, shutil.which(name, path=str(cache_bin()))) if each is not None]
     return next((each for each in candidates if version is None or version in _said_by(each, ask)), None)
 
@@ -78,13 +91,26 @@ def put_into_cache(program: Path) -> None:
     half.replace(cache_bin() / program.name)
 
 
+def link_into_cache(program: Path) -> None:
+    """Link a program that is elsewhere in the cache into its `bin`. The link is relative, so the cache can be moved."""
+    cache_bin().mkdir(parents=True, exist_ok=True)
+    link = cache_bin() / f".{program.name}.{os.getpid()}"
+    link.symlink_to(os.path.relpath(program, cache_bin()))
+    link.replace(cache_bin() / program.name)
+
+
 def run(
-    *command: str, folder: Path = Path("/"), timeout_s: float = 600, environment: Mapping[str, str] | None = None, error_mark: str = "E:"
+    *command: str,
+    folder: Path = Path("/"),
+    timeout_s: float = 600,
+    environment: Mapping[str, str] | None = None,
+    error_mark: str = "E:",
+    nice: bool = False,
 ) -> str:
-    """What a program said. Raises CannotObtain with its own lines about the error, or its last one."""
+    """What a program said. Raises CannotObtain with its own lines about the error, or its last one. `nice`: at a low priority."""
     try:
         done = subprocess.run(
-            command,
+            ("nice", *command) if nice else command,
             check=False,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -92,7 +118,7 @@ def run(
             text=True,
             timeout=timeout_s,
             cwd=folder,
-            env=os.environ | {"LC_ALL": "C"} | dict(environment or {}),
+            env=os.environ | {"LC_ALL": "C", "PIP_CACHE_DIR": str(cache_bin().parent / "pip")} | dict(environment or {}),
         )
     except subprocess.TimeoutExpired as error:
         raise CannotObtain(f"{command[0]} did not end within {timeout_s:.0f} s") from error

@@ -19,6 +19,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import NoReturn
 
+from tests.install import needs
 from tests.lab import fences, running, scenario, soak
 from tests.lab.network import LabFailed
 from tests.lab.priority import share_of_the_processor
@@ -55,6 +56,7 @@ def main() -> int:
     blows.add_argument("--runs", type=int, default=20)
     blows.add_argument("--output", choices=("text", "json"), default="text")
     arguments = parser.parse_args()
+    needs.use_cache()
     for number in (signal.SIGTERM, signal.SIGINT):  # a shell starts what runs in its background with SIGINT ignored
         signal.signal(number, _interrupt)
     try:

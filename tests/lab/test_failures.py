@@ -15,7 +15,7 @@ import pytest
 
 from tests.install import needs
 from tests.lab import alerting, lab
-from tests.lab.network import FOLDER_PREFIX
+from tests.lab.network import FOLDER_PREFIX, why_impossible
 from tests.lab.scenario import load
 from tests.lab.signposts import PARTS
 from tests.plugins.left_out import left_out, require_part
@@ -23,9 +23,10 @@ from tests.polling import PATIENCE_S, eventually
 
 ROOT = Path(__file__).resolve().parents[2]
 SCENARIOS = Path(__file__).parent / "scenarios"
-IN_MAKE_TEST = (
-    *("agent_and_watchdog_frozen", "consul_down_and_primary_cut_off", "primary_cannot_send", "disk_full_state"),
-    *("restarted_in_a_pause", "redis_cut_off_wait", "singleton_cut_off"),
+IN_MAKE_TEST = ("agent_and_watchdog_frozen", "redis_cut_off_wait")
+"""One failover of Postgres and one of Redis."""
+IN_MAKE_TEST_ALL = (
+    *("consul_down_and_primary_cut_off", "primary_cannot_send", "disk_full_state", "restarted_in_a_pause", "singleton_cut_off"),
     "first_day",
 )
 """Each says something that no other test says. `make lab` runs all there are, and judges their durations, too."""
@@ -38,6 +39,8 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def clean_machine() -> Iterator[None]:
     """A lab can run here, and none leaves anything."""
+    if why_impossible() is None:
+        require_part("Consul")
     if (missing := lab.what_is_missing()) is not None:
         left_out(*missing)
     yield
@@ -72,6 +75,12 @@ def run(name: str) -> None:
 @pytest.mark.timeout(RUN_S + 20)
 @pytest.mark.parametrize("name", IN_MAKE_TEST)
 def test_what_happens_is_what_the_scenario_expects(name: str) -> None:
+    run(name)
+
+
+@pytest.mark.timeout(RUN_S + 20)
+@pytest.mark.parametrize("name", IN_MAKE_TEST_ALL)
+def test_further_scenario(name: str) -> None:
     run(name)
 
 

@@ -19,6 +19,11 @@ from tests.install import needs
 
 PROPERTY = "left_out"
 DOES_NOT_APPLY = "does not apply: "
+POSTPONED = "postponed until it is built: "
+BUILDING = "QUORATE_BUILDING"
+"""Set by tests/run.py: the parts that it is building, separated by commas. It runs the tests that need one again afterwards."""
+DEFAULT_ONLY = "QUORATE_DEFAULT_PARTS_ONLY"
+"""Set by `make test`, whose result must not depend on which other parts a machine happens to have."""
 
 
 class LeftOut(Skipped):
@@ -39,8 +44,12 @@ def left_out(reason: str, how: str) -> NoReturn:
 
 def require_part(name: str) -> Path:
     """Where a part of tests/install/needs.py is; the test is left out when it is nowhere."""
+    if os.environ.get(DEFAULT_ONLY) and name not in needs.DEFAULT_PARTS:
+        pytest.fail(f"`make test` does not provide {name}; list this test in tests/extended.py", pytrace=False)
     found = needs.find(name)
     if found is None:
+        if name in os.environ.get(BUILDING, "").split(","):
+            raise Skipped(f"{POSTPONED}{name}")
         part = needs.PARTS[name]
         left_out(part.left_out, part.how)
     return found

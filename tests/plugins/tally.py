@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.plugins.left_out import DOES_NOT_APPLY, PROPERTY
+from tests.plugins.left_out import DOES_NOT_APPLY, POSTPONED, PROPERTY
 
 VARIABLE = "QUORATE_TALLY"
 
@@ -24,8 +24,12 @@ class Tally:
         self.target = target
         self.counts: dict[str, Counter[str]] = {}
         self.left_out: dict[str, str] = {}
+        self.postponed: list[str] = []
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if report.skipped and _skip_reason(report).startswith(POSTPONED):
+            self.postponed.append(report.nodeid)
+            return
         if report.failed or report.skipped or report.when == "call":
             self._count(report.nodeid, report.outcome)
         if report.skipped:
@@ -36,7 +40,8 @@ class Tally:
             self._count(report.nodeid, "failed")
 
     def pytest_sessionfinish(self) -> None:
-        self.target.write_text(json.dumps({"counts": self.counts, "left_out": self.left_out}), encoding="utf-8")
+        tally = {"counts": self.counts, "left_out": self.left_out, "postponed": self.postponed}
+        self.target.write_text(json.dumps(tally), encoding="utf-8")
 
     def _count(self, nodeid: str, outcome: str) -> None:
         parts = nodeid.split("::", maxsplit=1)[0].split("/")
@@ -50,8 +55,12 @@ def _left_out(report: pytest.TestReport) -> dict[str, str]:
         if name == PROPERTY and isinstance(value, (list, tuple)):
             reason, how = value
             return {str(reason): str(how)}
-    said = str(report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr).removeprefix("Skipped: ")
+    said = _skip_reason(report)
     return {} if said.startswith(DOES_NOT_APPLY) else {said: f"skipped without a way to get it: {report.nodeid}"}
+
+
+def _skip_reason(report: pytest.TestReport) -> str:
+    return str(report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr).removeprefix("Skipped: ")
 
 
 def pytest_configure(config: pytest.Config) -> None:

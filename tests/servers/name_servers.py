@@ -23,7 +23,7 @@ import dns.query
 import dns.rdatatype
 
 from agent.demo.throwaway_postgres import free_port
-from tests.install.needs import SQLITE_SCHEMA
+from tests.install.needs import SQLITE_BACKEND, SQLITE_SCHEMA, powerdns_file
 from tests.install.parts import find_program
 from tests.polling import eventually
 from tests.servers.one_process import OneProcess
@@ -152,7 +152,11 @@ class PowerDnsServer(OneProcess):
 
     def prepare(self) -> list[str | Path]:
         """Write what it reads, and its zone if it has none yet; the command that starts it."""
+        backend, schema = powerdns_file(SQLITE_BACKEND), powerdns_file(SQLITE_SCHEMA)
+        assert backend is not None
+        assert schema is not None
         settings = {
+            "module-dir": backend.parent,
             "launch": "gsqlite3",
             "gsqlite3-database": self.directory / "pdns.sqlite3",
             "socket-dir": self.directory,
@@ -174,9 +178,8 @@ class PowerDnsServer(OneProcess):
         }
         (self.directory / "pdns.conf").write_text("".join(f"{name}={value}\n" for name, value in settings.items()), encoding="ascii")
         if not (self.directory / "pdns.sqlite3").exists():
-            schema = SQLITE_SCHEMA.read_text(encoding="utf-8")
             with closing(sqlite3.connect(self.directory / "pdns.sqlite3")) as store:
-                store.executescript(schema)
+                store.executescript(schema.read_text(encoding="utf-8"))
             (self.directory / "zone").write_text(ZONE_TEXT, encoding="ascii")
             self.tell("load-zone", ZONE, str(self.directory / "zone"))
             self.tell("import-tsig-key", "quorate", "hmac-sha256", self.secret)

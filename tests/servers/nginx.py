@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import free_port
-from tests.install.needs import NGINX_STREAM
+from tests.install.needs import nginx_stream_module
 from tests.polling import eventually
 from tests.servers.freezing import freeze
 from tests.servers.one_process import OneProcess
@@ -51,7 +51,7 @@ class NginxServer(OneProcess):
         self.config = self.directory / "nginx.conf"
         folders = " ".join(f"{name}_temp_path {self.directory}/{name};" for name in TEMPORARY)
         log = f"access_log off; {folders}" if block == "http" else ""
-        text = CONFIG.format(module=NGINX_STREAM, folder=self.directory, block=block, log=log, port=self.port, way=WAYS[block])
+        text = CONFIG.format(module=nginx_stream_module(), folder=self.directory, block=block, log=log, port=self.port, way=WAYS[block])
         self.config.write_text(text, encoding="utf-8")
         self.command = (str(binary), "-p", str(self.directory), "-c", str(self.config), "-e", "stderr")
 

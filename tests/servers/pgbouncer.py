@@ -12,6 +12,7 @@ from pathlib import Path
 import psycopg
 
 from agent.demo.throwaway_postgres import OS_USER, PASSWORDS, free_port, own
+from tests.install.debian import for_all_users
 from tests.polling import eventually
 from tests.servers.one_process import OneProcess
 
@@ -39,7 +40,7 @@ class PgBouncerServer(OneProcess):
         super().__init__("pgbouncer")
         self.port = free_port()
         self.ports = ports
-        self._binary = binary
+        self._binary = for_all_users(binary)
         self._mode = mode
         self._including = including
         self._write(self.include.name, "")

@@ -13,6 +13,8 @@ import pytest
 from tests import run
 from tests.install import needs
 from tests.install.parts import Missing, Part
+from tests.plugins.left_out import BUILDING, DEFAULT_ONLY
+from tests.polling import eventually
 from tests.tidy import code
 
 pytestmark = pytest.mark.slow
@@ -39,7 +41,7 @@ def house(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("PYTHONPATH", str(code.ROOT))
     monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # a second less a run
-    for name in ("CI", "PYTEST_ADDOPTS", "PYTEST_XDIST_WORKER", "PYTEST_CURRENT_TEST"):
+    for name in ("CI", BUILDING, DEFAULT_ONLY, "PYTEST_ADDOPTS", "PYTEST_XDIST_WORKER", "PYTEST_CURRENT_TEST"):
         monkeypatch.delenv(name, raising=False)
     return tmp_path
 
@@ -135,12 +137,32 @@ def test_a_tier_may_have_further_folders(house: Path, capfd: pytest.CaptureFixtu
     assert closing(run.run([replace(write(house, "unit", a=PASSES), also=("lab",))]), capfd)[1][0] == "2 passed, 0 failed"
 
 
-def test_only_who_needs_what_is_built_waits_for_it(house: Path) -> None:
-    built = house / "built"
-    before = f"from pathlib import Path\n\ndef test_before():\n    assert not Path({str(built)!r}).exists()\n"
-    after = before.replace("not ", "").replace("before", "after")
-    tiers = [write(house, "unit", a=before), replace(write(house, "lab", b=after), needs_built=True)]
-    assert [each.exit_code for each in run.run(tiers, built.touch)] == [0, 0]
+@pytest.mark.parametrize(("builds", "expected"), [(True, "2 passed, 0 failed"), (False, "1 passed, 2 failed")], ids=["built", "failed"])
+def test_only_tests_that_need_a_part_wait_for_its_build(
+    house: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, builds: bool, expected: str
+) -> None:
+    """The build ends only after the second test has run. If it fails, the postponed test and the missing part both count with CI=true."""
+    monkeypatch.setenv("CI", "true")
+    monkeypatch.setenv("PATH", str(house))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(house))
+
+    def build(_: object) -> None:
+        eventually((house / "ran").exists)
+        if builds:
+            (house / "consul").touch(0o755)
+
+    requires = 'from tests.plugins.left_out import require_part\n\ndef test_lease():\n    require_part("Consul")\n'
+    tier = write(house, "unit", a=requires, b="def test_other():\n    open('ran', 'w').close()\n")
+    exit_code = run.prepare_and_run([tier], [replace(needs.PARTS["Consul"], obtain=build)], ["the stars"])
+    lines = capfd.readouterr().out.splitlines()
+    assert exit_code == int(not builds)
+    assert lines[lines.index(expected) + 2] == "  - the stars"
+
+
+def test_make_test_refuses_a_test_that_needs_a_part_of_make_test_all(house: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(DEFAULT_ONLY, "1")
+    requires = 'from tests.plugins.left_out import require_part\n\ndef test_page():\n    require_part("Chromium")\n'
+    assert [outcome.failed for outcome in run.run([write(house, "unit", a=requires)])] == [1]
 
 
 def test_a_part_that_a_test_requires(house: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-about: The agent of the primary is frozen for 60 s. Too long for make test, which has agent_frozen.
+about: The agent of the primary is frozen for 60 s. A longer form of agent_frozen.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

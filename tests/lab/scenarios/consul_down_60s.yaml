@@ -1,4 +1,4 @@
-about: All Consul servers are stopped for 60 s. Too long for make test, which has consul_down.
+about: All Consul servers are stopped for 60 s. A longer form of consul_down.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

@@ -1,0 +1,21 @@
+"""The table of tests that only `make test-all` runs has no stale entry, and leaves the real failovers to `make test`."""
+
+from __future__ import annotations
+
+from tests.extended import EXTENDED, is_extended
+from tests.tidy import code
+
+
+def test_every_entry_names_a_file_and_a_test_that_exist() -> None:
+    stale = []
+    for entry in (entry for entries in EXTENDED.values() for entry in entries):
+        path, _, test = entry.partition("*")[0].partition("::")
+        place = code.ROOT / "tests" / path
+        if not place.exists() or (test and f"def {test.partition('[')[0]}" not in place.read_text(encoding="utf-8")):
+            stale.append(f"tests/extended.py: {entry} matches no test")
+    code.want_none(stale)
+
+
+def test_make_test_keeps_the_failovers_of_the_lab() -> None:
+    assert not is_extended("tests/lab/test_failures.py::test_what_happens_is_what_the_scenario_expects[redis_cut_off_wait]")
+    assert is_extended("tests/lab/test_failures.py::test_further_scenario[first_day]")

@@ -212,7 +212,9 @@ class StatusService:
         if loop is None or loop.decision is None or status is None:
             return None
         explanation = build_explanation(group, self._node, loop.decision, loop.tools.knowledge.namesakes(self._clock.now()))
-        return replace(explanation, last_errors=tuple((member.name, member.last_error) for member in status.members if member.last_error))
+        errors, writes = tuple((member.name, member.last_error) for member in status.members if member.last_error), status.writes
+        refused = f"{writes.node}: {writes.sentence}" if writes is not None and writes.cause else ""
+        return replace(explanation, last_errors=errors, warnings=status.warnings, writes_refused=refused)
 
     def audit(self) -> EventLog:
         return self._audit

@@ -10,7 +10,9 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }} takes no writes"
+          summary: >-
+            {{ $labels.group }} takes no writes
+            {{- range printf "max by (cause) (quorate_group_writes_refused{group='%s'}) == 1" $labels.group | query }} ({{ .Labels.cause }}){{ end }}
           description: "Nobody takes the group's writes, by what the services themselves answer: also in a pause, with a full disk, and in a group of Sentinel's."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenowrites
       - alert: QuorateGroupSilent
@@ -261,6 +263,14 @@ groups:
           summary: "{{ $labels.group }}: {{ $labels.member }} is {{ $value | humanize1024 }}B behind"
           description: "The standby is so far behind that it may not be chosen."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratereplicationlag
+      - alert: QuorateReplayLag
+        expr: max by (group, member) (quorate_replay_lag_bytes) > 64 * 1024 * 1024
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }}: {{ $labels.member }} has {{ $value | humanize1024 }}B of WAL to replay"
+          description: "The standby serves stale data, and a failover to it would have to wait for the replay."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratereplaylag
       - alert: QuorateCommitsWait
         expr: max by (group, instance) (quorate_sync_wait_seconds) > 10
         labels: {severity: warning}

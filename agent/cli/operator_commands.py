@@ -9,6 +9,7 @@ leave`: what quorate did to this host's server and kernel is undone, and the ser
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import getpass
 import json
 import os
@@ -103,6 +104,10 @@ def carry_out(order: Order, configuration: Configuration, asked: Asked) -> None:
     refuse_unknown("group", order.group, configuration.groups)
     _known_member(configuration, order)
     client = asked.client(configuration)
+    if order.kind == "switchover":
+        with contextlib.suppress(NobodyAnswered):  # the request itself reports that
+            for warning in _status(client, order.group).warnings:
+                note(f"warning: {warning}")
     if not order.yes and sys.stdin.isatty() and not _agrees(order.question):
         raise Refused("nothing was done")
     wish = {"kind": order.kind, "group": order.group, "node": order.node, "who": who(), "why": order.reason}

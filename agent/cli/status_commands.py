@@ -113,6 +113,8 @@ def explain_lines(explanation: Explanation) -> list[str]:
     lines += [f"  {rule.name} ({rule.concern}): {rule.sentence}" for rule in explanation.rules] or ["  none"]
     if explanation.waiting:
         lines.append(f"Now {explanation.waiting}.")
+    elif explanation.writes_refused:
+        lines.append(f"No writes on {explanation.writes_refused}.")
     if explanation.failover_possible:
         first, *rest = explanation.heirs
         lines.append(f"If the leader died this second, {first} would take over" + (f", else {', '.join(rest)}." if rest else "."))
@@ -123,6 +125,8 @@ def explain_lines(explanation: Explanation) -> list[str]:
     if explanation.rejected:
         lines.append("Who could not:")
         lines += [f"  {member}: {reason}" for member, reason in explanation.rejected]
+    if explanation.warnings:
+        lines += ["Warnings:", *(f"  {warning}" for warning in explanation.warnings)]
     if explanation.last_errors:
         lines.append("Last errors:")
         lines += [f"  {member}: {error}" for member, error in explanation.last_errors]

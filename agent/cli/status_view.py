@@ -28,11 +28,13 @@ from agent.reporting.status import (
     lasting,
 )
 from agent.reporting.verdict import error_line
+from agent.toolkit.words import size_text
 
 COLOURS = {"healthy": "green", "degraded": "yellow", "unhealthy": "red", "unknown": "yellow"}
 GATE_COLOURS = {"open": "green", "closed": "red", "unknown": "yellow"}
 LEVEL_COLOURS = {Level.GOOD: "bold green", Level.FAIR: "bold yellow", Level.BAD: "bold red", Level.UNKNOWN: "bold yellow"}
 NONE = "-"
+IN_TRANSIT_BYTES = 64 << 10
 READABLE = 30
 """Columns that a sentence needs: a table that has no room for it goes without what matters less."""
 
@@ -109,6 +111,7 @@ def _group(group: GroupStatus, columns: int, *, details: bool) -> Iterator[Rende
             yield Text(f"  {line}", "red")
         for stranger in member.strangers:
             yield Text(f"  {member.name} also sends to {stranger}: no member, nobody waits for it")
+    yield from (Text(f"  warning: {warning}", "yellow") for warning in group.warnings)
     for intent in group.intents:
         target = f" to {intent.node}" if intent.node else ""
         yield Text(f"  wanted: {intent.kind}{target} by {intent.who} for {intent.age_s:.0f} s: {intent.why or 'no reason given'}")
@@ -185,6 +188,7 @@ def _members(members: Iterable[MemberStatus], columns: int) -> Table:
     rows = tuple(members)
     more: dict[str, tuple[str, ...]] = {
         "behind": tuple(_behind(member) for member in rows),
+        "to replay": tuple(_to_replay(member) for member in rows),
         "points here": tuple(", ".join(_pointing(member)) for member in rows),
         "receives from": tuple(member.upstream if member.receiving and member.upstream else "" for member in rows),
         "heard": tuple("never" if member.heartbeat_age_s is None else f"{member.heartbeat_age_s:.1f} s ago" for member in rows),
@@ -217,6 +221,11 @@ def _behind(member: MemberStatus) -> str:
         return ""
     late = f", {member.lag_s:.0f} s" if member.lag_s is not None and member.lag_s >= 1 else ""
     return f"{member.lag_bytes} B{late}"
+
+
+def _to_replay(member: MemberStatus) -> str:
+    """Nothing for the few bytes that are always in transit."""
+    return size_text(member.replay_lag_bytes) if member.replay_lag_bytes and member.replay_lag_bytes > IN_TRANSIT_BYTES else ""
 
 
 def _pointing(member: MemberStatus) -> Iterator[str]:

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, TypeVar, cast
 
 from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record, member_key
 from agent.decision.transaction import Operation, Verb
-from agent.decision.view import Branch, PrimarySighting, ServiceState, SignpostView
+from agent.decision.view import Branch, Inventory, PrimarySighting, ServiceState, SignpostView
 from agent.toolkit.codec import CodecError, dumps, loads
 
 KEPT = 128
@@ -67,6 +67,9 @@ class MemberValue:
     host: str = ""
     """Where its agent runs, for people: a copied file or a cloned host gives two agents one name."""
     last_error: str = ""
+    refusal_cause: str = ""
+    replay_lag_bytes: int | None = None
+    inventory: Inventory | None = None
 
 
 @dataclass(frozen=True, slots=True)

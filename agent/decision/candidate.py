@@ -23,6 +23,8 @@ GATHERING_S = 0.3
 """How long a choice in `async` waits for the positions of all live members."""
 RANK_STEP_S = 0.5
 """How much later each lower rank tries."""
+REPLAY_BACKLOG_BYTES = 16 << 20
+"""A standby with more than this left to replay is not ready for a switchover, because its promotion would wait for the replay."""
 
 
 class Kind(StrEnum):
@@ -123,6 +125,11 @@ def lacks_only_its_place(name: str, prospects: Ranking, replicas: tuple[Replica,
     objection = prospects.objections.get(name)
     streams = any(replica.name == name and replica.streaming for replica in replicas)
     return streams and objection is not None and objection.kind is Kind.SYNC_SET
+
+
+def has_replay_backlog(member: MemberView | None) -> bool:
+    """Whether clients would have to wait for this member's replay after a switchover. It never blocks a failover."""
+    return member is not None and (member.replay_lag_bytes or 0) > REPLAY_BACKLOG_BYTES
 
 
 def with_one_heir(group: GroupSpec, name: str | None) -> GroupSpec:

@@ -24,6 +24,8 @@ BACKOFF_S = 0.2
 """Pause after the first failure of a command; doubled by each further one."""
 BACKOFF_MAX_S = 10.0
 INTENT_TIMEOUT_S = 60.0
+REPLAY_WAIT_S = 30.0
+"""How long a switchover waits for a standby's replay backlog before it is refused."""
 
 
 WITHOUT_MEMORY = frozenset(
@@ -449,6 +451,8 @@ class Context:
         """Whom a switchover names that streams, and lacks nothing but a place in the sync set: it gets that first."""
         intent, record = self.intent(IntentKind.SWITCHOVER), self.record
         if intent is None or intent.node is None or record is None or intent.epoch != record.epoch or record.paused:
+            return None
+        if candidate.has_replay_backlog(self.view.members.get(intent.node)):
             return None
         return intent.node if candidate.lacks_only_its_place(intent.node, self.prospects, self.view.service.replicas) else None
 

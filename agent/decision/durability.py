@@ -27,7 +27,7 @@ from dataclasses import dataclass, replace
 
 from agent.decision.group import Durability, GroupSpec
 from agent.decision.lease import LeaseRecord
-from agent.decision.view import Replica, ServiceState, ServiceView
+from agent.decision.view import RefusalCause, Replica, ServiceState, ServiceView
 from agent.toolkit.instant import Instant, holder_elapsed_s
 
 
@@ -172,3 +172,10 @@ def wait(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: I
         return None
     silent = tuple(name for name in _needed(record, service) if _silent_since(name, service, missing) is not None)
     return SyncWait(silent, missing, missing.after(group.sync_timeout_s))
+
+
+def refusal_of(service: ServiceView, waiting: SyncWait | None) -> tuple[str, str]:
+    """The cause and message to report if writes fail or hang. A silent standby explains waiting commits better than the server can."""
+    if waiting is not None and (not service.refuses_writes or service.refusal_cause == RefusalCause.STANDBY_FLUSH):
+        return RefusalCause.STANDBY_SILENT.value, waiting.sentence
+    return service.refusal_cause, service.refuses_writes

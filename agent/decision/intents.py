@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from agent.decision.candidate import has_replay_backlog, lacks_only_its_place
 from agent.decision.command import IntentOutcome
 from agent.decision.conditions import may_unseal
-from agent.decision.context import INTENT_TIMEOUT_S, Context
+from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
 from agent.decision.group import FenceLayer
 from agent.decision.safeguards import switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.words import size_text
 
 """An intent that nobody could carry out ends after this time."""
 
@@ -74,8 +76,20 @@ def _judge_switchover(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str]
     if intent.node == ctx.view.node:
         return IntentOutcome.REFUSED, f"{intent.node} leads already"
     if ctx.state is ServiceState.PRIMARY and switchover_target(ctx) is None and ctx.heir_to_catch_up is None:
-        return IntentOutcome.REFUSED, _why_nobody(ctx, intent)
+        backlog = _replay_backlog(ctx, intent)
+        if not backlog or observer_elapsed_s(intent.seen, ctx.now) >= REPLAY_WAIT_S:
+            return IntentOutcome.REFUSED, backlog or _why_nobody(ctx, intent)
     return None
+
+
+def _replay_backlog(ctx: Context, intent: Intent) -> str:
+    """The reason, if a replay backlog is all that keeps a suitable standby from being promoted; else empty."""
+    joins_the_sync_set = intent.node is not None and lacks_only_its_place(intent.node, ctx.prospects, ctx.view.service.replicas)
+    for name, member in sorted(ctx.view.members.items()):
+        if intent.node in (None, name) and (joins_the_sync_set or name in ctx.prospects.order) and has_replay_backlog(member):
+            backlog = f"{name} still has {size_text(member.replay_lag_bytes or 0)} of WAL to replay, and clients would have to wait for it"
+            return f"{backlog}. Check for queries that block replay on {name}"
+    return ""
 
 
 def _judge_new_epoch(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from agent.decision.candidate import has_replay_backlog
+from agent.decision.command import StopService
 from agent.decision.context import Context
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import LeaseState
@@ -97,10 +99,11 @@ def switchover_target(ctx: Context) -> tuple[Intent, str] | None:
     intent = ctx.intent(IntentKind.SWITCHOVER)
     if intent is None or ctx.record is None or intent.epoch != ctx.record.epoch or ctx.record.paused:
         return None
-    order = ctx.prospects.order
-    if intent.node is not None:
-        return (intent, intent.node) if intent.node in order else None
-    return (intent, order[0]) if order else None
+    wanted = [name for name in ctx.prospects.order if intent.node in (None, name)]
+    ready = [name for name in wanted if not has_replay_backlog(ctx.view.members.get(name))]
+    has_begun = ctx.state is not ServiceState.PRIMARY or ctx.in_flight(StopService)  # too late to wait for a backlog
+    target = next(iter(ready or (wanted if has_begun else ())), None)
+    return None if target is None else (intent, target)
 
 
 def gives_up(ctx: Context) -> str:

@@ -12,7 +12,7 @@ from math import ceil
 from agent.decision.candidate import GATHERING_S
 from agent.decision.command import FenceRemotely, FenceService
 from agent.decision.conditions import ASK_AFTER_PERIODS, DEAF_S, RECEIVER_PATIENCE_S, REMOTE_AFTER_PERIODS, REMOTE_AGAIN_S
-from agent.decision.context import BACKOFF_S, BLIND_PERIODS, INTENT_TIMEOUT_S, Context
+from agent.decision.context import BACKOFF_S, BLIND_PERIODS, INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
 from agent.decision.cooldown import WINDOW_S, hold_ends
 from agent.decision.failsafe import wait_s
 from agent.decision.quorum import FRESH_PERIODS
@@ -61,7 +61,7 @@ def _observer_bounds(ctx: Context) -> list[Bound]:
     for outcome in ctx.view.outcomes.values():
         if not outcome.ok:
             bounds += [(ctx.retry_at(type(outcome.command)), 0), (outcome.ended, BACKOFF_S)]
-    bounds += [(intent.seen, INTENT_TIMEOUT_S) for intent in ctx.view.intents]
+    bounds += [(intent.seen, after_s) for intent in ctx.view.intents for after_s in (REPLAY_WAIT_S, INTENT_TIMEOUT_S)]
     return bounds
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import ClassVar
 
 from agent.decision.command import Command, HookRole
 from agent.decision.failsafe import Promise
@@ -65,6 +66,34 @@ class Replica:
     """Until when commits had no reason to wait for it in vain (durability.with_signs_of_life); None: it was not heard yet."""
 
 
+class RefusalCause(StrEnum):
+    """Why a running primary rejects or blocks writes: a metric's label. Reported only; no rule reads it."""
+
+    OUT_OF_MEMORY = "out_of_memory"
+    CANNOT_SAVE = "cannot_save"
+    TOO_FEW_REPLICAS = "too_few_replicas"
+    READ_ONLY = "read_only"
+    WRAPAROUND = "wraparound"
+    STANDBY_SILENT = "standby_silent"
+    STANDBY_FLUSH = "standby_flush"
+    STANDBY_REPLAY = "standby_replay"
+    DISK_FULL = "disk_full"
+    WAL_STALLED = "wal_stalled"
+    OTHER = "other"
+
+
+@dataclass(frozen=True, slots=True)
+class Inventory:
+    """What a server has that replication does not copy, so that members can be compared. Reported only; no rule reads it."""
+
+    may_grow: ClassVar[bool] = True
+    logical_slots: tuple[str, ...] = ()
+    physical_slots: tuple[str, ...] = ()
+    """Without quorate's own."""
+    access_rules: tuple[tuple[int, str], ...] = ()
+    """Line number and digest of each rule in pg_hba.conf, in order."""
+
+
 @dataclass(frozen=True, slots=True)
 class ServiceView:
     """Facts of the local service. For a service that is down, what can be read offline."""
@@ -116,6 +145,11 @@ class ServiceView:
     """The name under which it receives, and commits wait for it; empty: that of its node."""
     error: str = ""
     """The server's own reason for not serving: why it exited, or that it is loading. Reported only; no rule reads it."""
+    refusal_cause: str = ""
+    """The RefusalCause of `refuses_writes`. A string, because a newer agent may know more causes."""
+    replay_lag_bytes: int | None = None
+    """WAL that a standby has received but not yet replayed; None: unknown, or not a Postgres standby."""
+    inventory: Inventory | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -315,6 +349,10 @@ class MemberView:
     """Two agents have its name: nobody can tell whose service has what it says."""
     last_error: str = ""
     """Why it does not work, from group/last_error.py. Reported only; no rule reads it."""
+    refusal_cause: str = ""
+    replay_lag_bytes: int | None = None
+    inventory: Inventory | None = None
+    """These three are as in ServiceView."""
 
 
 @dataclass(frozen=True, slots=True)

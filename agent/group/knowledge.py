@@ -13,7 +13,7 @@ from agent.coordination.reading import NOTHING, GroupReading, Sightings, publish
 from agent.coordination.values import MemberValue, alike
 from agent.decision import failsafe
 from agent.decision.command import Command, RunHooks
-from agent.decision.durability import SyncWait, with_signs_of_life
+from agent.decision.durability import SyncWait, refusal_of, with_signs_of_life
 from agent.decision.failsafe import Promise, Question
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.high_water_mark import NOWHERE, HighWaterMark
@@ -260,6 +260,7 @@ class Knowledge:
         """This node as the others will see it."""
         service, namesakes = self.service, self.namesakes(now).get(self.node, "")
         record = self.reading.lease.record if self.reading is not None else None
+        cause, refusal = refusal_of(service, self.sync_wait)
         return MemberView(
             name=self.node,
             moved=now,
@@ -274,11 +275,12 @@ class Knowledge:
             leader_wrote_to=self._leader_wrote_to(),
             highest_epoch=0 if self.foreign_store else self.high.epoch,  # of another store's it says nothing here
             highest_sequence=0 if self.foreign_store else self.high.sequence,
-            refuses_writes=service.refuses_writes or ("" if self.sync_wait is None else self.sync_wait.sentence),
+            refuses_writes=refusal,
+            refusal_cause=cause,
             strangers=self._strangers(now),
             is_double=bool(namesakes),
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
-            **alike(service, MemberView, "refuses_writes", "strangers"),
+            **alike(service, MemberView, "refuses_writes", "refusal_cause", "strangers"),
         )
 
     def _strangers(self, now: Instant) -> tuple[str, ...]:

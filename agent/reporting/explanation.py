@@ -40,6 +40,10 @@ class Explanation:
     """For which standby commits wait in vain, and until when; empty: for none."""
     last_errors: tuple[tuple[str, str], ...] = ()
     """(member, its last error), for each member that has one."""
+    warnings: tuple[str, ...] = ()
+    """What a failover or switchover would lose or delay."""
+    writes_refused: str = ""
+    """Why the running primary rejects or blocks writes; empty if it does not."""
 
 
 def build_explanation(group: str, node: str, decision: Decision, namesakes: Mapping[str, str] = NOBODY) -> Explanation:

@@ -10,6 +10,7 @@ from agent.decision.group import FenceLayer
 from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.quorum import counted_votes, is_fresh
 from agent.decision.view import MemberView, ServiceState, View, VipState
+from agent.reporting.failover_warnings import failover_warnings
 from agent.reporting.status import (
     FailsafeStatus,
     FenceStatus,
@@ -58,6 +59,7 @@ def build_group_status(
             IntentStatus(i.identity, i.kind.value, i.node, i.who, i.why, max(0.0, observer_elapsed_s(i.seen, now))) for i in view.intents
         ),
         failsafe=_failsafe(view, now),
+        warnings=failover_warnings(view, _leader(record), now),
     )
 
 
@@ -114,6 +116,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         signposts=() if seen is None else seen.signposts,
         strangers=() if seen is None else seen.strangers,
         last_error="" if seen is None or problem in UNHEARD or seen.last_error in problem else seen.last_error,
+        replay_lag_bytes=None if seen is None or problem in UNHEARD else seen.replay_lag_bytes,
     )
 
 
@@ -139,7 +142,7 @@ def _problem(view: View, seen: MemberView | None, role: Role, now: Instant) -> s
         return f"it holds the lease and its service is {seen.state.value}"
     if role is Role.LEADER:
         absent = (route.sentence or f"{route.name} is not raised" for route in seen.routes if route.state is not VipState.PRESENT)
-        return next(absent, seen.caution)
+        return seen.refuses_writes or next(absent, seen.caution)
     return _standby_problem(seen, view.lease.record) or seen.caution
 
 

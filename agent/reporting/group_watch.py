@@ -7,7 +7,8 @@ from dataclasses import replace
 from agent.decision.durability import SyncWait
 from agent.decision.high_water_mark import Seen
 from agent.decision.lease import LeaseRecord, LeaseState
-from agent.decision.view import View
+from agent.decision.quorum import is_fresh
+from agent.decision.view import RefusalCause, View
 from agent.reporting.lag import LagWatch
 from agent.reporting.status import GroupStatus, MemberStatus, Role, WritesStatus
 from agent.reporting.verdict import judged
@@ -35,7 +36,7 @@ class GroupWatch:
                 self.changed_wall_s = wall_s
             self._leader = record.holder
             leader = view.members.get(record.holder)
-            if leader is not None:
+            if leader is not None and is_fresh(leader, view.group.renew_s, now):  # a stale heartbeat does not date its position
                 self.lag.note(leader.position, leader.moved)
         seen = sighting(view, wait, now)
         if self._before is not None and record is not None and seen.taken is not None:
@@ -50,14 +51,26 @@ class GroupWatch:
         """The group's status with what has to be known first, as of the last look."""
         assert self.writes is not None, "a look comes first"
         writes = self.writes
-        told = WritesStatus(writes.taken, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence)
+        told = WritesStatus(
+            writes.taken, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence, _cause(writes, view)
+        )
         members = tuple(self._with_lag(member, view, now) for member in group.members)
         whole = replace(group, members=members, writes=told, heirs=heirs, changed_wall_s=self.changed_wall_s)
         return judged(whole, view.node)
 
     def _with_lag(self, member: MemberStatus, view: View, now: Instant) -> MemberStatus:
         seen = view.members.get(member.name)
-        return member if member.role is not Role.STANDBY or seen is None else replace(member, lag_s=self.lag.lag_s(seen.position, now))
+        if member.role is not Role.STANDBY or seen is None or not is_fresh(seen, view.group.renew_s, now):
+            return member
+        return replace(member, lag_s=self.lag.lag_s(seen.position, now))
+
+
+def _cause(writes: Writes, view: View) -> str:
+    """Why a running primary refuses writes. An older agent names no cause, and a newer one may name one that is unknown here."""
+    member = view.members.get(writes.node or "")
+    if writes.taken is not False or member is None or not member.refuses_writes or member.refuses_writes != writes.sentence:
+        return ""
+    return member.refusal_cause if member.refusal_cause in tuple(RefusalCause) else RefusalCause.OTHER.value
 
 
 def _last_renewal(before: Seen, record: LeaseRecord, now: Instant, wall_s: float) -> Instant | None:

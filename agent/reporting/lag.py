@@ -34,8 +34,10 @@ class LagWatch:
             self._passed.append((at, leader.lsn))
 
     def lag_s(self, standby: Position | None, now: Instant) -> float | None:
-        """None: the two cannot be compared."""
+        """None: the two cannot be compared, or the standby fell behind before this agent first saw the leader."""
         if standby is None or standby.timeline != self._timeline or not self._passed:
+            return None
+        if standby.lsn < self._passed[0][1] and len(self._passed) < KEPT:
             return None
         missed = next((at for at, lsn in self._passed if lsn > standby.lsn), None)
         return 0.0 if missed is None else max(0.0, observer_elapsed_s(missed, now))

@@ -17,7 +17,7 @@ from agent.decision.explain import Blocker
 from agent.decision.gates import GateState
 from agent.decision.group import FenceLayer
 from agent.decision.situation import SentinelSituation, Situation
-from agent.decision.view import CircuitState, SignpostView
+from agent.decision.view import CircuitState, RefusalCause, SignpostView
 from agent.reporting.status import CheckStatus, CloudspaceStatus, GroupStatus, MemberStatus, Role, StatusDocument, VipStatus
 from checks.base import Status
 
@@ -162,6 +162,12 @@ TABLE: tuple[Shown | Counted, ...] = (
         "1 while some node takes the group's writes, as this one sees it by what they answer. No series while it cannot tell.",
         lambda g, _: None if g.writes is None else g.writes.taken,
     ),
+    _of_groups(
+        "cause",
+        "quorate_group_writes_refused",
+        "1 for the cause for which the running primary rejects or blocks writes, 0 for the others.",
+        lambda g: ((cause.value, g.writes is not None and g.writes.cause == cause) for cause in RefusalCause),
+    ),
     _of_group("quorate_group_paused", "1 while an operator keeps the group from failing over.", lambda g, _: g.paused),
     _of_group("quorate_group_leader_changed_timestamp_seconds", "When another node became leader last.", lambda g, _: g.changed_wall_s),
     _of_group("quorate_group_is_leader", "1 if this node leads the group under a lease that lasts.", _is_leader),
@@ -258,6 +264,12 @@ TABLE: tuple[Shown | Counted, ...] = (
         "quorate_replication_lag_bytes",
         "Bytes that the standby is behind what the leader published last.",
         lambda g: ((m.name, m.lag_bytes if m.role is Role.STANDBY else None) for m in g.members),
+    ),
+    _of_groups(
+        "member",
+        "quorate_replay_lag_bytes",
+        "Bytes of WAL that the standby has received but not yet replayed.",
+        lambda g: ((member.name, member.replay_lag_bytes) for member in g.members),
     ),
     Counted(
         "quorate_failovers_total", "Changes of leader that this node took part in as the new one.", (*_GROUP, "reason", "outcome"), Counter

@@ -16,7 +16,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class ServesAs:
-    """`lag_bytes`: of a replica, behind what the leader published last; None: unknown. `sentence`: what it is, or why it is nothing."""
+    """`lag_bytes`: what a replica's readers cannot see yet, received or not; None: unknown. `sentence`: what it is, or why nothing."""
 
     leader: bool
     replica: bool
@@ -39,7 +39,8 @@ def serves_as(view: View, now: Instant) -> ServesAs:
     if record is None or service.upstream != record.holder or not service.receiving:
         return _nothing("the service is a standby that receives nothing from the leader")
     sync = view.node in (record.sync_set or ())
-    behind = lag_bytes(view, view.node)
+    unreceived = lag_bytes(view, view.node)
+    behind = None if unreceived is None else unreceived + (service.replay_lag_bytes or 0)
     kind = "synchronous standby" if sync else "standby"
     return ServesAs(leader=False, replica=True, sync=sync, lag_bytes=behind, sentence=f"it is a streaming {kind} of {record.holder}")
 

@@ -241,6 +241,8 @@ class MemberStatus:
     """How long ago the leader had what a standby has now; None: unknown."""
     last_error: str = ""
     """The last error that its agent met and that still applies; empty if there is none, or if its agent is unreachable."""
+    replay_lag_bytes: int | None = None
+    """WAL that a Postgres standby has received but not yet replayed; it is not part of `lag_bytes`. None: unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -315,6 +317,8 @@ class WritesStatus:
     """For how long it has been so; if nobody takes them: since somebody was last seen to."""
     sentence: str = ""
     """Why `node` takes none."""
+    cause: str = ""
+    """A RefusalCause if `node` is a running primary that rejects or blocks writes; else empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -375,6 +379,8 @@ class GroupStatus:
     """Who would take over if the leader died now, the first one first."""
     verdict: Verdict | None = None
     """What `quorate status` and the page begin with; None: an agent of an older version tells."""
+    warnings: tuple[str, ...] = ()
+    """What a failover or switchover would lose or delay. They do not affect the verdict."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from dataclasses import replace
 from types import MappingProxyType
 
 from agent.decision.explain import Blocker
+from agent.decision.view import RefusalCause
 from agent.reporting.group_status import UNHEARD
 from agent.reporting.status import GroupStatus, Level, Step, Verdict, WritesStatus, lasting
 
@@ -25,6 +26,19 @@ STEPS: Mapping[str, Step] = MappingProxyType(
     }
 )
 """By what blocks a failover, the most urgent first. For everything else: EXPLAIN."""
+REMEDIES: Mapping[str, str] = MappingProxyType(
+    {
+        RefusalCause.OUT_OF_MEMORY: "raise maxmemory on every member, or delete keys",
+        RefusalCause.CANNOT_SAVE: "check the free space and permissions of the data directory on {node}",
+        RefusalCause.TOO_FEW_REPLICAS: "bring the replicas back, or lower min_replicas_to_write",
+        RefusalCause.READ_ONLY: "turn default_transaction_read_only off on {node}",
+        RefusalCause.WRAPAROUND: "run VACUUM in the databases with the oldest transaction IDs on {node}",
+        RefusalCause.STANDBY_SILENT: "wait: it goes on without your help",
+        RefusalCause.STANDBY_FLUSH: "check the disk and the network of the synchronous standby",
+        RefusalCause.STANDBY_REPLAY: "end the query that blocks replay on the synchronous standby",
+    }
+)
+"""What to do when a running primary refuses writes. With the other causes it hands over to a standby, if one is eligible."""
 
 
 def judged(group: GroupStatus, asked: str) -> GroupStatus:
@@ -53,7 +67,10 @@ def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:
     if writes.taken is None:
         return Verdict(Level.UNKNOWN, f"{asked} cannot tell whether {group.name} {does}", why, _step(group, asked))
     if not writes.taken:
-        return _nobody(group, f"{group.name} has {did_not} for {lasting(writes.for_s)}", why, asked)
+        words = f"{group.name} has {did_not} for {lasting(writes.for_s)}"
+        if writes.cause in REMEDIES:
+            return Verdict(Level.BAD, words, why, Step(REMEDIES[writes.cause].format(node=writes.node)))
+        return _nobody(group, words, why, asked)
     on = f"{group.name} {does} on {writes.node}"
     if group.blocking:
         why = f"if {writes.node} died now, nobody would take over: {group.blocking[0]}"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from agent.decision.durability import SyncWait
+from agent.decision.durability import SyncWait, refusal_of
 from agent.decision.lease import LeaseState
 from agent.decision.quorum import FRESH_PERIODS, counted_votes, is_fresh
 from agent.decision.view import MemberView, ServiceState, View
@@ -100,7 +100,7 @@ def _of_own(view: View, wait: SyncWait | None, now: Instant) -> Sighting:
         return Sighting(view.node, now, service.sentence or "it was not looked at yet", taken=None)
     if service.state is not ServiceState.PRIMARY:
         return Sighting(view.node, now, _standing(service.state), service.since, taken=False)
-    refuses = service.refuses_writes or ("" if wait is None else wait.sentence)
+    _, refuses = refusal_of(service, wait)
     return Sighting(view.node, service.seen or now, refuses, taken=not refuses)
 
 

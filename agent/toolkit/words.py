@@ -19,6 +19,14 @@ def quoted(text: str) -> str:
     return f": {said}" if said else ""
 
 
+def size_text(size_bytes: int) -> str:
+    """A size for people, rounded: `512 B`, `15.3 MiB`."""
+    for unit, factor in (("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)):
+        if size_bytes >= factor:
+            return f"{size_bytes / factor:.1f} {unit}"
+    return f"{size_bytes} B"
+
+
 def reason_of(error: OSError) -> str:
     """The system's own words for what went wrong; asyncio puts others there."""
     if error.errno is not None and error.errno > 0 and type(error).__module__ != "ssl":  # TLS has numbers of its own

@@ -65,6 +65,34 @@ tests:
           - {labels: '{alertname="QuorateNoWrites"}', value: 1}
           - {labels: '{alertname="QuorateReloadFailed"}', value: 1}
 
+  - name: refused writes are reported with their cause
+    interval: 5s
+    input_series:
+      - {series: 'quorate_group_writable{group="cache", instance="r1"}', values: "0x60"}
+      - {series: 'quorate_group_writes_refused{group="cache", instance="r1", cause="out_of_memory"}', values: "1x60"}
+      - {series: 'quorate_group_writes_refused{group="cache", instance="r1", cause="cannot_save"}', values: "0x60"}
+      - {series: 'quorate_group_writes_refused{group="other", instance="r1", cause="read_only"}', values: "1x60"}
+    alert_rule_test:
+      - alertname: QuorateNoWrites
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, group: cache}
+            exp_annotations:
+              summary: "cache takes no writes (out_of_memory)"
+              description: "Nobody takes the group's writes, by what the services themselves answer: also in a pause, with a full disk, and in a group of Sentinel's."
+              runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenowrites
+
+  - name: a replay backlog
+    interval: 15s
+    input_series:
+      - {series: 'quorate_replay_lag_bytes{group="pg-main", member="pg2", instance="pg1"}', values: "100000000x20"}
+      - {series: 'quorate_replay_lag_bytes{group="pg-main", member="pg3", instance="pg1"}', values: "100000000x4 0x16"}
+    promql_expr_test:
+      - expr: count by (alertname, member) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="QuorateReplayLag", member="pg2"}', value: 1}
+
   - name: a channel that takes nothing, and one that misses a message
     interval: 1m
     input_series:

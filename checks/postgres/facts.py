@@ -109,6 +109,10 @@ class PostgresFacts(Facts):
     awaits_wal: bool = False
     """Primary: whether a process of it waits for the WAL to be written to disk, as far as this role may see."""
     activity: ActivityFacts | None = None
+    waiting_commit: str | None = None
+    """Primary: identifies the oldest transaction whose commit waits for a synchronous standby; None if there is none."""
+    is_read_only_for_all: bool = False
+    """default_transaction_read_only is on for the whole server, not only for this role or database."""
 
     @property
     def upstream(self) -> tuple[str, int] | None:
@@ -173,6 +177,11 @@ SELECT json_build_object(
   'replays_late', server.in_recovery AND current_setting('recovery_min_apply_delay') <> '0',
   'awaits_wal', NOT server.in_recovery AND EXISTS (
     SELECT FROM pg_stat_get_activity(NULL) WHERE lower(wait_event) IN ('walwrite', 'walsync')),
+  'waiting_commit', CASE WHEN NOT server.in_recovery AND current_setting('synchronous_standby_names') <> '' THEN (
+    SELECT concat(pid, ' ', query_start) FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep' ORDER BY query_start LIMIT 1) END,
+  'is_read_only_for_all', CASE WHEN current_setting('default_transaction_read_only') = 'on' THEN (
+    SELECT source IN ('configuration file', 'command line', 'global') FROM pg_show_all_settings()
+    WHERE name = 'default_transaction_read_only') ELSE false END,
   'sees_all', pg_has_role('pg_read_all_stats', 'USAGE')
 )::text
 FROM (SELECT pg_is_in_recovery() AS in_recovery OFFSET 0) AS server

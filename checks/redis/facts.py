@@ -95,6 +95,8 @@ class RedisFacts(Facts):
     """Whether there is any data."""
     unappended_bytes: int | None = None
     """What its append-only file still lacks of that data; None: there is no such file, or it is being written anew."""
+    needs_replicas: bool = False
+    """Whether min-replicas-to-write is in force."""
 
 
 def parse_info(text: str) -> RedisFacts:
@@ -117,6 +119,7 @@ def parse_info(text: str) -> RedisFacts:
         earlier_id=info.get("master_replid2", "").strip("0"),
         has_keys=any(re.fullmatch(r"db\d+", name) for name in info),
         unappended_bytes=_unappended_bytes(info),
+        needs_replicas="min_slaves_good_slaves" in info,
     )
 
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 
+from actions.postgres.instance import slot_name
 from actions.redis import lifecycle as redis_lifecycle
 from agent.cli.config_commands import _ask_consul
 from agent.configuration.loader import parse
@@ -17,12 +18,14 @@ from agent.decision.view import ServiceState, ServiceView
 from agent.engines.contract import Findings, Service
 from agent.engines.postgres.adapter import PostgresAdapter
 from agent.engines.redis.adapter import RedisAdapter
+from agent.reporting.failover_warnings import failover_warnings
 from tests.lab.servers.consul.consul import Acl, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.postgres import oldest_and_newest
 from tests.servers.postgres_member import Member, hurry, member, new_server, standby_of
 from tests.servers.redis_member import RedisMember
+from tests.unit.agent.reporting.samples import NOW, leading_view
 
 pytestmark = pytest.mark.slow
 POLICY = Path(__file__).parents[2] / "config" / "consul" / "policy.hcl"
@@ -119,3 +122,78 @@ async def test_config_check_tests_the_consul_token() -> None:
         assert "Permission denied" in read_only
         (expired,) = (await check("aaaaaaaa-aaaa-4aaa-8aaa-aaaaaaaaaaaa")).faults
         assert "ACL not found" in expired
+
+
+# ------------------------------------------------------------------ refused writes
+
+
+@pytest.mark.parametrize(
+    ("setting", "value", "cause"), [("maxmemory", 1, "out_of_memory"), ("min-replicas-to-write", 1, "too_few_replicas")]
+)
+async def test_redis_reports_refused_writes_and_stays_eligible(redis_binary: Path, setting: str, value: int, cause: str) -> None:
+    with RedisMember(redis_binary, "n1") as one:
+        service = RedisAdapter(one.instance, {}, {}, 1.0)
+        await service.start(one.guard)
+        await service.promote(None, (), one.guard)
+        await one.ask("CONFIG", "SET", setting, value)
+        seen = await seen_when(service, lambda seen: seen.refuses_writes)
+        assert (seen.state, seen.refusal_cause, seen.unwell) == (ServiceState.PRIMARY, cause, "")
+        await one.ask("CONFIG", "SET", setting, 0)
+        assert (await service.read(PATIENCE_S)).refuses_writes == ""
+        await service.close()
+
+
+async def test_only_a_server_wide_read_only_default_refuses_writes(pair: Pair) -> None:
+    server = pair.a.server
+    server.psql("ALTER SYSTEM SET default_transaction_read_only = on")
+    server.psql("SELECT pg_reload_conf()")
+    seen = await seen_when(pair.primary, lambda seen: seen.refuses_writes)
+    assert (seen.state, seen.refusal_cause, seen.unwell) == (ServiceState.PRIMARY, "read_only", "")
+    server.psql("ALTER SYSTEM RESET default_transaction_read_only")
+    server.psql("SELECT pg_reload_conf()")
+    await eventually_async(lambda: server.psql("SHOW default_transaction_read_only") == "off")
+    server.psql("ALTER ROLE postgres SET default_transaction_read_only = on")
+    await pair.primary.close()  # a role's setting applies to new sessions
+    assert (await pair.primary.read(PATIENCE_S)).refuses_writes == ""
+
+
+async def test_blocked_replay_is_reported_as_lag_and_as_the_cause_of_hanging_commits(pair: Pair) -> None:
+    primary, standby = pair.a.server, pair.b.server
+    primary.psql("ALTER SYSTEM SET synchronous_standby_names = '*'")
+    primary.psql("SELECT pg_reload_conf()")
+    await eventually_async(lambda: primary.psql("SELECT sync_state FROM pg_stat_replication") == "sync")
+    standby.psql("SELECT pg_wal_replay_pause()")
+    primary.psql("SELECT pg_logical_emit_message(true, 'test', repeat('x', 1000000))")
+    await seen_when(pair.standby, lambda seen: (seen.replay_lag_bytes or 0) > 1_000_000)
+    assert (await pair.primary.read(PATIENCE_S)).refuses_writes == ""
+    commit = asyncio.create_task(asyncio.to_thread(primary.psql, "SET synchronous_commit = remote_apply; CREATE TABLE t ()"))
+    seen = await seen_when(pair.primary, lambda seen: seen.refusal_cause == "standby_replay")
+    assert (seen.state, seen.unwell, commit.done()) == (ServiceState.PRIMARY, "", False)
+    standby.psql("SELECT pg_wal_replay_resume()")
+    await commit
+    assert (await pair.primary.read(PATIENCE_S)).refuses_writes == ""
+    await seen_when(pair.standby, lambda seen: seen.replay_lag_bytes == 0)
+
+
+# ------------------------------------------------------------------ what a failover would lose
+
+
+@pytest.mark.parametrize("pair", [{"wal_level": "logical"}], indirect=True)
+async def test_slots_and_access_rules_that_only_the_primary_has_are_named(pair: Pair) -> None:
+    primary = pair.a.server
+    primary.psql("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')")
+    for name in ("barman", slot_name("b")):
+        primary.psql(f"SELECT pg_create_physical_replication_slot('{name}')")
+    rules = Path(primary.psql("SHOW hba_file"))
+    before = rules.read_text(encoding="utf-8")
+    added = "# a comment\nhost replication backup 127.0.0.9/32 trust\nhost all shop 127.0.0.9/32 scram-sha-256\n"
+    rules.write_text(added + before, encoding="utf-8")
+    view = leading_view()
+    members = dict(view.members)
+    for name, service in (("pg1", pair.primary), ("pg2", pair.standby)):
+        members[name] = replace(members[name], inventory=(await seen_when(service, lambda seen: seen.inventory)).inventory)
+    assert [warning.partition(". ")[0] for warning in failover_warnings(replace(view, members=members), "pg1", NOW)] == [
+        "logical replication slot debezium is lost if pg2 is promoted",
+        "physical replication slot barman is lost if pg2 is promoted",
+        "pg_hba.conf differs between pg1 and pg2 (only on pg1: line 3)",
+    ]

@@ -326,6 +326,7 @@ class Builder:
             highest_epoch=words.take("highest_epoch", 0),
             is_reloaded=words.take("is_reloaded", default=False),
             is_double=words.take("is_double", default=False),
+            replay_lag_bytes=words.take("replay_lag_bytes"),
         )
         words.close()
         return member

@@ -23,8 +23,9 @@ from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
-from agent.decision.view import ServiceView
+from agent.decision.view import Inventory, ServiceView
 from agent.engines.instances import login_of
+from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.logins import follower_doors, refusal
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.toolkit.clock import SystemClock
@@ -62,6 +63,7 @@ class PostgresAdapter:
         )
         self._seen: PostgresFacts | None = None
         self._restore_command = ""
+        self._inventory: Inventory | None = None
         self._follows: str | None = None
         self._reader = PostgresReader(instance, upstreams, self._find)
 
@@ -74,7 +76,7 @@ class PostgresAdapter:
     async def read(self, timeout_s: float) -> ServiceView:
         seen = await self._reader.read(timeout_s)
         self._follows = seen.upstream
-        return seen
+        return replace(seen, inventory=self._inventory)
 
     def main_pid(self) -> int | None:
         return self._reader.main_pid()
@@ -117,6 +119,9 @@ class PostgresAdapter:
             async with asyncio.timeout(STANDING_S), await connect(target_of(self._instance), Progress(RunLog())) as connection:
                 standing = await read_standing_facts(connection, STANDING_S)
                 self._restore_command = standing.restore_command
+                self._reader.refusals.transaction_age = standing.oldest_transaction
+                with contextlib.suppress(ProbeFailed):  # an unreadable pg_hba.conf must not hide the other findings
+                    self._inventory = await read_inventory(connection, STANDING_S)
                 return next(complaints(standing), "")
         return ""
 

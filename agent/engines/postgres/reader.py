@@ -26,8 +26,9 @@ from actions.postgres.offline import read_offline
 from actions.postgres.process import was_started_with
 from actions.postgres.server_log import exit_cause
 from agent.decision.lease import Position
-from agent.decision.view import Branch, Replica, ServiceState, ServiceView
+from agent.decision.view import Branch, RefusalCause, Replica, ServiceState, ServiceView
 from agent.engines.postgres.disk_space import DiskSpace
+from agent.engines.postgres.refusals import Refusal, Refusals
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -85,6 +86,7 @@ class PostgresReader:
         self._connection: Connection | None = None
         """Facts are read on a connection of their own, so that no action stands in their way."""
         self._room = DiskSpace((self._data_dir, self._data_dir / "pg_wal"))
+        self.refusals = Refusals()
         self._answered: tuple[int, int] | None = None
         """The postmaster (pid, start time) that has answered."""
         self._offline: Offline | None = None
@@ -230,6 +232,7 @@ class PostgresReader:
         timeline = max(facts.timeline, newest_timeline(self._data_dir)) if facts.in_recovery else facts.timeline
         self._wrote_to = None if facts.in_recovery else Position(timeline, facts.lsn)
         stall = self._stall(facts)
+        cause, refusal = self._refusal(facts, stall)
         return ServiceView(
             state=ServiceState.STANDBY if facts.in_recovery else ServiceState.PRIMARY,
             sentence="answers; takes no writes" if facts.in_recovery else "takes writes",
@@ -247,12 +250,20 @@ class PostgresReader:
                 if not (name := streams.member_of(r.application_name)).startswith(UNKNOWN)
             ),
             unwell=self._room.shortage() or stall or must_restart or (PAUSED if facts.is_replay_paused else ""),
-            refuses_writes="" if facts.in_recovery else self._room.exhausted() or stall,
+            refuses_writes=refusal,
+            refusal_cause=cause,
+            replay_lag_bytes=None if facts.replayed_lsn is None else max(0, facts.lsn - facts.replayed_lsn),
             replays_late=facts.replays_late,
             must_restart=must_restart,
             caution=self._finding(facts),
             strangers=streams.strangers(facts.replicas),
         )
+
+    def _refusal(self, facts: PostgresFacts, stall: str) -> Refusal:
+        refusal = self.refusals.see(facts, self.streams, self._clock.now())
+        if not facts.in_recovery and (full := self._room.exhausted()):
+            return RefusalCause.DISK_FULL.value, full
+        return (RefusalCause.WAL_STALLED.value, stall) if stall else refusal
 
     def _upstream_of(self, facts: PostgresFacts) -> str | None:
         """The member it is set to receive from. The setting may be a user's: several hosts, or nothing that can be read."""

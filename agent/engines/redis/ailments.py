@@ -6,11 +6,12 @@ import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
+from agent.decision.view import RefusalCause
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.network import ProbeFailed
 from checks.redis.asking import PROBE_KEY
 from checks.redis.client import Refused
-from checks.redis.facts import LinkFacts
+from checks.redis.facts import LinkFacts, RedisFacts, Role
 
 NEEDED = (("CONFIG", "SET", "a", "b"), ("CONFIG", "GET", "a"), ("REPLICAOF", "NO", "ONE"), ("CLIENT", "PAUSE", "1"), ("SHUTDOWN",))
 """What a leader is made with, and stopped with."""
@@ -21,6 +22,13 @@ STEADY_S = 10.0
 
 ASK_S = 0.5
 """Clients may be paused, and this question with them."""
+
+REFUSALS = {
+    "OOM": (RefusalCause.OUT_OF_MEMORY, "Redis rejects writes because it has reached maxmemory and cannot evict keys (OOM)"),
+    "MISCONF": (RefusalCause.CANNOT_SAVE, "Redis rejects writes because it cannot save its data to disk (MISCONF)"),
+    "NOREPLICAS": (RefusalCause.TOO_FEW_REPLICAS, "Redis rejects writes because it has fewer replicas than min-replicas-to-write"),
+}
+"""By the error code of the answer."""
 
 Life = tuple[int, int]
 
@@ -53,15 +61,20 @@ class Rights:
         return ""
 
 
-async def refused_writes(ask: Callable[..., Awaitable[str]], timeout_s: float) -> str:
-    """Why it takes no writes since it cannot save, by a write that changes nothing; empty: it does, or that cannot be told."""
-    try:
-        await ask(min(timeout_s, ASK_S), "SETRANGE", PROBE_KEY, 0, "")
-    except Refused as refused:
-        return refused.failure.sentence if refused.code == "MISCONF" else ""
-    except ProbeFailed:
-        return ""
-    return ""
+async def refused_writes(ask: Callable[..., Awaitable[str]], facts: RedisFacts, timeout_s: float) -> tuple[str, str]:
+    """The RefusalCause and message if a master rejects writes; both empty if it accepts them or does not answer.
+
+    Redis itself decides, on a write that changes nothing. That write is sent only if INFO shows a possible cause.
+    """
+    is_full = 0 < facts.memory.limit_bytes <= facts.memory.used_bytes
+    if facts.role is Role.MASTER and (facts.failed_saves or is_full or facts.needs_replicas):
+        try:
+            await ask(min(timeout_s, ASK_S), "SETRANGE", PROBE_KEY, 0, "")
+        except ProbeFailed as failed:
+            if isinstance(failed, Refused) and failed.code in REFUSALS:
+                cause, message = REFUSALS[failed.code]
+                return cause.value, message
+    return "", ""
 
 
 @dataclass(slots=True)

@@ -104,8 +104,8 @@ class RedisReader:
         is_reloaded = known is None and facts.has_keys and facts.unappended_bytes is not None
         position = (await self._dates.position(life, facts) if is_reloaded else None) or seen.position
         unwell = await self._rights.refusal(life, timeout_s) or in_vain
-        refuses = await refused_writes(self._connection.ask, timeout_s) if facts.role is Role.MASTER and facts.failed_saves else ""
-        return replace(seen, position=position, is_reloaded=is_reloaded, unwell=unwell, refuses_writes=refuses)
+        cause, refuses = await refused_writes(self._connection.ask, facts, timeout_s)
+        return replace(seen, position=position, is_reloaded=is_reloaded, unwell=unwell, refuses_writes=refuses, refusal_cause=cause)
 
     async def _read_stopped(self) -> ServiceView:
         """Nothing runs, or only what a dead server forked."""

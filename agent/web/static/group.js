@@ -33,20 +33,25 @@ export function showGroup(group, changes, wall_s, asks) {
   show(verdict, [level, sentence], () => [symbol(level), element("span", sentence)]);
   cause.hidden = !why;
   show(cause, why, () => [element("span", asSentence(why, group))]);
-  show(first, [step, level, news, asks.map((run) => run.identity)], () => [
+  show(first, [step, level, news, group.warnings?.length, asks.map((run) => run.identity)], () => [
     step.words ? todo(step.words, step.command) : null,
     ...asks.map(asked),
     news ? element("p", news) : null,
-    level === "good" && !asks.length ? element("p", "Nothing is to be done.", "rest") : null,
+    level === "good" && !asks.length && !group.warnings?.length ? element("p", "Nothing is to be done.", "rest") : null,
   ]);
   const heir = group.failover_possible && group.heirs.length ? heirOf(group) : "";
   const found = problems(group);
-  show(next, [heir, found], () => [heir ? element("p", heir) : null, ...found.map((problem) => element("p", problem, "bad"))]);
+  const warnings = group.warnings ?? [];
+  show(next, [heir, found, warnings], () => [
+    heir ? element("p", heir) : null,
+    ...found.map((problem) => element("p", problem, "bad")),
+    ...warnings.map((warning) => element("p", `Warning: ${warning}.`, "fair")),
+  ]);
   const cards = group.members.map((one) => cardOf(one, group.writes));
   show(members, cards, () => [within("ul", null, ...cards.map(card))]);
   show(past, recent, () => changesList(recent));
   const standbys = group.members.filter((one) => one.role === "standby").map((one) => one.name);
-  show(orders, [group.paused, standbys, group.failover_possible], () => buttons(group));
+  show(orders, [group.paused, standbys, group.failover_possible, warnings], () => buttons(group));
   const facts = details(group);
   const lines = () => facts.map((fact) => element("p", fact, "small"));
   show(more, facts, () => [folded(`${group.name} details`, "epoch, lease, votes, fences", ...lines())]);
@@ -87,7 +92,8 @@ function cardOf(one, writes) {
   const here = pointing.map((each) => each.name);
   const bytes = one.lag_bytes > NOTHING_BYTES ? `${one.lag_bytes.toLocaleString("en")} B` : "";
   const behind = [bytes, one.lag_s >= 1 ? lasting(one.lag_s) : ""].filter(Boolean);
-  const late = behind.length ? `${behind.join(", ")} behind` : "";
+  const replay = one.replay_lag_bytes > NOTHING_BYTES ? `${(one.replay_lag_bytes / 2 ** 20).toFixed(1)} MiB to replay` : "";
+  const late = [behind.length ? `${behind.join(", ")} behind` : "", replay].filter(Boolean).join("; ");
   return { name: one.name, role: one.role, problem, error: one.last_error ?? "", late, here: here.join(", ") };
 }
 

@@ -3,7 +3,7 @@
 import { answered } from "./source.js";
 
 const QUESTIONS = {
-  switchover: (name) => [`Switch ${name} over`, "Its clients are cut off for a moment. Nothing is lost.", "Switch over"],
+  switchover: (name) => [`Switch ${name} over`, "Its clients are cut off for a moment. No committed write is lost.", "Switch over"],
   pause: (name) => [`Pause ${name}`, "Until it is resumed nothing fails over, whatever happens.", "Pause"],
   resume: (name) => [`Resume ${name}`, "From now on quorate acts again.", "Resume"],
 };
@@ -33,7 +33,8 @@ export function askFor(kind, group) {
   const [title, question, go] = QUESTIONS[kind](group.name);
   const standbys = group.members.filter((one) => one.role === "standby").map((one) => one.name);
   const targets = kind === "switchover" && !group.sentinels.length ? standbys : [];
-  ask({ title, question, go, targets, why: true, send: () => carryOut(kind, group.name) });
+  const warnings = kind === "switchover" ? (group.warnings ?? []).map((warning) => `Warning: ${warning}.`) : [];
+  ask({ title, question: [question, ...warnings].join(" "), go, targets, why: true, send: () => carryOut(kind, group.name) });
 }
 
 export function askToApprove(run) {

@@ -3,6 +3,7 @@ from __future__ import annotations
 import io
 import json
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -33,6 +34,13 @@ def test_a_switchover_is_recorded_and_followed_to_its_end(quorate: Run, config: 
     (intent,) = face.intents.values()
     assert (intent.kind, intent.node, intent.why) == (IntentKind.SWITCHOVER, "pg2", "kernel update")
     assert "@" in intent.who
+
+
+def test_warnings_come_before_the_confirmation(quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch) -> None:
+    face.document = replace(face.document, groups=(replace(face.document.groups[0], warnings=("slot cdc is lost",)),))
+    at_a_terminal(monkeypatch, "no\n")
+    ran = quorate("switchover", "pg-main", "--config", config)
+    assert (ran.err.splitlines()[0], ran.code, face.intents) == ("warning: slot cdc is lost", 1, {})
 
 
 @pytest.mark.parametrize("kind", ["pause", "resume"])

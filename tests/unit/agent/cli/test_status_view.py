@@ -184,3 +184,9 @@ def test_a_small_screen_has_the_history_without_what_matters_least() -> None:
         assert head.split()[-len(titles) :] == titles
         assert all(len(line.rstrip()) <= columns for line in lines)
         assert "anna: storage work" in lines[-1]
+
+
+def test_last_errors_replay_lag_and_warnings_are_shown_as_text() -> None:
+    members = tuple(replace(m, last_error=f"[bold]{m.name} failed", replay_lag_bytes=3 << 20) for m in document().groups[0].members)
+    shown = text(changed(members=members, warnings=("slot [cdc] is lost",)), details=False)
+    assert all(words in shown for words in ("last error on pg2: [bold]pg2 failed", "3.0 MiB", "warning: slot [cdc] is lost"))

@@ -1,13 +1,18 @@
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import pytest
 
+from agent.coordination.reading import LONG_AGO_S
 from agent.decision.high_water_mark import HighWaterMark, Seen
 from agent.decision.lease import LeaseState, Position
-from agent.decision.view import ServiceState, View
+from agent.decision.view import ServiceState, ServiceView, View
 from agent.reporting.group_watch import GroupWatch
+from agent.reporting.lag import KEPT
+from agent.reporting.metrics import Metrics
+from agent.reporting.status import Level
 from agent.toolkit.instant import observer_elapsed_s
 from tests.unit.agent.reporting.samples import NOW, WALL_S, document, leading_view, lease, record
 
@@ -56,10 +61,35 @@ def test_an_agent_that_was_away_counts_from_the_last_renewal_that_it_saw_if_ther
 
 def test_the_status_has_its_verdict_and_how_late_each_standby_is() -> None:
     watch, view = GroupWatch(), leading_view()
+    watch.lag.note(view.members["pg2"].position, NOW.after(-9.0))
     watch.look(view, None, NOW, WALL_S)
-    group = watch.judge(document().groups[0], view, ("pg2",), NOW.after(5.0))
+    group = watch.judge(document().groups[0], view, ("pg2",), NOW)
     assert group.verdict is not None
     assert group.verdict.sentence == "pg-main takes writes on pg1"
-    assert {member.name: member.lag_s for member in group.members} == {"pg1": None, "pg2": 5.4, "edge1": None}
+    assert {member.name: member.lag_s for member in group.members} == {"pg1": None, "pg2": 0.4, "edge1": None}
     level = {**view.members, "pg2": replace(view.members["pg2"], position=Position(2, 0x3000148), state=ServiceState.STANDBY)}
     assert [member.lag_s for member in watch.judge(group, replace(view, members=level), (), NOW).members] == [None, 0.0, None]
+
+
+def test_a_heartbeat_of_unknown_age_does_not_date_the_lag() -> None:
+    """A new agent treats the heartbeats that it finds as an hour old, and showed standbys as that far behind."""
+    watch, view = GroupWatch(), leading_view()
+    found = replace(view.members["pg1"], moved=NOW.after(-LONG_AGO_S))
+    for second in range(KEPT):  # enough samples for the oldest to count as a lower bound
+        moved = replace(found, moved=found.moved.after(second), position=Position(2, 0x3000148 + second))
+        watch.look(replace(view, members={**view.members, "pg1": moved}), None, NOW, WALL_S)
+    assert [member.lag_s for member in watch.judge(document().groups[0], view, (), NOW).members] == [None, None, None]
+
+
+@pytest.mark.parametrize(("published", "cause"), [("out_of_memory", "out_of_memory"), ("", "other"), ("of_a_newer_agent", "other")])
+def test_a_primary_that_refuses_writes_is_critical_on_every_node(published: str, cause: str) -> None:
+    view = leading_view()
+    full = replace(view.members["pg1"], refuses_writes="OOM", refusal_cause=published)
+    view, watch = replace(view, node="pg2", service=ServiceView(ServiceState.STANDBY), members={**view.members, "pg1": full}), GroupWatch()
+    watch.look(view, None, NOW, WALL_S)
+    group = watch.judge(document().groups[0], view, ("pg2",), NOW)
+    assert group.verdict is not None
+    assert (group.verdict.level, "takes over" in group.verdict.step.words) == (Level.BAD, cause == "other")
+    text = Metrics().exposition(replace(document(), groups=(group,)))[0].decode()
+    assert 'quorate_group_writable{group="pg-main"} 0.0' in text
+    assert re.findall(r'quorate_group_writes_refused\{cause="(\w+)",group="pg-main"\} 1.0', text) == [cause]

@@ -19,7 +19,14 @@ def test_other_timelines_cannot_be_compared() -> None:
     assert watch.lag_s(Position(1, 1), at(0)) is None
     watch.note(Position(1, 100), at(0))
     watch.note(Position(2, 50), at(1))
-    assert (watch.lag_s(Position(1, 10), at(2)), watch.lag_s(Position(2, 10), at(2)), watch.lag_s(None, at(2))) == (None, 1.0, None)
+    watch.note(Position(2, 90), at(2))
+    assert (watch.lag_s(Position(1, 60), at(3)), watch.lag_s(Position(2, 60), at(3)), watch.lag_s(None, at(3))) == (None, 1.0, None)
+
+
+def test_a_lag_that_began_before_the_first_sample_is_unknown() -> None:
+    watch = LagWatch()
+    watch.note(Position(1, 100), at(0))
+    assert (watch.lag_s(Position(1, 99), at(5)), watch.lag_s(Position(1, 100), at(5))) == (None, 0.0)
 
 
 def test_what_is_kept_is_bounded_and_who_is_behind_all_of_it_is_at_least_so_late() -> None:

@@ -46,6 +46,11 @@ def test_a_streaming_standby_is_a_replica_and_sync_when_in_the_set() -> None:
     assert (serves_as(alone, NOW).replica, serves_as(alone, NOW).sync) == (True, False)
 
 
+def test_wal_that_is_not_replayed_yet_counts_as_lag() -> None:
+    view = standby_view()
+    assert serves_as(replace(view, service=replace(view.service, replay_lag_bytes=1000)), NOW).lag_bytes == 1000 + 0x48
+
+
 @pytest.mark.parametrize("state", [s for s in ServiceState if s not in (ServiceState.PRIMARY, ServiceState.STANDBY)])
 def test_any_other_state_is_nothing(state: ServiceState) -> None:
     view = standby_view()

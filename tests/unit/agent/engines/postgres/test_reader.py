@@ -490,3 +490,22 @@ async def test_a_crashed_primary_has_at_least_what_it_was_seen_to_have(
     server.stop()
     server.offline = Offline(offline, (), "7")
     assert (await server.reader.read(1.0)).position == shown
+
+
+@pytest.mark.parametrize(("flushed_lsn", "cause"), [(500, "standby_replay"), (499, "standby_flush")])
+async def test_commits_are_blocked_only_when_the_same_one_keeps_waiting(server: Server, flushed_lsn: int, cause: str) -> None:
+    server.run()
+    standby = ReplicaFacts("quorate/pg2", "streaming", "sync", 500, flushed_lsn, 400, 100, 0.1, 9, "")
+    seen = []
+    for commit in ("a", "b", "c", "c", "c", None):
+        server.answer = replace(FACTS, in_recovery=False, replicas=(standby,), waiting_commit=commit)
+        seen.append((await server.reader.read(1.0)).refusal_cause)
+        server.clock.instant = server.clock.instant.after(2.0)
+    assert seen == ["", "", "", "", cause, ""]
+
+
+@pytest.mark.parametrize(("age", "cause"), [(2_144_483_646, ""), (2_144_483_647, "wraparound")])
+async def test_writes_are_refused_from_the_age_at_which_postgres_stops_assigning_ids(server: Server, age: int, cause: str) -> None:
+    server.run()
+    server.answer, server.reader.refusals.transaction_age = replace(FACTS, in_recovery=False), age
+    assert (await server.reader.read(1.0)).refusal_cause == cause

@@ -12,7 +12,6 @@ from actions.redis.dates import Date
 from actions.redis.files import Line
 from agent.decision.lease import Position
 from agent.decision.view import Branch, ServiceState
-from agent.engines.redis import reader as redis_reader
 from agent.engines.redis.dates import Dates
 from agent.engines.redis.reader import RedisReader
 from agent.toolkit.clock import SystemClock
@@ -53,15 +52,6 @@ master_repl_offset:500
 ROLE = pytest.mark.parametrize
 
 
-@pytest.fixture(autouse=True)
-def refused_writes(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def said(_: object, timeout_s: float) -> str:
-        assert timeout_s == 1.0
-        return "it cannot save"
-
-    monkeypatch.setattr(redis_reader, "refused_writes", said)
-
-
 @dataclass
 class Server:
     """What the reader finds."""
@@ -79,6 +69,7 @@ class Server:
     def __post_init__(self) -> None:
         self.reader = RedisReader(redis(Path("/nowhere")), {("192.0.2.1", 6379): "r1"}, self._learn)
         self.reader.info = self._info
+        self.reader._connection.ask = self._write
         self.reader._life = lambda: self.life
         self.reader._oldest_s = lambda: self.oldest_s
         self.reader._is_sealed = lambda: True
@@ -91,6 +82,9 @@ class Server:
             raise self.answer
         return self.answer
 
+    async def _write(self, *_: object) -> str:
+        raise Refused(Failure(Reason.FAILED, "it cannot save"), "MISCONF")
+
     async def _refusal(self, life: tuple[int, int], timeout_s: float) -> str:
         assert (life, timeout_s) == (self.life, 1.0)
         return self.refusal
@@ -102,10 +96,10 @@ class Server:
 
 @ROLE(
     ("answer", "refuses"),
-    [(MASTER, ""), (MASTER + "rdb_last_bgsave_status:err\n", "it cannot save"), (REPLICA + "rdb_last_bgsave_status:err\n", "")],
+    [(MASTER, ""), (MASTER + "rdb_last_bgsave_status:err\n", "cannot_save"), (REPLICA + "rdb_last_bgsave_status:err\n", "")],
 )
 async def test_only_a_master_that_could_not_save_is_asked_whether_it_takes_writes(answer: str, refuses: str) -> None:
-    assert (await Server(answer, known={"bb": Line("bb", 3, 2, 90)}).reader.read(1.0)).refuses_writes == refuses
+    assert (await Server(answer, known={"bb": Line("bb", 3, 2, 90)}).reader.read(1.0)).refusal_cause == refuses
 
 
 async def test_a_master_that_dies_while_its_timeline_is_asked_is_none() -> None:

@@ -1,0 +1,62 @@
+"""What a failover or switchover would lose or delay, found by comparing each standby with the primary. Pure.
+
+Warnings do not change the verdict: a difference may be intended, and before Postgres 17 a logical slot cannot be kept at all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from agent.decision.candidate import has_replay_backlog
+from agent.decision.quorum import is_fresh
+from agent.decision.view import Inventory, View
+from agent.toolkit.instant import Instant
+from agent.toolkit.words import size_text
+
+MAX_LINES = 5
+
+
+def failover_warnings(view: View, leader: str | None, now: Instant) -> tuple[str, ...]:
+    """One message for each finding. Members that are unreachable or may never be promoted are not compared."""
+    standbys = {
+        name: member
+        for name, member in sorted(view.members.items())
+        if name != leader and name in view.group.members and view.group.members[name].may_lead and is_fresh(member, view.group.renew_s, now)
+    }
+    found = [
+        f"{name} has {size_text(member.replay_lag_bytes or 0)} of WAL to replay before it could accept writes"
+        for name, member in standbys.items()
+        if has_replay_backlog(member)
+    ]
+    primary = view.members.get(leader or "")
+    if primary is not None and primary.inventory is not None:
+        others = {name: member.inventory for name, member in standbys.items() if member.inventory is not None}
+        found += _lost_slots(primary.inventory, others)
+        found += filter(None, (_different_rules(primary.name, primary.inventory, name, other) for name, other in others.items()))
+    return tuple(found)
+
+
+def _lost_slots(primary: Inventory, others: Mapping[str, Inventory]) -> Iterator[str]:
+    for slot in primary.logical_slots:
+        if lacking := " or ".join(name for name, other in others.items() if slot not in other.logical_slots):
+            yield f"logical replication slot {slot} is lost if {lacking} is promoted. Its consumer will have to resynchronise"
+    for slot in primary.physical_slots:
+        if lacking := " or ".join(name for name, other in others.items() if slot not in other.physical_slots):
+            yield f"physical replication slot {slot} is lost if {lacking} is promoted. Add it to keep_slots, or drop it if it is unused"
+
+
+def _different_rules(leader: str, primary: Inventory, standby: str, other: Inventory) -> str:
+    ours, theirs = ([digest for _, digest in each.access_rules] for each in (primary, other))
+    if ours == theirs:
+        return ""
+    only = (
+        (leader, [line for line, digest in primary.access_rules if digest not in theirs]),
+        (standby, [line for line, digest in other.access_rules if digest not in ours]),
+    )
+    how = "; ".join(f"only on {node}: {_lines(lines)}" for node, lines in only if lines) or "the same rules in a different order"
+    return f"pg_hba.conf differs between {leader} and {standby} ({how}). Clients may be rejected if {standby} is promoted"
+
+
+def _lines(numbers: Sequence[int]) -> str:
+    more = f" and {len(numbers) - MAX_LINES} more" if len(numbers) > MAX_LINES else ""
+    return f"line{'s' if len(numbers) > 1 else ''} {', '.join(map(str, numbers[:MAX_LINES]))}{more}"

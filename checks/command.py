@@ -20,7 +20,9 @@ from agent.toolkit.words import clean
 from checks.network import OURS, ProbeFailed, Progress, Reason
 
 OUTPUT_LIMIT_BYTES = 1 << 20
-_ERRORS_LIMIT_BYTES = 64 << 10
+ERRORS_LIMIT_BYTES = 16 << 20
+_ERRORS_KEPT_BYTES = 64 << 10
+"""Only the end of standard error is kept."""
 KEPT_ENVIRONMENT = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
 """What a command gets of the agent's own environment."""
 
@@ -67,7 +69,8 @@ async def run_command(
     kept = {name: os.environ[name] for name in KEPT_ENVIRONMENT if name in os.environ}
     pipe = asyncio.subprocess.PIPE
     try:
-        process = await asyncio.create_subprocess_exec(
+        transport, collector = await asyncio.get_running_loop().subprocess_exec(
+            _Collector,
             *command,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=pipe,
@@ -78,25 +81,57 @@ async def run_command(
     except (OSError, ValueError) as error:
         why = getattr(error, "strerror", None) or "it is not well written"
         raise ProbeFailed(Reason.LOCAL, f"{known_as} cannot be run: {why}") from None
-    assert process.stdout is not None
-    assert process.stderr is not None
     try:
-        said, errors = await asyncio.gather(_read(process.stdout, OUTPUT_LIMIT_BYTES), _read(process.stderr, _ERRORS_LIMIT_BYTES))
-        if len(said) > OUTPUT_LIMIT_BYTES:
-            raise ProbeFailed(Reason.LOCAL, f"{known_as} prints more than {OUTPUT_LIMIT_BYTES >> 20} MiB")
-        code = await process.wait()
+        await collector.done.wait()
     finally:
         with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
+            os.killpg(transport.get_pid(), signal.SIGKILL)
+        for descriptor in (1, 2):
+            if (reading := transport.get_pipe_transport(descriptor)) is not None:
+                reading.close()
         with suppress(TimeoutError):  # one that hangs in the kernel, as on a dead share, ends when that lets it
             async with asyncio.timeout(ENDS_S):
-                await process.wait()
-    return Ended(code, said, errors)
+                await collector.ended.wait()
+    if collector.excess:
+        raise ProbeFailed(Reason.LOCAL, f"{known_as} prints more than {collector.excess}")
+    code = transport.get_returncode()
+    assert code is not None
+    return Ended(code, bytes(collector.output), bytes(collector.errors))
 
 
-async def _read(stream: asyncio.StreamReader, limit_bytes: int) -> bytes:
-    """Up to one byte more than the limit."""
-    kept = bytearray()
-    while len(kept) <= limit_bytes and (part := await stream.read(limit_bytes + 1 - len(kept))):
-        kept += part
-    return bytes(kept)
+class _Collector(asyncio.SubprocessProtocol):
+    """Reads both pipes all the time, so that the command never blocks on a full one."""
+
+    def __init__(self) -> None:
+        self.output = bytearray()
+        self.errors = bytearray()
+        self.excess = ""
+        """The limit that the command has exceeded, if any."""
+        self.ended = asyncio.Event()
+        """Set when the command has exited and both pipes are closed."""
+        self.done = asyncio.Event()
+        """Set when it has ended or exceeded a limit."""
+        self._errors_bytes = 0
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = transport
+
+    def pipe_data_received(self, fd: int, data: bytes) -> None:
+        if self.excess:
+            return
+        if fd == 1:
+            self.output += data
+        else:
+            self._errors_bytes += len(data)
+            self.errors = (self.errors + data)[-_ERRORS_KEPT_BYTES:]
+        if len(self.output) > OUTPUT_LIMIT_BYTES:
+            self.excess = f"{OUTPUT_LIMIT_BYTES >> 20} MiB"
+        elif self._errors_bytes > ERRORS_LIMIT_BYTES:
+            self.excess = f"{ERRORS_LIMIT_BYTES >> 20} MiB to standard error"
+        if self.excess:
+            self.done.set()
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the exit code tells what happened
+        self._transport.close()
+        self.ended.set()
+        self.done.set()

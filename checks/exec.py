@@ -14,6 +14,7 @@ import re
 import signal
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from typing import ClassVar
 
@@ -24,7 +25,11 @@ from checks.network import Progress, Reason, TargetCheck
 
 MOST = 100
 """Measures of one run that are kept."""
-_MEASURE = re.compile(r"(?:'((?:[^']|'')*)'|([^\s=']+))=([+-]?[0-9]*[.,]?[0-9]+(?:[eE][+-]?[0-9]+)?)([^\s;0-9]*)((?:;[^\s;]*){0,4})")
+_MEASURE = re.compile(
+    # The lookbehinds and possessive quantifiers keep the search linear: a label is only tried from its first character.
+    r"(?:(?<!')'((?:[^']++|'')*+)'|(?<![^\s='])([^\s=']++))"
+    r"=([+-]?(?:[0-9]*+[.,])?[0-9]++(?:[eE][+-]?[0-9]++)?)([^\s;0-9]*+)((?:;[^\s;]*+){0,4})"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +49,7 @@ def measures_in(text: str) -> tuple[Measure, ...]:
 
 
 def _found(text: str) -> Iterator[Measure]:
-    for match in _MEASURE.finditer(text):
+    for match in islice(_MEASURE.finditer(text), 10 * MOST):
         quoted, plain, value, unit, limits = match.groups()
         number = float(value.replace(",", "."))
         if math.isfinite(number):

@@ -6,6 +6,7 @@ import ssl
 from dataclasses import dataclass
 from pathlib import Path
 
+from agent.toolkit.files import open_regular
 from agent.toolkit.followed_files import FollowedContext
 from agent.toolkit.words import clean
 from checks.network import Failure, ProbeFailed, Reason
@@ -34,6 +35,7 @@ class Trust:
     def context(self) -> ssl.SSLContext:
         """That of this moment. Slow where it reads the system's certificates. ProbeFailed(TLS) when a file cannot be read."""
         try:
+            _require_regular(self.ca)
             context = ssl.create_default_context(cafile=self.ca)
         except (OSError, ssl.SSLError) as error:
             raise ProbeFailed(Reason.TLS, f"the certificates of ca: {self.ca} cannot be read: {error.strerror or error}") from None
@@ -42,11 +44,19 @@ class Trust:
             context.verify_mode = ssl.CERT_NONE
         if self.cert is not None:
             try:
+                _require_regular(self.cert, self.key)
                 context.load_cert_chain(self.cert, self.key)
             except (OSError, ssl.SSLError) as error:
                 words = clean(error.strerror or str(error))
                 raise ProbeFailed(Reason.TLS, f"the own certificate of cert: {self.cert} cannot be used: {words}") from None
         return context
+
+
+def _require_regular(*files: Path | None) -> None:
+    """Raises OSError. OpenSSL would wait forever for a named pipe."""
+    for file in files:
+        if file is not None:
+            open_regular(file).close()
 
 
 def time_left(left_s: float) -> str:

@@ -6,8 +6,11 @@ Everything here blocks; call it in a `Worker`.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
+import stat
 from pathlib import Path
+from typing import BinaryIO
 
 from agent.toolkit.errors import QuorateError
 
@@ -76,3 +79,19 @@ def reason_of(error: StorageError) -> str:
     """What the system said, in its own words."""
     cause = error.__cause__
     return (cause.strerror if isinstance(cause, OSError) else None) or str(error)
+
+
+def open_without_waiting(path: str, flags: int) -> int:
+    """An opener for `open`. A named pipe that has no writer reads as empty instead of blocking."""
+    descriptor = os.open(path, flags | os.O_NONBLOCK)
+    os.set_blocking(descriptor, True)
+    return descriptor
+
+
+def open_regular(path: Path) -> BinaryIO:
+    """Open a file for reading. Raises OSError for a pipe or a device, which could block forever or never end."""
+    file = open(path, "rb", opener=open_without_waiting)  # noqa: SIM115 - the caller closes it
+    if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
+        file.close()
+        raise OSError(errno.EINVAL, "it is not a regular file")
+    return file

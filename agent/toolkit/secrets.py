@@ -10,6 +10,7 @@ import stat
 from pathlib import Path
 
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.files import open_without_waiting
 
 LONGEST_SECRET_BYTES = 4096
 
@@ -50,7 +51,7 @@ def read_secret(file: Path) -> str:
 def first_line(file: Path) -> str:
     """The secret in the first line of a file, which may have more. Raises ConfigurationError with one line that names the file."""
     try:
-        with file.open(encoding="utf-8-sig") as opened:  # a mark that Windows puts before the text is no part of it
+        with open(file, encoding="utf-8-sig", opener=open_without_waiting) as opened:  # skips a byte order mark
             secret = opened.readline(LONGEST_SECRET_BYTES).rstrip("\r\n")
     except (OSError, UnicodeDecodeError) as error:
         raise ConfigurationError((f"{file} cannot be read: {getattr(error, 'strerror', None) or 'it is no text'}",)) from None
@@ -70,7 +71,7 @@ def read_private_file(file: Path, most_bytes: int, otherwise: str) -> str:
 def read_small_file(file: Path, most_bytes: int, otherwise: str) -> str:
     """The file's text. Raises ConfigurationError with one line; `otherwise` is what a file longer than `most_bytes` is."""
     try:
-        with file.open("rb") as opened:
+        with open(file, "rb", opener=open_without_waiting) as opened:
             content = opened.read(most_bytes + 1)
     except OSError as error:
         raise ConfigurationError((f"{file}: cannot be read: {error.strerror or 'the system refused'}",)) from None

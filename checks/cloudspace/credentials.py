@@ -21,7 +21,8 @@ from pathlib import Path
 from pydantic import Field, SecretStr, TypeAdapter, ValidationError
 from pydantic.dataclasses import dataclass as parsed
 
-from checks.cloudspace.kubeconfig import Access, CredentialCommand
+from agent.toolkit.files import open_regular
+from checks.cloudspace.kubeconfig import SIZE_LIMIT_BYTES, Access, CredentialCommand
 from checks.command import output_of
 from checks.http_client import HttpClient, HttpSession
 from checks.network import ProbeFailed, Progress, Reason
@@ -113,8 +114,11 @@ def _own_key(name: str, access: Access) -> Key:
 
 
 def _content(path: Path | None) -> bytes:
+    if path is None:
+        return b""
     try:
-        return b"" if path is None else path.read_bytes()
+        with open_regular(path) as file:
+            return file.read(SIZE_LIMIT_BYTES)
     except OSError:  # whoever uses it says so
         return b""
 
@@ -139,7 +143,7 @@ async def _printed_key(name: str, access: Access, command: CredentialCommand, pr
     return Key(client, SecretStr(status.token) if status.token else None, ends_wall_s, is_renewed=True)
 
 
-_PEM = re.compile(rb"-----BEGIN CERTIFICATE-----(.+?)-----END CERTIFICATE-----", re.DOTALL)
+_PEM = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----")
 _SEQUENCE, _VERSION, _UTC_TIME, _GENERAL_TIME = 0x30, 0xA0, 0x17, 0x18
 _NAMES_BEFORE_VALIDITY = 3
 """Serial number, algorithm, issuer."""

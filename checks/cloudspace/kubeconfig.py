@@ -21,10 +21,15 @@ from pydantic import Field, SecretStr, TypeAdapter, ValidationError
 from pydantic.dataclasses import dataclass as parsed
 from yarl import URL
 
+from agent.toolkit.files import open_regular
 from checks.network import ProbeFailed, Reason
 from checks.tls_trust import Trust
 
 SIZE_LIMIT_BYTES = 1 << 20
+MAX_DEPTH = 20
+MAX_VALUES = 100_000
+MAX_ALIASED_VALUES = 20_000
+"""What all aliases together may expand to. A long text counts as one value for every 200 characters."""
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
 
@@ -132,10 +137,49 @@ class _Kubeconfig:
 _KUBECONFIG = TypeAdapter(_Kubeconfig)
 
 
+class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # libyaml is optional
+    """Keeps numbers as text. None is used, and converting one such as 1:1:1:... takes quadratic time."""
+
+
+for _tag in ("int", "float"):
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_scalar)
+
+
+def _refuse_oversized(text: bytes, path: Path) -> None:
+    """Measure the document before it is built: nested aliases expand exponentially."""
+    sizes: dict[str | None, int] = {}
+    opened: list[tuple[str | None, int]] = []
+    total = aliased = 0
+    for event in yaml.parse(text, _Loader):
+        if isinstance(event, yaml.AliasEvent):
+            size = sizes.get(event.anchor, 0)
+            total, aliased = total + size, aliased + size
+        elif isinstance(event, yaml.ScalarEvent):
+            sizes[event.anchor] = 1 + len(event.value) // 200
+            total += sizes[event.anchor]
+        elif isinstance(event, yaml.CollectionStartEvent):
+            opened.append((event.anchor, total))
+            sizes[event.anchor] = MAX_ALIASED_VALUES + 1  # an alias inside its own anchor never ends
+            total += 1
+        elif isinstance(event, yaml.CollectionEndEvent):
+            anchor, before = opened.pop()
+            sizes[anchor] = total - before
+        if len(opened) > MAX_DEPTH:
+            raise _wrong(path, f"is nested deeper than {MAX_DEPTH} levels")
+        if aliased > MAX_ALIASED_VALUES:
+            raise _wrong(path, f"has YAML aliases that expand to more than {MAX_ALIASED_VALUES} values; remove them")
+        if total > MAX_VALUES:
+            raise _wrong(path, f"has more than {MAX_VALUES} values; use `kubectl config view --minify --raw` to extract one context")
+
+
+def _has_tab(text: bytes, mark: yaml.Mark | None) -> bool:
+    return mark is not None and b"\t" in b"".join(text.splitlines()[mark.line : mark.line + 1])
+
+
 def read_kubeconfig(path: Path, context: str | None = None) -> Access:
     """What the context (that which is current, if none is named) leads to. ProbeFailed(LOCAL) says what is wrong with the file."""
     try:
-        with path.open("rb") as file:
+        with open_regular(path) as file:
             text = file.read(SIZE_LIMIT_BYTES + 1)
     except OSError as error:
         raise _wrong(path, f"cannot be read: {error.strerror}") from None
@@ -149,13 +193,14 @@ def parse_kubeconfig(text: bytes, path: Path, context: str | None = None) -> Acc
     if not text.strip():
         raise _wrong(path, "is empty")
     try:
-        whole = _KUBECONFIG.validate_python(yaml.safe_load(text))
+        _refuse_oversized(text, path)
+        whole = _KUBECONFIG.validate_python(yaml.load(text, _Loader))  # noqa: S506 - a safe loader
     except ValidationError as error:
         place = ".".join(str(step) for step in error.errors(include_input=False)[0]["loc"])
         raise _wrong(path, f"is no kubeconfig{f': look at {place}' if place else ''}") from None
     except yaml.MarkedYAMLError as error:
         line = "" if error.problem_mark is None else f"; look at line {error.problem_mark.line + 1}"
-        tab = ", where a tab stands: YAML wants spaces" if "'\\t'" in str(error.problem) else ""
+        tab = ", where a tab stands: YAML wants spaces" if _has_tab(text, error.problem_mark) else ""
         raise _wrong(path, f"is no kubeconfig: it cannot be read as YAML{line}{tab}") from None
     except (yaml.YAMLError, ValueError, RecursionError):
         raise _wrong(path, "is no kubeconfig: it cannot be read as YAML") from None

@@ -14,6 +14,7 @@ from typing import ClassVar, Literal, Self
 from pydantic import Field, SecretStr, TypeAdapter, ValidationError, model_validator
 from pydantic.dataclasses import dataclass as parsed
 
+from agent.toolkit.files import open_regular
 from agent.toolkit.words import clean
 from checks.cloudspace.facts import Leaving, ProviderFacts, ProviderPool
 from checks.cloudspace.listed import Listed, Metadata
@@ -320,7 +321,7 @@ def read_notices(path: Path | None) -> tuple[_Notice, ...]:
     if path is None:
         return ()
     try:
-        with path.open("rb") as file:
+        with open_regular(path) as file:
             file.seek(max(0, path.stat().st_size - NOTICES_BYTES))
             lines = file.read(NOTICES_BYTES).splitlines()
     except FileNotFoundError:  # nothing was ever sent

@@ -63,3 +63,17 @@ async def test_it_gets_no_secret_of_the_agent(monkeypatch: pytest.MonkeyPatch) -
     assert (await ran("echo ${PGPASSWORD:-none} $KIND", env={"KIND": "b"})).sentence == "none b"
     assert os.environ["PGPASSWORD"] == "hunter2"
     await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize(
+    ("script", "status", "sentence"),
+    [
+        ("exec yes", Status.UNKNOWN, "sh prints more than 1 MiB"),
+        ("exec yes >&2", Status.UNKNOWN, "sh prints more than 16 MiB to standard error"),
+        ("echo OK; yes warning | head -c 400000 >&2", Status.HEALTHY, "OK"),
+        ("yes warning | head -n 50000 >&2; echo the cause >&2; exit 2", Status.UNHEALTHY, "the cause"),
+    ],
+)
+async def test_large_output_is_not_a_timeout(script: str, status: Status, sentence: str) -> None:
+    result = await ran(script)
+    assert (result.status, result.sentence) == (status, sentence)

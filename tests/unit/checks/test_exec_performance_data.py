@@ -30,3 +30,10 @@ def test_a_plugin_that_prints_without_end_is_cut_short() -> None:
 @given(st.text(alphabet="a='; 0123456789.,eE+-%|\n", max_size=200))
 def test_garbage_is_no_error(text: str) -> None:
     assert all(math.isfinite(measure.value) for measure in measures_in(text))
+
+
+@pytest.mark.parametrize("unit", ["a", "'", "a''", "a'''", "' ", "=", "1", "a=", '{"id":1},'])
+def test_a_mebibyte_without_measures_is_parsed_in_linear_time(unit: str) -> None:
+    """A quadratic search needs hours for these, so the test runner's timeout ends it."""
+    found = measures_in(unit * ((1 << 20) // len(unit)) + " last=1")
+    assert [(measure.label, measure.value) for measure in found] == [("last", 1.0)]

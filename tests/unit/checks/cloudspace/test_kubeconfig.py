@@ -1,14 +1,20 @@
 from __future__ import annotations
 
+import os
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 import yaml
 from hypothesis import given
 from hypothesis import strategies as st
+from pydantic import SecretStr
 
 from checks.cloudspace.kubeconfig import SIZE_LIMIT_BYTES, Access, in_cluster, parse_kubeconfig, read_kubeconfig
+from checks.cloudspace.provider_spot import read_notices
 from checks.network import ProbeFailed
+from checks.secret_file import read_secret
+from checks.tls_trust import Trust
 from tests.servers.kubernetes import kubeconfig
 
 PATH = Path("/etc/quorate/east.kubeconfig")
@@ -111,3 +117,46 @@ def test_outside_of_a_pod_there_is_no_account(monkeypatch: pytest.MonkeyPatch) -
 def test_a_tab_is_named_by_its_line() -> None:
     with pytest.raises(ProbeFailed, match="cannot be read as YAML; look at line 2, where a tab stands"):
         parse_kubeconfig(b"clusters:\n\t- name: a\n", PATH)
+
+
+MERGES = "m0: &m0 {a: 1}\n" + "".join(f"m{n + 1}: &m{n + 1} {{<<: [{f'*m{n}, ' * 9}]}}\n" for n in range(12))
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        (MERGES, "aliases that expand to more than 20000 values"),
+        ("a: &a [*a]", "aliases that expand to more than 20000 values"),
+        (f"a: &a {'x' * 500_000}\nb: [{'*a, ' * 100}]", "aliases that expand to more than 20000 values"),
+        ("[" * 500_000, "nested deeper than 20 levels"),
+        ("[" + "a," * 200_000 + "]", "more than 100000 values"),
+    ],
+    ids=["merges", "recursion", "long-text", "depth", "values"],
+)
+def test_a_document_that_expands_too_far_is_refused(text: str, problem: str) -> None:
+    with pytest.raises(ProbeFailed, match=problem):
+        parse_kubeconfig(text.encode(), PATH)
+
+
+def test_ordinary_aliases_and_thousands_of_entries_are_read() -> None:
+    users = "".join(f"- {{name: u{number}, user: {{token: t{number}}}}}\n" for number in range(5000))
+    text = "base: &base {server: 'https://192.0.2.1'}\nclusters: [{name: c, cluster: {<<: *base}}]\n"
+    text += f"contexts: [{{name: x, context: {{cluster: c, user: u4999}}}}]\nusers:\n{users}"
+    access = parse_kubeconfig(text.encode(), PATH, "x")
+    assert (access.url, access.token) == ("https://192.0.2.1", SecretStr("t4999"))
+
+
+@pytest.mark.parametrize(
+    ("read", "problem"),
+    [
+        (read_kubeconfig, "not a regular file"),
+        (read_notices, "not a regular file"),
+        (lambda path: Trust(ca=path).context(), "not a regular file"),
+        (lambda path: Trust(cert=path).context(), "not a regular file"),
+        (lambda path: read_secret("token_file", path), "is empty"),
+    ],
+)
+def test_a_named_pipe_in_place_of_a_file_does_not_block(read: Callable[[Path], object], problem: str, tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe")
+    with pytest.raises(ProbeFailed, match=problem):
+        read(tmp_path / "pipe")

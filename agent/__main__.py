@@ -20,6 +20,13 @@ def main() -> int:
         from agent.watchdog.watchdog import main as watchdog  # noqa: PLC0415 - see above
 
         return watchdog(argv[1:])
+    if argv[:1] == ["check-worker"] and "QUORATE_WORKER_PATH" in os.environ:
+        import json  # noqa: PLC0415 - see above
+
+        sys.path[:] = json.loads(os.environ.pop("QUORATE_WORKER_PATH"))  # the same code and plugins as the agent that started it
+        from agent.monitoring.worker.main import main as check_worker  # noqa: PLC0415 - see above
+
+        check_worker(argv[1:])
     if argv == ["--version"]:
         from agent import __version__  # noqa: PLC0415 - see above
 

@@ -57,10 +57,11 @@ from agent.group.knowledge import Knowledge
 from agent.group.loop import GroupLoop, Reports
 from agent.group.promise_desk import PromiseGiver, recall
 from agent.group.tools import GroupTools
-from agent.monitoring.catalogue import catalogue_of
+from agent.monitoring.catalogue import catalogue_of, needs_workers
 from agent.monitoring.check_report import count_run, judge, note_change
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
+from agent.monitoring.worker.pool import WorkerPool
 from agent.notifications.notifications import Notifications
 from agent.reloading import BEGIN_ANEW, FileReader, begins_anew, end_or_begin_anew
 from agent.reporting.events import EventLog
@@ -77,6 +78,7 @@ from agent.toolkit.files import StorageError
 from agent.toolkit.machine import boot_id, machine_id
 from agent.toolkit.memory import give_back
 from agent.wiring import hooks_of, open_coordinator, peers_of, remote_means_of, tokens_of
+from checks.loading import is_plugin
 
 if TYPE_CHECKING:
     from agent.coordination.peers.client import PeerClient
@@ -114,6 +116,8 @@ class Parts:
     audit: EventLog
     metrics: Metrics
     scheduler: Scheduler
+    workers: WorkerPool | None = None
+    """None on a node that is in no group: its checks run in the agent."""
     tokens: FollowedTokens | None = None
     access: Access | None = None
     """Who may do what, once the agent listens."""
@@ -162,10 +166,12 @@ class App:
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._stop_for_good)
         loop.add_signal_handler(signal.SIGHUP, self._reload_wanted.set)
-        configuration = load(self._path, self._environment)
+        configuration = load(self._path, self._environment, skip_plugins=True)
+        node = node_named(configuration, self._given_node, self._environment, socket.gethostname())
+        if not needs_workers(configuration, node) and any(is_plugin(entry.type) for entry in configuration.checks.values()):
+            configuration = load(self._path, self._environment)
         gc.freeze()  # what is there by now stays; to look through it again takes 100 ms, in which no renewal goes out
         gc.enable()
-        node = node_named(configuration, self._given_node, self._environment, socket.gethostname())
         parts = await self._build(seen_from(configuration, node), node)
         try:
             await self._start(parts)
@@ -202,6 +208,7 @@ class App:
             audit=audit,
             metrics=metrics,
             scheduler=Scheduler(clock, on_run=partial(count_run, metrics)),
+            workers=WorkerPool(clock) if needs_workers(configuration, node) else None,
             tokens=tokens,
         )
         if configuration.api.peer_key_file is not None:
@@ -293,7 +300,7 @@ class App:
         told = (parts.scheduler, parts.audit, parts.watchdog, parts.followed, parts.folder, parts.refused, parts.gates, parts.watches)
         face = StatusService(parts.node, parts.clock, parts.coordinator, parts.groups, *told, parts.remediations, parts.notifications)
         parts.scheduler.subscribe(partial(note_change, parts.audit))
-        await self._take_catalogue(parts, await asyncio.to_thread(catalogue_of, parts.configuration, parts.node))
+        await self._take_catalogue(parts, await asyncio.to_thread(catalogue_of, parts.configuration, parts.node, pool=parts.workers))
         parts.scheduler.start()
         await self._serve(parts, face)
         sd_notify.notify("READY=1")
@@ -337,7 +344,7 @@ class App:
 
     async def _take_catalogue(self, parts: Parts, catalogue: tuple[ScheduledCheck, ...]) -> None:
         await parts.scheduler.reload(catalogue)
-        parts.metrics.keep([CheckKey(c.name, type(c.check).kind, c.check.level.value) for c in catalogue], {*parts.groups, *parts.followed})
+        parts.metrics.keep([CheckKey(c.name, c.check.kind, c.check.level.value) for c in catalogue], {*parts.groups, *parts.followed})
         await parts.gates.take(parts.configuration)
         await asyncio.gather(parts.remediations.take(parts.configuration), parts.notifications.take(parts.configuration))
         parts.metrics.reloaded(parts.clock.wall_s(), is_taken=True)
@@ -386,7 +393,7 @@ class App:
 
     async def _reload_loop(self, parts: Parts) -> None:
         """Beside the supervision: a file may be long, and its disk slow."""
-        reader = FileReader(self._path, self._environment, parts.node)
+        reader = FileReader(self._path, self._environment, parts.node, parts.workers)
         try:
             while True:
                 await self._reload_wanted.wait()
@@ -422,6 +429,8 @@ class App:
         await asyncio.gather(parts.remediations.stop(), parts.notifications.stop())
         await parts.gates.stop()
         await parts.scheduler.close()
+        if parts.workers is not None:
+            await parts.workers.close()
         for leads in (False, True):  # a lease here has to last until the next agent renews it
             loops = [loop for loop in parts.groups.values() if (loop.tools.knowledge.tenure is not None) is leads]
             await asyncio.gather(*(loop.stop(STOP_COMMANDS_S) for loop in loops))

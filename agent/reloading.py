@@ -18,10 +18,13 @@ from agent.configuration.restart_only import RestartNeeded, refuse_restart_only
 from agent.configuration.this_host import lacking
 from agent.decision.group import GroupSpec
 from agent.group.loop import GroupLoop
-from agent.monitoring.catalogue import catalogue_of
+from agent.monitoring.catalogue import catalogue_of, needs_workers
 from agent.monitoring.scheduler import ScheduledCheck
+from agent.monitoring.worker.pool import WorkerPool
+from agent.monitoring.worker.validation import validate_in_child
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.threads import LateAnswer, Ticket, Worker
+from checks.loading import is_plugin
 
 log = structlog.get_logger()
 BEGIN_ANEW = 75
@@ -68,11 +71,18 @@ def begins_anew(error: ConfigurationError, groups: Mapping[str, GroupLoop], refu
     return False
 
 
+def _needs_plugin_validation(running: Configuration, fresh: Configuration, node: str) -> bool:
+    """Unchanged checks are skipped, so that a faulty plugin does not block other changes, unless the agent is about to import them."""
+    plugins = {name: entry for name, entry in fresh.checks.items() if is_plugin(entry.type)}
+    return any(entry != running.checks.get(name) or not needs_workers(fresh, node) for name, entry in plugins.items())
+
+
 class FileReader:
     """Reads the agent's file again."""
 
-    def __init__(self, path: Path, environment: Mapping[str, str], node: str) -> None:
+    def __init__(self, path: Path, environment: Mapping[str, str], node: str, pool: WorkerPool | None = None) -> None:
         self._path = path
+        self._pool = pool
         self._environment = environment
         self._node = node
         self._worker = Worker("quorate-reload")
@@ -81,7 +91,9 @@ class FileReader:
         """The file as it is now. Raises ConfigurationError for a bad one, and for what a `running` agent cannot take from it."""
 
         def fresh(_: Ticket) -> Fresh:
-            configuration = seen_from(load(self._path, self._environment), self._node)
+            configuration = seen_from(load(self._path, self._environment, skip_plugins=self._pool is not None), self._node)
+            if self._pool is not None and _needs_plugin_validation(running, configuration, self._node):
+                validate_in_child(self._path, self._environment)
             try:
                 refuse_restart_only(running, configuration)
             except RestartNeeded:
@@ -89,7 +101,7 @@ class FileReader:
                     raise ConfigurationError(missing) from None
                 raise
             groups = {name: group_spec_of(configuration, name) for name in configuration.groups}
-            return Fresh(configuration, groups, catalogue_of(configuration, self._node))
+            return Fresh(configuration, groups, catalogue_of(configuration, self._node, pool=self._pool))
 
         try:
             return await self._worker.run(fresh, READ_S)

@@ -171,7 +171,7 @@ class StatusService:
         last, since = state.last, state.since
         return CheckStatus(
             name=state.name,
-            kind=type(state.scheduled.check).kind,
+            kind=state.scheduled.check.kind,
             level=state.scheduled.check.level.value,
             status=state.status.value,
             sentence=state.sentence,
@@ -179,7 +179,7 @@ class StatusService:
             latency_s=None if last is None else last.latency_s,
             last_run_wall_s=state.ran_wall_s,
             every_s=state.scheduled.every_s,
-            part=type(state.scheduled.check).part,
+            part=state.scheduled.check.part,
             cloudspace=cloudspace_status(None if last is None else last.facts, state.facts),
         )
 

@@ -60,6 +60,8 @@ class RunLog:
 
     limit: int = 50
     lines: list[str] = field(default_factory=list)
+    error: Exception | None = None
+    """An unexpected exception that the check caught. The agent logs its traceback once."""
 
     def add(self, line: str) -> None:
         if len(self.lines) < self.limit:

@@ -35,6 +35,12 @@ def known_kinds() -> tuple[str, ...]:
 
 
 @functools.cache
+def is_plugin(kind: str) -> bool:
+    """Whether an entry point provides this type. Imports nothing."""
+    return any(point.name == kind for point in entry_points(group=ENTRY_POINTS))
+
+
+@functools.cache
 def _own_kinds() -> Mapping[str, str]:
     """The module of each."""
     here = Path(__file__).parent

@@ -176,6 +176,7 @@ async def attempt(target: str, timeout_s: float, progress: Progress, question: A
         failure = late(target, timeout_s, progress) if cut_short else explain_os_error(error, target)
         return _wordless(failure, target, progress)
     except Exception as error:  # noqa: BLE001 (a check never raises: what nobody foresaw is our own fault, and says so)
+        progress.log.error = error
         return Failure(Reason.LOCAL, f"the check of {target} itself failed: {type(error).__name__}")
 
 

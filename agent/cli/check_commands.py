@@ -82,15 +82,20 @@ async def _run_all(checks: tuple[ScheduledCheck, ...]) -> Ran:
 
 
 async def _run(scheduled: ScheduledCheck) -> Result:
-    from checks.base import Result, RunLog, Status  # noqa: PLC0415 - slow; only when a command runs
+    from agent.monitoring.probing import Prober  # noqa: PLC0415 - slow; only when a command runs
+    from agent.toolkit.secrets import hide_secrets  # noqa: PLC0415 - the same
+    from checks.base import Check, Result, Status  # noqa: PLC0415 - the same
 
+    assert isinstance(scheduled.check, Check)
     try:
-        async with asyncio.timeout(scheduled.timeout_s + GRACE_S):
-            return await scheduled.check.probe(scheduled.timeout_s, RunLog())
-    except TimeoutError:
-        return Result(Status.UNKNOWN, f"the check itself did not end within {scheduled.timeout_s + GRACE_S:g} s", scheduled.timeout_s)
+        outcome = await Prober(scheduled.check, GRACE_S).run(scheduled.timeout_s)
     finally:
         await scheduled.check.close()
+    if outcome.bug is not None:
+        typer.echo(f"check {scheduled.name} raised an exception:\n{hide_secrets(outcome.bug.traceback)}", err=True)
+    if outcome.timed_out:
+        return Result(Status.UNKNOWN, f"the check itself did not end within {scheduled.timeout_s + GRACE_S:g} s", scheduled.timeout_s)
+    return outcome.result
 
 
 # ------------------------------------------------------------------ printing
@@ -116,7 +121,7 @@ def _show_table(ran: Ran) -> None:
     for scheduled, result in ran:
         status = Text(result.status.value, COLOURS[result.status.value])
         milliseconds = f"{result.latency_s * 1000:.1f}"
-        kind = type(scheduled.check).kind
+        kind = scheduled.check.kind
         table.add_row(scheduled.name, kind, scheduled.check.level.value, status, milliseconds, Text(result.sentence))
     if ran:
         console().print(table)
@@ -128,7 +133,7 @@ def _show_json(ran: Ran) -> None:
     checks = [
         {
             "name": scheduled.name,
-            "kind": type(scheduled.check).kind,
+            "kind": scheduled.check.kind,
             "level": scheduled.check.level,
             "status": result.status,
             "sentence": result.sentence,

@@ -21,6 +21,12 @@ loaded_kind = functools.cache(load_kind)
 """Each kind is looked for among the installed packages once, not once for each of its checks."""
 
 
+def build_check(entry: CheckEntry) -> AnyCheck:
+    """Construct the check, importing its type if necessary. Raises ConfigurationError."""
+    options = options_of(entry)
+    return loaded_kind(entry.type)(entry.level, options)
+
+
 def options_of(entry: CheckEntry) -> CheckOptions:
     """The options of a check, as its kind's own model. Raises ConfigurationError; not for a check of a loaded configuration."""
     if entry.options is not None:

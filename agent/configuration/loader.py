@@ -22,9 +22,12 @@ from agent.toolkit.errors import ConfigurationError
 MAX_FILE_BYTES = 1 << 20
 
 
-def load(path: Path, environment: Mapping[str, str]) -> Configuration:
-    """The configuration in the file. Raises ConfigurationError with every problem of it; never anything else."""
-    return read(path, environment)[0]
+def load(path: Path, environment: Mapping[str, str], *, skip_plugins: bool = False) -> Configuration:
+    """The configuration in the file. Raises ConfigurationError with every problem of it; never anything else.
+
+    With `skip_plugins`, no check plugin is imported, and the options of such checks are not validated.
+    """
+    return _judged(read_text(path), str(path), environment, skip_plugins=skip_plugins)[0]
 
 
 def read(path: Path, environment: Mapping[str, str]) -> tuple[Configuration, Document]:
@@ -37,7 +40,7 @@ def parse(text: str, name: str, environment: Mapping[str, str]) -> Configuration
     return _judged(text, name, environment)[0]
 
 
-def _judged(text: str, name: str, environment: Mapping[str, str]) -> tuple[Configuration, Document]:
+def _judged(text: str, name: str, environment: Mapping[str, str], *, skip_plugins: bool = False) -> tuple[Configuration, Document]:
     try:
         document = read_document(text, environment)
     except UnreadableDocument as error:
@@ -50,7 +53,7 @@ def _judged(text: str, name: str, environment: Mapping[str, str]) -> tuple[Confi
     problems += [problem for problem in validated.problems if not blanks.hold(problem.path)]
     if validated.model is not None:
         spoiled = Places((*validated.cut, *said_nothing))
-        problems += [problem for problem in judge(validated.model, document) if not _is_void(problem, spoiled)]
+        problems += [problem for problem in judge(validated.model, document, skip_plugins=skip_plugins) if not _is_void(problem, spoiled)]
     if problems or validated.model is None:
         raise ConfigurationError(lines_of(name, document, problems))
     return validated.model, document

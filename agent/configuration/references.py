@@ -24,6 +24,7 @@ from agent.configuration.remote_fence import judge_remote_fences
 from agent.configuration.wording import nearest, not_yet
 from agent.decision.group import Durability, FenceLayer
 from agent.toolkit.units import format_duration
+from checks.loading import is_plugin
 
 SHORTEST_TTL_S = 0.5
 SHORTEST_FENCE_BUDGET_S = 0.1
@@ -32,13 +33,13 @@ MOST_HINTS = 50
 """Of names that are most like unknown ones: each is looked for among thousands."""
 
 
-def judge(configuration: Configuration, document: Document) -> list[Problem]:
+def judge(configuration: Configuration, document: Document, *, skip_plugins: bool = False) -> list[Problem]:
     """All problems between the parts of the file. `document` gives what was written, for names and for quoting."""
     nodes = document.names("nodes")
     return [
         *_coordination(configuration),
         *_api_addresses(configuration),
-        *_checks(configuration, document),
+        *_checks(configuration, document, skip_plugins=skip_plugins),
         *_requires(configuration, document.names("checks")),
         *(problem for name, group in configuration.groups.items() for problem in _group(name, group, nodes, configuration.nodes)),
         *_engines(configuration, document),
@@ -108,9 +109,10 @@ def _node_names(path: Path, given: tuple[str, ...], nodes: tuple[str, ...]) -> I
 # ------------------------------------------------------------------ checks
 
 
-def _checks(configuration: Configuration, document: Document) -> Iterator[Problem]:
+def _checks(configuration: Configuration, document: Document, *, skip_plugins: bool) -> Iterator[Problem]:
     for name, entry in configuration.checks.items():
-        yield from judge_options(name, entry, document.spots)[1]
+        if not (skip_plugins and is_plugin(entry.type)):
+            yield from judge_options(name, entry, document.spots)[1]
         if entry.on is not None:
             yield from _node_names(("checks", name, "on"), entry.on, document.names("nodes"))
             if not entry.on:

@@ -6,7 +6,6 @@ from typing import cast
 
 from pydantic import BaseModel
 
-from agent.configuration.check_kinds import options_of
 from agent.configuration.document import Tree
 from agent.configuration.engine_section import instance_of
 from agent.configuration.model import CheckEntry, Configuration, Defaults, Group
@@ -26,7 +25,8 @@ def shown(configuration: Configuration) -> Shown:
 
 def _check(entry: CheckEntry, defaults: Defaults) -> Shown:
     own = {key: value for key, value in _dump(entry).items() if key not in entry.others}
-    return {"type": entry.type, "level": entry.level.value, **_dump(defaults), **own, **_dump(options_of(entry))}
+    options = entry.others if entry.options is None else _dump(entry.options)  # None if plugins were skipped
+    return {"type": entry.type, "level": entry.level.value, **_dump(defaults), **own, **options}
 
 
 def _group(group: Group) -> Shown:

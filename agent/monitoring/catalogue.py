@@ -2,25 +2,51 @@
 
 from __future__ import annotations
 
-from agent.configuration.check_kinds import loaded_kind, options_of
+from dataclasses import replace
+from functools import partial
+
+from agent.configuration.check_kinds import build_check, loaded_kind, options_of
+from agent.configuration.engine_section import instance_of
 from agent.configuration.model import CheckEntry, Configuration
 from agent.monitoring.scheduler import ScheduledCheck
+from agent.monitoring.worker.pool import WorkerCheck, WorkerPool
+from checks.base import AnyCheck
+from checks.loading import is_plugin
 
 
-def catalogue_of(configuration: Configuration, node: str, only: frozenset[str] | None = None) -> tuple[ScheduledCheck, ...]:
-    """The checks that `node` runs, by name; with `only`, those of that set. Imports the clients of the configured kinds only."""
+def needs_workers(configuration: Configuration, node: str) -> bool:
+    """Whether the node takes part in a group. Witnesses count, because a leader in failsafe mode needs their prompt replies."""
+    return any(node in group.members or node in group.witnesses for group in configuration.groups.values())
+
+
+def catalogue_of(
+    configuration: Configuration, node: str, only: frozenset[str] | None = None, pool: WorkerPool | None = None
+) -> tuple[ScheduledCheck, ...]:
+    """The checks that `node` runs, by name; with `only`, those of that set. With `pool`, they run in its workers."""
+    groups = [group for group in configuration.groups.values() if node in group.members]
+    health = frozenset(name for group in groups for name in instance_of(group, node).judged_by)
     return tuple(
-        _scheduled(name, entry, configuration)
+        _scheduled(name, entry, configuration, build_check(entry) if pool is None else _in_worker(pool, name, entry, health))
         for name, entry in sorted(configuration.checks.items())
         if (entry.on is None or node in entry.on) and (only is None or name in only)
     )
 
 
-def _scheduled(name: str, entry: CheckEntry, configuration: Configuration) -> ScheduledCheck:
+def _in_worker(pool: WorkerPool, name: str, entry: CheckEntry, health: frozenset[str]) -> WorkerCheck:
+    known, is_health = (pool, name, entry.type, entry.level), name in health
+    if not is_plugin(entry.type):
+        kind, options = loaded_kind(entry.type), options_of(entry)
+        return WorkerCheck(*known, options, partial(kind, entry.level, options), kind.part, is_health=is_health)
+    check = WorkerCheck(*known, entry.others, partial(build_check, entry), is_plugin=True, is_health=is_health)
+    # Restarting the worker of a health check would delay a failover, so other plugins are kept out of it.
+    return replace(check, worker="plugins") if health and not is_health else check
+
+
+def _scheduled(name: str, entry: CheckEntry, configuration: Configuration, check: AnyCheck | WorkerCheck) -> ScheduledCheck:
     defaults = configuration.defaults
     return ScheduledCheck(
         name=name,
-        check=loaded_kind(entry.type)(entry.level, options_of(entry)),
+        check=check,
         every_s=entry.every or defaults.every,
         timeout_s=entry.timeout or defaults.timeout,
         rise=entry.rise or defaults.rise,

@@ -6,21 +6,16 @@ it is counted, a change is an event, and a service that it judges hears of it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from itertools import islice
-
-from pydantic_core import to_jsonable_python
 
 from agent.decision.event_kind import EventKind
+from agent.monitoring.facts import MAX_TEXT, flatten
 from agent.monitoring.scheduler import CheckState, RunStatus
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import CheckKey, Metrics
 from agent.reporting.status import CheckStatus
 from checks.base import Status
-
-MAX_FACTS = 60
-MAX_TEXT = 300
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,30 +34,15 @@ class CheckReport:
 def check_report(check: CheckStatus, state: CheckState) -> CheckReport:
     """The report of `check`, which is in this state."""
     log = () if state.last is None else tuple(line[:MAX_TEXT] for line in state.last.log)
-    facts = {} if state.facts is None else dict(islice(_flat("", to_jsonable_python(state.facts, inf_nan_mode="strings")), MAX_FACTS))
+    facts = {} if state.facts is None else flatten(state.facts)
     return CheckReport(check, state.recent, log, facts)
-
-
-def _flat(path: str, value: object) -> Iterator[tuple[str, str]]:
-    """Each plain value with its path; what is empty or unknown tells nothing."""
-    if isinstance(value, dict):
-        for name, item in value.items():
-            yield from _flat(f"{path}.{name}" if path else str(name), item)
-    elif isinstance(value, list):
-        if value and all(isinstance(item, str) for item in value):
-            yield path, ", ".join(value)[:MAX_TEXT]
-            return
-        for number, item in enumerate(value, start=1):
-            yield from _flat(f"{path}.{number}", item)
-    elif value is not None and value != "":
-        yield path[:MAX_TEXT], {True: "yes", False: "no"}.get(value, str(value)) if isinstance(value, bool) else str(value)[:MAX_TEXT]
 
 
 def count_run(metrics: Metrics, state: CheckState) -> None:
     """Each run counts."""
     last = state.last
     if last is not None:
-        key = CheckKey(state.name, type(state.scheduled.check).kind, state.scheduled.check.level.value)
+        key = CheckKey(state.name, state.scheduled.check.kind, state.scheduled.check.level.value)
         metrics.check_ran(key, last.status, last.latency_s, state.ran_wall_s or 0.0)
 
 

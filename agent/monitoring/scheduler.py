@@ -3,6 +3,8 @@
 Promises: no check runs twice at the same time; a probe that ignores its deadline and its cancellation is left alone and counted, and
 holds up nobody else; at most `parallel` probes run at once; nothing here raises for what a check or a listener does. What the checks
 found stays in memory only; whoever wants to know is told of each change and of each run.
+
+A `WorkerCheck` runs in another process, whose pool enforces the deadline and the concurrency limit. Any other check runs in this one.
 """
 
 from __future__ import annotations
@@ -15,16 +17,16 @@ from typing import TypeVar
 
 import structlog
 
+from agent.monitoring.probing import Bug, Outcome, Prober
 from agent.monitoring.rise_fall import Part, RiseFall, step_parts
 from agent.monitoring.timetable import Timetable
+from agent.monitoring.worker.pool import PARALLEL, WorkerCheck
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant
-from checks.base import AnyCheck, Facts, Result, RunLog, Status
+from checks.base import AnyCheck, Facts, Result, Status
 
-PARALLEL = 32
-DEADLINE_GRACE_S = 0.25
-"""After its deadline a probe may still say in its own words what happened."""
-CANCEL_GRACE_S = 0.5
+MAX_BUGS = 10
+"""Distinct tracebacks that are logged for one check."""
 CLOSE_TIMEOUT_S = 2.0
 PIECE = 50
 RECENT = 30
@@ -40,7 +42,7 @@ class ScheduledCheck:
     """One check of the catalogue with its schedule. The scheduler owns `check` from the moment it is handed over, and closes it."""
 
     name: str
-    check: AnyCheck
+    check: AnyCheck | WorkerCheck
     every_s: float
     timeout_s: float
     rise: int
@@ -49,7 +51,10 @@ class ScheduledCheck:
 
     def is_same(self, other: ScheduledCheck) -> bool:
         """Whether the other asks the same of the same target on the same schedule."""
-        same_question = type(self.check) is type(other.check) and self.check.level is other.check.level
+        same_question = type(self.check) is type(other.check) and (self.check.kind, self.check.level) == (
+            other.check.kind,
+            other.check.level,
+        )
         return same_question and self.check.options == other.check.options and replace(self, check=other.check) == other
 
 
@@ -109,9 +114,9 @@ Listener = Callable[[CheckState], None]
 @dataclass(slots=True)
 class _Entry:
     state: CheckState
+    runner: Prober | WorkerCheck
     run: asyncio.Task[Result] | None = None
-    stuck: asyncio.Task[Result] | None = None
-    """A probe that ignores its end; until it ends, the check is not run again."""
+    logged_bugs: set[str] = field(default_factory=set)
 
 
 class Scheduler:
@@ -146,7 +151,7 @@ class Scheduler:
     async def reload(self, catalogue: Iterable[ScheduledCheck]) -> None:
         """Take another catalogue. What stays the same keeps its state, its schedule and its open connections."""
         wanted = {scheduled.name: scheduled for scheduled in catalogue}
-        superfluous: list[AnyCheck] = []
+        superfluous: list[AnyCheck | WorkerCheck] = []
         before: dict[str, CheckState] = {}
         async for name in _in_pieces(tuple(self._entries)):
             if name in wanted and self._entries[name].state.scheduled.is_same(wanted[name]):
@@ -156,7 +161,8 @@ class Scheduler:
                 superfluous.append(self._remove(name))
         now = self._clock.now()
         async for name, scheduled in _in_pieces(tuple(wanted.items())):
-            self._entries[name] = _Entry(CheckState(scheduled, RiseFall(scheduled.rise, scheduled.fall)))
+            runner = scheduled.check if isinstance(scheduled.check, WorkerCheck) else Prober(scheduled.check)
+            self._entries[name] = _Entry(CheckState(scheduled, RiseFall(scheduled.rise, scheduled.fall)), runner)
             self._timetable.enter(name, scheduled.every_s, now, self._clock.fraction())
         self._changed.set()
         for name, old in before.items():  # what was said by a check that is another one now, or none, counts no more
@@ -193,12 +199,13 @@ class Scheduler:
         else:
             entry.run = asyncio.create_task(self._run(entry), name=f"check {entry.state.name}")
 
-    def _remove(self, name: str) -> AnyCheck:
+    def _remove(self, name: str) -> AnyCheck | WorkerCheck:
         entry = self._entries.pop(name)
         self._timetable.remove(name)
-        for task in (entry.run, entry.stuck):
-            if task is not None:
-                task.cancel()
+        if entry.run is not None:
+            entry.run.cancel()
+        if isinstance(entry.runner, Prober):
+            entry.runner.cancel()
         return entry.state.scheduled.check
 
     # ------------------------------------------------------------ one run
@@ -207,8 +214,10 @@ class Scheduler:
         try:
             result = self._not_asked(entry)
             if result is None:
-                async with self._slots:
-                    result = await self._probe(entry)
+                outcome = await self._probe(entry)
+                result = outcome.result
+                if outcome.bug is not None:
+                    _log_once(entry, outcome.bug)
             self._take(entry, result)
             return result
         finally:
@@ -216,8 +225,6 @@ class Scheduler:
 
     def _not_asked(self, entry: _Entry) -> Result | None:
         """Why this run cannot ask, if it cannot. A requirement that has no verdict yet holds nobody back."""
-        if entry.stuck is not None:
-            return Result(Status.UNKNOWN, "not asked: an earlier run ignores its end")
         for name in entry.state.scheduled.requires:
             required = self._entries.get(name)
             if required is not None and required.state.status is Status.UNHEALTHY:
@@ -225,27 +232,14 @@ class Scheduler:
                 return Result(Status.UNKNOWN, f"not asked: it requires {name}, which is unhealthy: {said}")
         return None
 
-    async def _probe(self, entry: _Entry) -> Result:
-        """One probe, held to its deadline from outside as well."""
-        scheduled = entry.state.scheduled
-        run_log = RunLog()
-        probe = asyncio.create_task(scheduled.check.probe(scheduled.timeout_s, run_log), name=f"probe {scheduled.name}")
-        try:
-            await asyncio.wait({probe}, timeout=scheduled.timeout_s + DEADLINE_GRACE_S)
-            if not probe.done():
-                probe.cancel()
-                await asyncio.wait({probe}, timeout=CANCEL_GRACE_S)
-        finally:
-            if not probe.done():
-                probe.cancel()
-                self._abandon(entry, probe)
-        result = _outcome(probe, scheduled.timeout_s)
-        return replace(result, log=result.log or tuple(run_log.lines))
-
-    def _abandon(self, entry: _Entry, probe: asyncio.Task[Result]) -> None:
-        entry.stuck = probe
-        entry.state = replace(entry.state, abandoned=entry.state.abandoned + 1)
-        probe.add_done_callback(lambda ended: _forget(entry, ended))
+    async def _probe(self, entry: _Entry) -> Outcome:
+        timeout_s = entry.state.scheduled.timeout_s
+        if isinstance(entry.runner, WorkerCheck):
+            return await entry.runner.run(timeout_s)
+        async with self._slots:
+            outcome = await entry.runner.run(timeout_s)
+        entry.state = replace(entry.state, abandoned=entry.runner.abandoned)
+        return outcome
 
     def _take(self, entry: _Entry, result: Result) -> None:
         """Note one run's result and tell whoever wants to know."""
@@ -282,20 +276,10 @@ def _tell(listener: Listener, state: CheckState) -> None:
         logger.exception("check.listener_failed", check=state.name)
 
 
-def _outcome(probe: asyncio.Task[Result], timeout_s: float) -> Result:
-    if not probe.done() or probe.cancelled():
-        return Result(Status.UNHEALTHY, f"no answer within {timeout_s:g} s", latency_s=timeout_s)
-    error = probe.exception()
-    if error is not None:
-        return Result(Status.UNKNOWN, f"the check itself failed: {type(error).__name__}")
-    return probe.result()
-
-
-def _forget(entry: _Entry, probe: asyncio.Task[Result]) -> None:
-    """A stuck probe has ended after all; its answer is too late to be told."""
-    entry.stuck = None
-    if not probe.cancelled():
-        probe.exception()
+def _log_once(entry: _Entry, bug: Bug) -> None:
+    if bug.origin not in entry.logged_bugs and len(entry.logged_bugs) < MAX_BUGS:
+        entry.logged_bugs.add(bug.origin)
+        logger.error("check.raised", check=entry.state.name, exception=bug.traceback)
 
 
 async def _in_pieces(items: Sequence[T]) -> AsyncIterator[T]:
@@ -306,7 +290,7 @@ async def _in_pieces(items: Sequence[T]) -> AsyncIterator[T]:
         yield item
 
 
-async def _close_all(checks: Iterable[AnyCheck]) -> None:
+async def _close_all(checks: Iterable[AnyCheck | WorkerCheck]) -> None:
     """Close checks side by side; one that hangs or fails is left behind."""
     tasks = [asyncio.create_task(check.close(), name=f"close check {check.kind}") async for check in _in_pieces(tuple(checks))]
     if not tasks:

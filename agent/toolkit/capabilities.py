@@ -16,6 +16,20 @@ RAISE, LOWER, CLEAR_ALL = 2, 3, 4
 CAP_KILL, CAP_NET_ADMIN, CAP_IPC_LOCK, CAP_SYS_NICE, CAP_SYS_RESOURCE = 5, 12, 14, 23, 24
 FOR_THE_WATCHDOG = (CAP_KILL, CAP_NET_ADMIN, CAP_IPC_LOCK, CAP_SYS_NICE, CAP_SYS_RESOURCE)
 """To end a unit of another user; to take a VIP off; to be locked in memory, run in real time and be spared by the OOM killer."""
+CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, CAP_SETGID, CAP_SETUID, CAP_NET_RAW = 1, 2, 6, 7, 13
+FOR_CHECKS = (CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, CAP_KILL, CAP_SETGID, CAP_SETUID, CAP_NET_RAW)
+"""What the check worker of a root agent keeps: to access files, to run and kill commands of other users, and to ping."""
+_CAPABILITY_VERSION_3 = 0x20080522
+
+
+def keep_only(capabilities: tuple[int, ...]) -> None:
+    """Drop all other capabilities of this thread. The arguments must be below 32."""
+    libc = ctypes.CDLL(None)
+    header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0)
+    sets = (ctypes.c_uint32 * 6)()  # effective, permitted and inheritable; first the low words, then the high words
+    if libc.capget(header, sets) == 0:
+        mask = sum(1 << capability for capability in capabilities)
+        libc.capset(header, (ctypes.c_uint32 * 6)(sets[0] & mask, sets[1] & mask))
 
 
 def keep_to_ourselves() -> None:

@@ -27,9 +27,14 @@ class Life:
     namespace: str
 
 
-def stat_fields(pid: int) -> list[bytes]:
+def stat_fields(pid: int | str) -> list[bytes]:
     """What /proc/PID/stat says after the name in brackets, which may hold anything: state, parent and so on. Raises OSError."""
     return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+
+
+def cpu_time_s(fields: list[bytes]) -> float:
+    """User and system time in the result of `stat_fields`."""
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def own_life() -> Life:

@@ -6,6 +6,7 @@ What it costs in processor time is noise on a machine that runs tests; what it d
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
@@ -23,6 +24,8 @@ from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async
 
 AGENT_MB = 80
+WITH_WORKER_MB = 120
+"""PSS of the agent and its check worker together."""
 WATCHDOG_MB = 15
 RENEW_S = 0.4
 PERIODS = 20
@@ -42,7 +45,7 @@ async def cluster(postgres_bin: Path) -> AsyncIterator[Cluster]:
         cluster = Cluster(postgres_bin, lambda _: None)
         try:
             await cluster.prepare()
-            _change(cluster, consul.urls)
+            add_consul_and_checks(cluster, consul.urls, CHECKS)
             cluster.start()
             await client.wait_for_group(cluster.api, PATIENCE_S)
             yield cluster
@@ -50,7 +53,7 @@ async def cluster(postgres_bin: Path) -> AsyncIterator[Cluster]:
             await cluster.take_down()
 
 
-def _change(cluster: Cluster, urls: tuple[str, ...]) -> None:
+def add_consul_and_checks(cluster: Cluster, urls: tuple[str, ...], count: int) -> None:
     """Consul, more checks, the line between the agents; the packet filter of this machine is none of a test's business."""
     tree = cast("Tree", yaml.safe_load(cluster.config_file.read_text(encoding="utf-8")))
     key = cluster.folder / "secrets" / "peer"
@@ -59,7 +62,7 @@ def _change(cluster: Cluster, urls: tuple[str, ...]) -> None:
     tree |= {"coordination": {"consul": {"url": list(urls)}}, "api": {"peer_key_file": str(key)}}
     checks = cast("dict[str, Tree]", tree["checks"])
     some = list(checks.values())
-    for number in range(CHECKS):
+    for number in range(count):
         for check in some:
             checks[f"{cast('list[str]', check['on'])[0]}-{number}"] = {**check, "every": f"{EVERY_S}s"}
     cast("dict[str, Tree]", tree["groups"])[GROUP]["fence"] = ["seal", "watchdog"]
@@ -70,6 +73,20 @@ def status_of(pid: int) -> Mapping[str, int]:
     """The numbers of /proc/PID/status; memory in kB."""
     lines = (line.split() for line in Path(f"/proc/{pid}/status").read_text(encoding="ascii").splitlines())
     return {words[0].rstrip(":"): int(words[1]) for words in lines if len(words) > 1 and words[1].isdecimal()}
+
+
+def pss_mb(pid: int) -> float:
+    lines = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii").splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith("Pss:")) / 1024
+
+
+def workers_of(agent_pid: int) -> list[int]:
+    found = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if f"\0check-worker\0{agent_pid}\0".encode() in (process / "cmdline").read_bytes():
+                found.append(int(process.name))
+    return found
 
 
 async def asked(address: str) -> dict[str, float]:
@@ -126,5 +143,7 @@ async def test_an_agent_is_light(cluster: Cluster) -> None:
         assert often["transact"] <= 2.6, f"{name} writes more than its heartbeat and its renewal: {often}"
         assert often["read"] <= 1.2, f"{name} reads beside what it waits for: {often}"
         assert agent["VmRSS"] < AGENT_MB * 1024, f"the agent of {name} takes {agent['VmRSS'] / 1024:.1f} MB"
+        (worker,) = workers_of(agent["Pid"])
+        assert pss_mb(agent["Pid"]) + pss_mb(worker) < WITH_WORKER_MB
         watchdog = status_of(cast("int", pids[f"watchdog {name}"]))
         assert watchdog["VmRSS"] < WATCHDOG_MB * 1024, f"the watchdog of {name} takes {watchdog['VmRSS'] / 1024:.1f} MB"

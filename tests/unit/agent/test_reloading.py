@@ -84,7 +84,7 @@ async def test_an_agent_begins_anew_where_nobody_notices(file: Path, before: str
 async def test_a_disk_that_hangs_is_given_up(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reloading, "READ_S", 0.05)
     running, reader, ended = load(file, {}), FileReader(file, {}, "pg1"), threading.Event()
-    monkeypatch.setattr(reloading, "load", lambda *_: ended.wait(10))
+    monkeypatch.setattr(reloading, "load", lambda *_, **__: ended.wait(10))
     with pytest.raises(ConfigurationError, match=f"{os.fspath(file)}: was not read within 0.05 s"):
         await reader.read(running)
     ended.set()

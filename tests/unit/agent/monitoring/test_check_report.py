@@ -2,7 +2,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from agent.monitoring.check_report import MAX_FACTS, MAX_TEXT, check_report
+from agent.monitoring.check_report import check_report
+from agent.monitoring.facts import MAX_FACTS, MAX_TEXT
 from agent.monitoring.rise_fall import RiseFall
 from agent.monitoring.scheduler import CheckState, RunStatus, ScheduledCheck
 from checks.base import Facts, Level, Result, Status

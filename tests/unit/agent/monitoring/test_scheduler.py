@@ -107,7 +107,7 @@ async def test_a_hung_check_holds_up_nobody_and_is_never_run_twice_at_once() -> 
 
 
 async def test_a_check_that_ignores_its_cancellation_is_left_alone_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.monitoring.scheduler.CANCEL_GRACE_S", 0.01)
+    monkeypatch.setattr("agent.monitoring.probing.CANCEL_GRACE_S", 0.01)
     released = asyncio.Event()
 
     async def ignore() -> Result:

@@ -1,0 +1,93 @@
+"""Runs one check in the current process and enforces its timeout. Used by the scheduler and by the check worker."""
+
+from __future__ import annotations
+
+import asyncio
+import traceback
+from dataclasses import dataclass, replace
+
+from checks.base import AnyCheck, Result, RunLog, Status
+
+DEADLINE_GRACE_S = 0.25
+"""Time after the timeout in which a probe can still report the timeout itself."""
+CANCEL_GRACE_S = 0.5
+MAX_TRACEBACK = 2000
+
+
+@dataclass(frozen=True, slots=True)
+class Bug:
+    """An unexpected exception in a check. `origin` is its type and source line, which identify repetitions."""
+
+    origin: str
+    traceback: str
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The result of one run."""
+
+    result: Result
+    bug: Bug | None = None
+    timed_out: bool = False
+    out_of_memory: bool = False
+
+
+class Prober:
+    """Runs one check. After a probe ignores its cancellation, no other starts until that probe has ended."""
+
+    def __init__(self, check: AnyCheck, grace_s: float = DEADLINE_GRACE_S) -> None:
+        self._grace_s = grace_s
+        self.check = check
+        self.abandoned = 0
+        self._stuck: asyncio.Task[Result] | None = None
+
+    async def run(self, timeout_s: float) -> Outcome:
+        if self._stuck is not None:
+            return Outcome(Result(Status.UNKNOWN, "not asked: an earlier run ignores its end"))
+        run_log = RunLog()
+        probe = asyncio.create_task(self._probe(timeout_s, run_log), name=f"probe {self.check.kind}")
+        try:
+            await asyncio.wait({probe}, timeout=timeout_s + self._grace_s)
+            if not probe.done():
+                probe.cancel()
+                await asyncio.wait({probe}, timeout=CANCEL_GRACE_S)
+        finally:
+            if not probe.done():
+                probe.cancel()
+                self._stuck = probe
+                self.abandoned += 1
+                probe.add_done_callback(self._forget)
+        if not probe.done() or probe.cancelled():
+            result = Result(Status.UNHEALTHY, f"no answer within {timeout_s:g} s", timeout_s, log=tuple(run_log.lines))
+            return Outcome(result, timed_out=True)
+        if (error := probe.exception()) is not None:
+            return failed(error, tuple(run_log.lines))
+        result = probe.result() if probe.result().log else replace(probe.result(), log=tuple(run_log.lines))
+        return Outcome(result) if run_log.error is None else replace(failed(run_log.error), result=result)
+
+    def cancel(self) -> None:
+        """Cancel an abandoned probe again."""
+        if self._stuck is not None:
+            self._stuck.cancel()
+
+    async def _probe(self, timeout_s: float, run_log: RunLog) -> Result:
+        result: object = await self.check.probe(timeout_s, run_log)
+        if not isinstance(result, Result):
+            raise TypeError(f"probe returned {type(result).__name__}, expected Result")
+        return result
+
+    def _forget(self, probe: asyncio.Task[Result]) -> None:
+        self._stuck = None
+        if not probe.cancelled():
+            probe.exception()
+
+
+def failed(error: BaseException, log: tuple[str, ...] = ()) -> Outcome:
+    """The outcome of a run that raised `error`. The status message omits the exception's text, which can contain a secret."""
+    result = Result(Status.UNKNOWN, f"the check itself failed: {type(error).__name__}", log=log)
+    if isinstance(error, MemoryError):  # formatting a traceback needs memory
+        return Outcome(result, out_of_memory=True)
+    lines = [f"{frame.f_code.co_filename}:{line}" for frame, line in traceback.walk_tb(error.__traceback__)]
+    origin = " ".join((type(error).__name__, *lines[-1:]))
+    text = "".join(part[: MAX_TRACEBACK // 4] for part in traceback.format_exception(error))
+    return Outcome(result, Bug(origin, text[-MAX_TRACEBACK:]))

@@ -1,0 +1,191 @@
+"""The check worker: runs checks when the agent requests it. Schedules and verdicts stay in the agent, so a restart loses neither.
+
+Keep the imports of this module small. They count towards the memory of every worker.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import faulthandler
+import json
+import os
+import pickle
+import socket
+import sys
+import traceback
+from collections.abc import Coroutine
+from dataclasses import dataclass, replace
+from typing import Any, NoReturn
+
+from agent.monitoring.probing import Outcome, Prober, failed
+from agent.monitoring.worker.activity import ExitReason
+from agent.monitoring.worker.confinement import DUMP_STACKS, confine
+from agent.monitoring.worker.protocol import LENGTH, Drop, Reply, Run, encode_reply, reply_of
+from agent.monitoring.worker.tracking import OWNER, Tracker, Usage
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.errors import ConfigurationError
+from checks.base import Result, Status
+
+TICK_S = 0.05
+"""While a check runs, a timer shows the agent that the event loop is alive and measures how late the loop is."""
+SPINNING_S = 0.5
+"""A plugin that uses less CPU time than this is not considered to be spinning."""
+CLOSE_S = 0.5
+
+
+def main(arguments: list[str]) -> NoReturn:
+    """`check-worker AGENT_PID run SOCKET_FD ACTIVITY_FD`, or `check-worker AGENT_PID validate OUTPUT_FD`."""
+    confine(int(arguments[0]))
+    descriptors = [int(number) for number in arguments[2:]]
+    for descriptor in descriptors:
+        os.set_inheritable(descriptor, False)  # noqa: FBT003 - positional only
+    try:
+        if arguments[1] == "validate":
+            _validate(*descriptors)
+        else:
+            _serve(*descriptors)
+    except BaseException:  # noqa: BLE001 - includes sys.exit() in a plugin
+        traceback.print_exc()
+        os._exit(1)  # a normal exit would run other checks' code and wait for their threads
+    os._exit(0)
+
+
+def _validate(output: int) -> None:
+    """Load a configuration file with its plugins, and write the list of its problems."""
+    from agent.configuration.loader import load  # noqa: PLC0415 - a running worker does not need it
+
+    problems: tuple[str, ...] = ()
+    try:
+        load(*pickle.load(sys.stdin.buffer))  # noqa: S301 - from the agent
+    except ConfigurationError as error:
+        problems = error.problems
+    with open(output, "w", encoding="ascii") as file:
+        json.dump(problems[:50], file)
+
+
+def _serve(channel: int, activity: int) -> None:
+    faulthandler.enable(activity)
+    faulthandler.register(DUMP_STACKS, activity)
+    sys.setswitchinterval(0.001)
+    loop = asyncio.new_event_loop()
+    asyncio.set_event_loop(loop)
+    tracker = Tracker(activity, SystemClock())
+    tracker.install(loop)
+    loop.run_until_complete(_Worker(tracker).serve(socket.socket(fileno=channel)))
+
+
+@dataclass(slots=True)
+class _Entry:
+    factory: bytes
+    usage: Usage
+    prober: Prober | None = None
+    run: asyncio.Task[None] | None = None
+    threads_seen: tuple[float, float] | None = None
+    """The time of the last run's end, and the CPU time of the check's threads by then."""
+
+
+class _Worker:
+    def __init__(self, tracker: Tracker) -> None:
+        self._tracker = tracker
+        self._entries: dict[int, _Entry] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._tick_due_s: float | None = None
+        self._lag_s = 0.0
+
+    async def serve(self, channel: socket.socket) -> None:
+        """Handle requests until the agent closes the connection."""
+        reader, writer = await asyncio.open_unix_connection(sock=channel)
+        while True:
+            try:
+                (length,) = LENGTH.unpack(await reader.readexactly(LENGTH.size))
+                request: Run | Drop = pickle.loads(await reader.readexactly(length))  # noqa: S301 - from the agent
+            except (asyncio.IncompleteReadError, ConnectionError):
+                break
+            if isinstance(request, Drop):
+                self._drop(request.check_id)
+                continue
+            if request.factory is not None:
+                self._entries[request.check_id] = _Entry(request.factory, Usage(request.check_id, request.is_plugin))
+            entry = self._entries[request.check_id]
+            entry.run = self._start(entry, self._answer(entry, request.timeout_s, writer))
+            if self._tick_due_s is None:
+                self._tick()
+        for check_id in tuple(self._entries):
+            self._drop(check_id)
+        if self._tasks:
+            await asyncio.wait(self._tasks, timeout=CLOSE_S)
+
+    def _start(self, entry: _Entry, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        context = contextvars.copy_context()
+        context.run(OWNER.set, entry.usage)
+        task = asyncio.create_task(work, context=context)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def _drop(self, check_id: int) -> None:
+        entry = self._entries.pop(check_id)
+        if entry.run is not None:
+            entry.run.cancel()
+        if entry.prober is not None:
+            entry.prober.cancel()
+            self._start(entry, _close(entry.prober))
+
+    def _tick(self) -> None:
+        now_s = self._tracker.now_s()
+        if self._tick_due_s is not None:
+            late_s = now_s - self._tick_due_s
+            self._lag_s += late_s if late_s > TICK_S / 2 else 0.0
+            self._tracker.enforce_memory_limit()
+        self._tick_due_s = now_s + TICK_S if self._tasks else None
+        if self._tasks:
+            asyncio.get_running_loop().call_later(TICK_S, self._tick)
+
+    def _total_lag_s(self) -> float:
+        """How late the event loop has been in total, including a tick that is overdue now."""
+        overdue_s = 0.0 if self._tick_due_s is None else self._tracker.now_s() - self._tick_due_s
+        return self._lag_s + max(0.0, overdue_s)
+
+    async def _answer(self, entry: _Entry, timeout_s: float, writer: asyncio.StreamWriter) -> None:
+        try:
+            reply = await self._run(entry, timeout_s)
+        except MemoryError:
+            self._tracker.out_of_memory()
+        except ConfigurationError as error:
+            invalid = Result(Status.UNKNOWN, f"invalid configuration: {'; '.join(error.problems)}")
+            reply = reply_of(entry.usage.check_id, Outcome(invalid), "")
+        except Exception as error:  # noqa: BLE001 - from a plugin's constructor or facts
+            reply = reply_of(entry.usage.check_id, failed(error), "")
+        writer.write(encode_reply(reply))
+
+    async def _run(self, entry: _Entry, timeout_s: float) -> Reply:
+        usage = entry.usage
+        if entry.prober is None:
+            with self._tracker.loading():
+                entry.prober = Prober(pickle.loads(entry.factory)())  # noqa: S301 - from the agent
+            await asyncio.sleep(0)  # other new checks load before this one's timeout starts
+        began_s, lag_s, busy_s = self._tracker.now_s(), self._total_lag_s(), usage.busy_s
+        outcome = await entry.prober.run(timeout_s)
+        elapsed_s, lag_s, busy_s = self._tracker.now_s() - began_s, self._total_lag_s() - lag_s, usage.busy_s - busy_s
+        if outcome.out_of_memory:
+            self._tracker.out_of_memory()
+        if (outcome.timed_out and busy_s > max(SPINNING_S, timeout_s / 2)) or self._threads_spin(entry, began_s, outcome):
+            self._tracker.terminate(ExitReason.SPINNING, usage)
+        reply = reply_of(usage.check_id, outcome, entry.prober.check.part)
+        return replace(reply, was_delayed=lag_s - busy_s > max(TICK_S / 2, elapsed_s / 10), delays_others=usage.is_slow)
+
+    def _threads_spin(self, entry: _Entry, began_s: float, outcome: Outcome) -> bool:
+        """Whether threads that outlive this run have used a quarter of a core since the previous run."""
+        since_s, before_s = entry.threads_seen or (began_s, 0.0)
+        now_s, cpu_s = entry.threads_seen = self._tracker.now_s(), entry.usage.thread_cpu_s()
+        outlive_the_run = outcome.timed_out or before_s > 0  # otherwise it can be a thread that has just delivered its result
+        return outlive_the_run and cpu_s - before_s > max(SPINNING_S, (now_s - since_s) / 4)
+
+
+async def _close(prober: Prober) -> None:
+    try:
+        async with asyncio.timeout(CLOSE_S):
+            await prober.check.close()
+    except Exception as error:  # noqa: BLE001 - the agent logs the worker's output
+        sys.stderr.write(f"closing a {prober.check.kind} check failed with {type(error).__name__}\n")

@@ -1,0 +1,281 @@
+"""Assigns checks to worker processes, restarts workers, and isolates the checks that make them fail.
+
+A check is blamed only if it was the one suspect when its worker failed, or if it had the worker to itself. Several suspects are isolated
+without blame, and the next failure shows which one it was. A run that another check interrupted is repeated and never reported.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import pickle
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass, field
+from functools import partial
+
+import structlog
+
+from agent.monitoring.probing import Outcome
+from agent.monitoring.worker.process import START_S, STOP_S, Failure, Limits, WorkerProcess
+from agent.monitoring.worker.protocol import Reply, Run
+from agent.toolkit.clock import Clock
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.threads import Worker
+from checks.base import AnyCheck, Level, Result, Status
+
+log = structlog.get_logger()
+
+SHARED = "shared"
+SHARED_LIMITS = Limits(blocked_s=1.0, loading_s=5.0)
+ISOLATED_LOADING_S = 30.0
+PARALLEL = 32
+"""Concurrent runs in one worker, not counting health checks."""
+MAX_ISOLATED = 4
+"""Concurrent processes for isolated checks, not counting health checks. If more checks are isolated, they take turns."""
+MAX_ATTEMPTS = 8
+"""How often a run is started before it reports that the worker keeps failing."""
+MAX_DELAYED = 2
+"""How often a failed run is repeated because the worker was held up."""
+MAX_RESTART_DELAY_S = 5.0
+MAX_RETRY_DELAY_S = 60.0
+STABLE_S = 120.0
+"""Backoff starts over after this time without a failure."""
+PROBATION_S = 600.0
+"""After this time without a failure, a check that was isolated for the first time returns to its shared worker."""
+
+
+@dataclass(slots=True)
+class _Backoff:
+    failures: int = 0
+    last: Instant | None = None
+
+    def record(self, now: Instant) -> None:
+        self.failures = 1 if self.last is None or observer_elapsed_s(self.last, now) > STABLE_S else self.failures + 1
+        self.last = now
+
+    def remaining_s(self, now: Instant, first_s: float, most_s: float) -> float:
+        if self.last is None:
+            return 0.0
+        return max(0.0, min(most_s, first_s * 2.0 ** min(self.failures - 1, 16)) - observer_elapsed_s(self.last, now))
+
+
+@dataclass(eq=False, slots=True)
+class WorkerCheck:
+    """The agent's handle of a check that runs in a worker."""
+
+    pool: WorkerPool
+    name: str
+    kind: str
+    level: Level
+    options: object
+    """Compared on reload."""
+    factory: Callable[[], AnyCheck]
+    """Constructs the check in the worker; must be picklable."""
+    part: str = ""
+    is_plugin: bool = False
+    is_health: bool = False
+    """A group's failover depends on it, so it never queues behind other checks."""
+    worker: str = SHARED
+    """The worker that runs it unless it is isolated."""
+
+    async def run(self, timeout_s: float) -> Outcome:
+        return await self.pool.run(self, timeout_s)
+
+    async def close(self) -> None:
+        self.pool.release(self)
+
+
+@dataclass(eq=False, slots=True)
+class _Member:
+    """What the pool knows about a check."""
+
+    check: WorkerCheck
+    request: Run
+    slot: _Slot | None = None
+    isolated_since: Instant | None = None
+    isolations: int = 0
+    fault: str = ""
+    is_fault_reported: bool = True
+    backoff: _Backoff = field(default_factory=_Backoff)
+
+
+@dataclass(eq=False, slots=True)
+class _Slot:
+    """A worker across its restarts."""
+
+    name: str
+    owner: _Member | None
+    """The isolated check that has this worker to itself."""
+    members: dict[int, _Member] = field(default_factory=dict)
+    process: WorkerProcess | None = None
+    runs: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(PARALLEL))
+    backoff: _Backoff = field(default_factory=_Backoff)
+    last_failure: str = "was restarted"
+
+    @property
+    def takes_turns(self) -> bool:
+        return self.owner is not None and not self.owner.check.is_health
+
+
+class WorkerPool:
+    """The workers of one agent. A worker starts with the first run that needs it, and stops when its last check is released."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._spawner = Worker("quorate-spawn")  # must outlive the workers: their parent-death signal is tied to this thread
+        self._ids = itertools.count(1)
+        self._members: dict[WorkerCheck, _Member] = {}
+        self._slots: dict[str, _Slot] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._turns = asyncio.Semaphore(MAX_ISOLATED)
+        self._failures_by_plugin: Counter[str] = Counter()
+
+    async def run(self, check: WorkerCheck, timeout_s: float) -> Outcome:
+        """Run a check once. The caller must not run the same check twice at a time."""
+        member = self._members.get(check)
+        if member is None:
+            member = self._members[check] = _Member(check, Run(next(self._ids), timeout_s, check.is_plugin, pickle.dumps(check.factory)))
+        delayed, reason = 0, ""
+        for _ in range(MAX_ATTEMPTS):
+            if not member.is_fault_reported or member.backoff.remaining_s(self._clock.now(), 1.0, MAX_RETRY_DELAY_S):
+                break
+            slot = self._assign(member)
+            reply = await self._attempt(slot, member)
+            if reply is None:
+                reason = slot.last_failure
+                continue
+            check.part = reply.part or check.part
+            if reply.delays_others and slot.owner is None:
+                self._isolate(member, "delays the other checks by blocking the event loop")
+            if reply.status is Status.HEALTHY or not reply.was_delayed or delayed == MAX_DELAYED:
+                return reply.outcome
+            delayed += 1
+        else:
+            if member.is_fault_reported:
+                return _unknown(f"the check was not run because its worker process {reason}; see the agent's log")
+        member.is_fault_reported = True
+        return _unknown(f"check {check.name} {member.fault}; it is isolated from the other checks and will be retried")
+
+    def release(self, check: WorkerCheck) -> None:
+        if (member := self._members.pop(check, None)) is not None:
+            self._leave(member)
+
+    async def close(self) -> None:
+        for check in tuple(self._members):
+            self.release(check)
+        if self._tasks:
+            await asyncio.wait(self._tasks, timeout=2 * STOP_S)
+        self._spawner.stop()
+
+    # ------------------------------------------------------------ placement
+
+    def _assign(self, member: _Member) -> _Slot:
+        check, since = member.check, member.isolated_since
+        if since is not None and member.isolations == 1 and observer_elapsed_s(since, self._clock.now()) > PROBATION_S:
+            member.isolated_since = None
+            log.info("check.isolation_ended", check=check.name)
+        if member.isolated_since is not None:
+            name = f"check {check.name} #{member.request.check_id}"
+        else:  # a plugin with many faulty checks must not interrupt the others once for each
+            name = f"type {check.kind}" if self._failures_by_plugin[check.kind] > 1 and not check.is_health else check.worker
+        if member.slot is None or member.slot.name != name:
+            self._leave(member)
+            if name not in self._slots:
+                self._slots[name] = _Slot(name, None if member.isolated_since is None else member)
+            member.slot = self._slots[name]
+            member.slot.members[member.request.check_id] = member
+        return member.slot
+
+    def _leave(self, member: _Member) -> None:
+        slot, member.slot = member.slot, None
+        if slot is None:
+            return
+        del slot.members[member.request.check_id]
+        if not slot.members:
+            del self._slots[slot.name]
+        if slot.process is not None:
+            slot.process.drop(member.request.check_id)
+            if not slot.members:
+                slot.process.stop()
+
+    def _isolate(self, member: _Member, reason: str, stacks: str = "") -> None:
+        if member.isolated_since is None:
+            member.isolations += 1
+        member.isolated_since = self._clock.now()
+        log.warning("check.isolated", check=member.check.name, reason=reason, **({"exception": stacks} if stacks else {}))
+
+    # ------------------------------------------------------------ processes
+
+    async def _attempt(self, slot: _Slot, member: _Member) -> Reply | None:
+        async with contextlib.nullcontext() if member.check.is_health else slot.runs:
+            if member.slot is not slot or not member.is_fault_reported:  # released or blamed while it queued
+                return None
+            if slot.process is None or slot.process.is_over:
+                slot.process = self._start(slot)
+            process = slot.process
+            try:
+                async with asyncio.timeout(member.request.timeout_s + 2 * (START_S + ISOLATED_LOADING_S)):
+                    return await process.run(member.request)
+            except TimeoutError:
+                slot.last_failure = "did not reply"
+                process.stop()
+                return None
+            finally:
+                if slot.takes_turns:
+                    self._make_room()
+
+    def _start(self, slot: _Slot) -> WorkerProcess:
+        limits = SHARED_LIMITS if slot.owner is None else Limits(slot.owner.request.timeout_s + SHARED_LIMITS.blocked_s, ISOLATED_LOADING_S)
+        process = WorkerProcess(slot.name, self._clock, self._spawner, limits, self._admission(slot), partial(self._failed, slot))
+        self._tasks.add(process.task)
+        process.task.add_done_callback(self._tasks.discard)
+        return process
+
+    @contextlib.asynccontextmanager
+    async def _admission(self, slot: _Slot) -> AsyncIterator[None]:
+        await asyncio.sleep(slot.backoff.remaining_s(self._clock.now(), 0.1, MAX_RESTART_DELAY_S))
+        if not slot.takes_turns:
+            yield
+            return
+        self._make_room()
+        async with self._turns:
+            yield
+
+    def _make_room(self) -> None:
+        """Stop idle workers of isolated checks while other isolated checks wait for their turn."""
+        wanted = [slot.process for slot in self._slots.values() if slot.takes_turns and slot.process and not slot.process.is_over]
+        for process in [process for process in wanted if process.is_idle][: max(0, len(wanted) - MAX_ISOLATED)]:
+            process.stop()
+
+    def _failed(self, slot: _Slot, failure: Failure) -> None:
+        now, slot.last_failure = self._clock.now(), failure.reason
+        suspects = [slot.members[check_id] for check_id in sorted(failure.suspects) if check_id in slot.members]
+        log.warning("check_worker.failed", worker=slot.name, reason=failure.reason, suspects=[each.check.name for each in suspects])
+        if slot.owner is not None:
+            self._blame(slot.owner, failure)
+            return
+        if not suspects:
+            slot.backoff.record(now)
+            if slot.backoff.failures > 2 and not failure.reason.startswith("could not be started"):
+                suspects = [each for each in slot.members.values() if each.check.is_plugin]  # native threads and signals leave no trace
+        is_proven = len(failure.suspects) == len(suspects) == 1 and failure.suspects == {suspects[0].request.check_id}
+        for member in suspects:
+            if member.check.is_plugin:
+                self._failures_by_plugin[member.check.kind] += 1
+            if is_proven and failure.problem and not failure.was_loading:  # loading gets more time in isolation
+                self._blame(member, failure)
+            else:
+                self._isolate(member, f"it may be the reason why the worker process {failure.reason}")
+
+    def _blame(self, member: _Member, failure: Failure) -> None:
+        fault = failure.problem or f"failed because its worker process {failure.reason}"
+        fault += " while it was being loaded" if failure.was_loading else ""
+        self._isolate(member, fault, failure.stacks if fault != member.fault else "")
+        member.fault, member.is_fault_reported = fault, False
+        member.backoff.record(self._clock.now())
+
+
+def _unknown(sentence: str) -> Outcome:
+    return Outcome(Result(Status.UNKNOWN, sentence))

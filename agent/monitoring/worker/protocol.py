@@ -1,0 +1,164 @@
+"""Messages between the agent and a check worker.
+
+Requests are pickled, because the worker trusts the agent. Replies are lines of JSON with a size limit, which the agent validates.
+"""
+
+from __future__ import annotations
+
+import math
+import pickle
+import struct
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from functools import cache
+from itertools import islice
+from typing import Any
+
+from pydantic import TypeAdapter
+
+from agent.monitoring.facts import MAX_TEXT, FlatFacts, flatten
+from agent.monitoring.probing import Bug, Outcome
+from checks.base import Facts, Result, Status
+
+MAX_REPLY_BYTES = 128 << 10
+MAX_SENTENCE = 2000
+MAX_LOG_LINES = 50
+MAX_PARTS = 200
+LENGTH = struct.Struct("!I")
+"""Precedes each request."""
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """Run a check once. `factory` is a pickled callable that constructs it, and is sent with the first run only."""
+
+    check_id: int
+    timeout_s: float
+    is_plugin: bool
+    factory: bytes | None
+
+
+@dataclass(frozen=True, slots=True)
+class Drop:
+    """Cancel and close a check."""
+
+    check_id: int
+
+
+def encode_request(request: Run | Drop) -> bytes:
+    body = pickle.dumps(request)
+    return LENGTH.pack(len(body)) + body
+
+
+@dataclass(frozen=True, slots=True)
+class Pool:
+    """The fields of a node pool that agent.monitoring.cloudspaces reads."""
+
+    name: str
+    ready: int | None
+    wanted: int | None
+    min: int | None
+    max: str | None
+    server_class: str | None
+    bid_usd_per_hour: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class FlatCloudspace(FlatFacts):
+    """Flattened facts that also satisfy the `Cloudspace` protocol."""
+
+    name: str
+    region: str
+    pools: tuple[Pool, ...]
+    available_nodes: int | None
+    access_ends_wall_s: float | None
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """The outcome of a `Run`."""
+
+    check_id: int
+    status: Status
+    sentence: str
+    latency_s: float = 0.0
+    log: tuple[str, ...] = ()
+    facts: FlatFacts | None = None
+    cloudspace: FlatCloudspace | None = None
+    """Replaces `facts` if they describe a cloudspace."""
+    bug: Bug | None = None
+    part: str = ""
+    """`Check.part`, which the agent cannot look up for a plugin."""
+    was_delayed: bool = field(default=False, kw_only=True)
+    """Something else held up the worker during this run, so a bad result may not be the target's fault."""
+    delays_others: bool = field(default=False, kw_only=True)
+    """This check held up the worker."""
+
+    @property
+    def outcome(self) -> Outcome:
+        return Outcome(Result(self.status, self.sentence, self.latency_s, self.cloudspace or self.facts, self.log), self.bug)
+
+
+@cache
+def _adapter() -> TypeAdapter[Reply]:
+    return TypeAdapter(Reply)
+
+
+def decode_reply(line: bytes) -> Reply:
+    """Raises ValueError if the line is not a valid reply."""
+    return _adapter().validate_json(line)
+
+
+def encode_reply(reply: Reply) -> bytes:
+    """One line of at most MAX_REPLY_BYTES. The run's log and facts are omitted if they do not fit."""
+    line = _adapter().dump_json(reply)
+    if len(line) >= MAX_REPLY_BYTES:
+        note = f"The log and facts of this run exceed {MAX_REPLY_BYTES >> 10} KiB and were omitted"
+        line = _adapter().dump_json(replace(reply, log=(note,), facts=None, cloudspace=None))
+    return line + b"\n"
+
+
+def reply_of(check_id: int, outcome: Outcome, part: str) -> Reply:
+    """Convert an outcome to bounded plain values. Calls the properties of a plugin's facts, and raises what they raise."""
+    result, bug = outcome.result, outcome.bug
+    facts = None if result.facts is None else _flat_facts(result.facts)
+    return Reply(
+        check_id,
+        Status(result.status),
+        _text(result.sentence, MAX_SENTENCE),
+        _number(result.latency_s) or 0.0,
+        tuple(_text(line) for line in islice(result.log, MAX_LOG_LINES)),
+        None if isinstance(facts, FlatCloudspace) else facts,
+        facts if isinstance(facts, FlatCloudspace) else None,
+        None if bug is None else Bug(_text(bug.origin), _text(bug.traceback, MAX_SENTENCE)),
+        _text(part),
+    )
+
+
+def _flat_facts(facts: Facts) -> FlatFacts:
+    values = flatten(facts)
+    parts: Mapping[str, Status] = {_text(name): Status(status) for name, status in islice(facts.parts.items(), MAX_PARTS)}
+    if not all(hasattr(facts, name) for name in ("pools", "name", "region")):
+        return FlatFacts(values, parts)
+    cloudspace: Any = facts
+    pools = tuple(_pool(pool) for pool in islice(cloudspace.pools, MAX_PARTS))
+    available, ends_wall_s = _count(getattr(facts, "available_nodes", None)), _number(getattr(facts, "access_ends_wall_s", None))
+    return FlatCloudspace(values, parts, _text(cloudspace.name), _text(cloudspace.region), pools, available, ends_wall_s)
+
+
+def _pool(pool: Any) -> Pool:
+    ready, wanted, least = (_count(getattr(pool, name, None)) for name in ("ready", "wanted", "min"))
+    terms = (getattr(pool, name, None) for name in ("max", "server_class", "bid_usd_per_hour"))
+    return Pool(_text(pool.name), ready, wanted, least, *(None if term is None else _text(term) for term in terms))
+
+
+def _text(value: object, most: int = MAX_TEXT) -> str:
+    return str(value)[:most].encode("utf-8", "replace").decode()
+
+
+def _number(value: float | None) -> float | None:
+    return float(value) if value is not None and math.isfinite(value) else None
+
+
+def _count(value: int | None) -> int | None:
+    return None if value is None else int(value)

@@ -1,0 +1,55 @@
+"""Validates a configuration file, including the options of plugins, without importing a plugin into the agent."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import pickle
+import signal
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+
+from agent.monitoring.worker.confinement import child_command, child_environment
+from agent.monitoring.worker.process import describe_exit
+from agent.monitoring.worker.protocol import MAX_REPLY_BYTES
+from agent.toolkit.errors import ConfigurationError
+
+VALIDATE_S = 40.0
+
+
+def validate_in_child(path: Path, environment: Mapping[str, str]) -> None:
+    """Raises ConfigurationError if the file is invalid, or if a plugin hangs or crashes. Blocks, so call it in a thread."""
+    try:
+        problems = _problems(path, environment)
+    except subprocess.TimeoutExpired:
+        problems = [f"{path}: a check plugin did not load within {VALIDATE_S:g} s; fix the plugin or remove its checks"]
+    except OSError as error:
+        problems = [f"{path}: the process that validates check plugins could not be started ({error.strerror})"]
+    if problems:
+        raise ConfigurationError(tuple(problems))
+
+
+def _problems(path: Path, environment: Mapping[str, str]) -> list[str]:
+    with os.fdopen(os.memfd_create("quorate-validation"), "rb") as output:
+        process = subprocess.Popen(
+            child_command("validate", str(output.fileno())),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            pass_fds=(output.fileno(),),
+            env=child_environment(),
+            start_new_session=True,
+        )
+        try:
+            process.communicate(pickle.dumps((path, dict(environment))), VALIDATE_S)
+        except subprocess.TimeoutExpired:
+            os.killpg(process.pid, signal.SIGKILL)
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(1)
+            raise
+        try:
+            return [str(problem) for problem in json.loads(os.pread(output.fileno(), MAX_REPLY_BYTES, 0))]
+        except ValueError:
+            return [f"{path}: a check plugin crashed while loading ({describe_exit(process.returncode)}); fix it or remove its checks"]

@@ -1,0 +1,76 @@
+"""Measures the memory and CPU time of agents and their check workers: `python -m tests.bench.weight`.
+
+Three agents run a Postgres group on Consul. Each runs 50 checks every 5 s: equal numbers of postgres (deep), http and tcp checks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+import time
+
+import yaml
+
+from agent.demo import client
+from agent.demo.cluster import MEMBERS, Cluster
+from agent.toolkit.processes import cpu_time_s, stat_fields
+from tests.integration.test_weight import add_consul_and_checks, pss_mb, status_of, workers_of
+from tests.lab.servers.consul.consul import loopback_cluster
+from tests.plugins.left_out import require_part
+from tests.servers.postgres import find_bin_dir
+
+CHECKS = 50
+WARM_UP_S = 20
+MEASURE_S = 60
+
+
+def configure(cluster: Cluster, urls: tuple[str, ...]) -> None:
+    add_consul_and_checks(cluster, urls, 0)
+    tree = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
+    checks = {}
+    for name in MEMBERS:
+        http = {"type": "http", "url": f"{urls[0]}/v1/status/leader"}
+        kinds = (tree["checks"][f"{name}-alive"], http, {"type": "tcp", "address": urls[0].removeprefix("http://")})
+        checks |= {f"{name}-{number}": {**kinds[number % 3], "on": [name], "every": "5s"} for number in range(CHECKS)}
+    tree["checks"] = checks
+    for group in tree["groups"].values():
+        group.pop("lease", None)
+    cluster.config_file.write_text(yaml.safe_dump(tree), encoding="utf-8")
+
+
+async def measure(cluster: Cluster) -> None:
+    await client.wait_for_group(cluster.api, 120)
+    await asyncio.sleep(WARM_UP_S)
+    agents = {name: cluster.supervisor.programs[f"agent {name}"].pid or 0 for name in MEMBERS}
+    pids = {name: (pid, *workers_of(pid)) for name, pid in agents.items()}
+    before, began_s = {pid: cpu_time_s(stat_fields(pid)) for each in pids.values() for pid in each}, time.monotonic()
+    await asyncio.sleep(MEASURE_S)
+    figures = {
+        "PSS MB": pss_mb,
+        "RSS MB": lambda pid: status_of(pid)["VmRSS"] / 1024,
+        "CPU %": lambda pid: 100 * (cpu_time_s(stat_fields(pid)) - before[pid]) / (time.monotonic() - began_s),
+    }
+    for name, processes in pids.items():
+        for label, figure in figures.items():
+            values = [figure(pid) for pid in processes]
+            sys.stdout.write(f"{name} {label}: {' + '.join(f'{value:.1f}' for value in values)} = {sum(values):.1f}\n")
+    sys.stdout.write(f"agent + worker; load {os.getloadavg()[0]:.1f}\n")
+
+
+async def main() -> None:
+    postgres_bin = find_bin_dir()
+    assert postgres_bin is not None, "Postgres was not found; set PG_BIN"
+    with loopback_cluster(require_part("Consul"), servers=1) as consul:
+        cluster = Cluster(postgres_bin, lambda _: None)
+        try:
+            await cluster.prepare()
+            configure(cluster, consul.urls)
+            cluster.start()
+            await measure(cluster)
+        finally:
+            await cluster.take_down()
+
+
+if __name__ == "__main__":
+    asyncio.run(main())

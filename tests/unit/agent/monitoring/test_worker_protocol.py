@@ -1,0 +1,75 @@
+from __future__ import annotations
+
+import pickle
+from dataclasses import dataclass
+
+import pytest
+
+from agent.configuration.check_kinds import build_check
+from agent.configuration.loader import parse
+from agent.monitoring.catalogue import catalogue_of
+from agent.monitoring.cloudspaces import cloudspace_of, cloudspace_status
+from agent.monitoring.facts import flatten
+from agent.monitoring.probing import Outcome, Prober
+from agent.monitoring.worker.pool import WorkerCheck, WorkerPool
+from agent.monitoring.worker.protocol import MAX_REPLY_BYTES, MAX_SENTENCE, decode_reply, encode_reply, reply_of
+from agent.toolkit.clock import SystemClock
+from checks.base import CheckOptions, Facts, Level, Result, Status
+from checks.cloudspace.facts import CloudspaceFacts, Pool
+from checks.loading import known_kinds, load_kind
+from checks.network import Progress, TargetCheck
+from tests.unit.agent.configuration.conftest import BASE
+from tests.unit.agent.monitoring.test_cloudspaces import RUNNERS
+from tests.unit.agent.monitoring.test_cloudspaces_status import SCALED, facts
+
+
+@dataclass(frozen=True)
+class Anything(Facts):
+    value: object
+
+
+def transferred(result: Result) -> Result:
+    line = encode_reply(reply_of(1, Outcome(result), ""))
+    assert len(line) <= MAX_REPLY_BYTES
+    assert line.count(b"\n") == 1
+    return decode_reply(line).outcome.result
+
+
+@pytest.mark.parametrize("sent", [RUNNERS, facts(SCALED, Pool("fixed", wanted=3, ready=2), ends_wall_s=9.0), facts(cluster=None)])
+def test_the_agent_learns_the_same_about_a_cloudspace(sent: CloudspaceFacts) -> None:
+    received = transferred(Result(Status.HEALTHY, "ready", facts=sent)).facts
+    assert received is not None
+    assert (received.parts, flatten(received)) == (sent.parts, flatten(sent))
+    assert cloudspace_of(received, is_new=True) == cloudspace_of(sent, is_new=True)
+    assert cloudspace_status(received, received) == cloudspace_status(sent, sent)
+
+
+@pytest.mark.parametrize("value", [object(), "\udc80", b"\xff", {str(n): "\0" * 10_000 for n in range(100)}], ids=type)
+def test_any_result_arrives_with_its_status_and_within_the_size_limit(value: object) -> None:
+    received = transferred(Result(Status.DEGRADED, "\n\udc80" * 100_000, float("nan"), Anything(value), ("\0" * 10_000,) * 1000))
+    assert (received.status, received.sentence, received.latency_s) == (Status.DEGRADED, "\n?" * (MAX_SENTENCE // 2), 0.0)
+
+
+@pytest.mark.parametrize("kind", [kind for kind in known_kinds() if load_kind(kind).example])
+def test_every_built_in_type_reaches_the_worker_with_its_options(kind: str) -> None:
+    example = "".join(f"  {line}\n" for line in load_kind(kind).example.splitlines() if not line.lstrip().startswith(("on:", "requires:")))
+    configuration = parse(f"{BASE}checks:\n{example}", "quorate.yaml", {})
+    catalogue = catalogue_of(configuration, "pg1", pool=WorkerPool(SystemClock()))
+    assert catalogue
+    for scheduled in catalogue:
+        assert isinstance(scheduled.check, WorkerCheck)
+        built, expected = pickle.loads(pickle.dumps(scheduled.check.factory))(), build_check(configuration.checks[scheduled.name])  # noqa: S301
+        assert (type(built), built.level, built.options) == (type(expected), expected.level, expected.options)
+
+
+async def test_an_exception_that_a_built_in_check_catches_keeps_its_traceback() -> None:
+    class Buggy(TargetCheck[CheckOptions]):
+        kind = "buggy"
+
+        async def _ask(self, progress: Progress) -> Result:
+            raise KeyError(progress.step)
+
+    outcome = await Prober(Buggy(Level.LIVENESS, CheckOptions(), "db")).run(20)
+    assert (outcome.result.status, outcome.result.sentence) == (Status.UNKNOWN, "the check of db itself failed: KeyError")
+    assert outcome.bug is not None
+    assert outcome.bug.traceback.endswith("in _ask\n    raise KeyError(progress.step)\nKeyError: 'start'\n")

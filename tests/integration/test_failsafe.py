@@ -27,13 +27,13 @@ from agent.group.fences.watchdog_client import Armed
 from agent.group.promise_desk import PromiseGiver
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError
-from agent.toolkit.instant import has_passed, remaining_s
+from agent.toolkit.instant import Instant, has_passed, remaining_s
 from agent.web.access import Access
 from agent.web.peers import PeerEdge
 from agent.web.server import Serving, make_app, serve
 from tests.polling import eventually_async, holds_async
 from tests.unit.agent.looped import Looped, looped
-from tests.unit.agent.stage import NODE, SPEC, Stage, staged
+from tests.unit.agent.stage import NODE, SPEC, ShiftedClock, Stage, staged
 from tests.unit.agent.web.face import Face
 
 KEYS = PeerKeys((b"k" * 32,))
@@ -41,6 +41,16 @@ TTL_S = 2.0
 GROUP = replace(SPEC, members={NODE: SPEC.members[NODE]}, witnesses=("edge1", "edge2"), terms=Terms(TTL_S, 0.3), renew_s=0.2, failsafe=True)
 """It forms itself; two promises are needed, and the holder's own is one."""
 GONE = CoordinationError("nobody is there")
+
+
+class RunningClock(ShiftedClock):
+    """Follows the machine's clock: these tests run whole control loops against each other over real HTTP."""
+
+    def now(self) -> Instant:
+        return self._clock.now()
+
+    def wall_s(self) -> float:
+        return self._clock.wall_s()
 
 
 @dataclass
@@ -77,7 +87,7 @@ class Cluster:
 
 
 async def voter(stack: AsyncExitStack, name: str) -> Voter:
-    stage = await stack.enter_async_context(staged(GROUP))
+    stage = await stack.enter_async_context(staged(GROUP, clock=RunningClock()))
     stage.knowledge.node = name
     desk = PromiseGiver(stage.knowledge, stage.tools.remembered, stage.clock)
     app = make_app(Face(), Metrics(), Access(None), PeerEdge(PeerVerifier(name, KEYS, stage.clock), {GROUP.name: desk}))
@@ -90,7 +100,7 @@ async def voter(stack: AsyncExitStack, name: str) -> Voter:
 async def cluster() -> AsyncIterator[Cluster]:
     """Not started yet."""
     async with AsyncExitStack() as stack:
-        group = await stack.enter_async_context(looped(GROUP))
+        group = await stack.enter_async_context(looped(GROUP, clock=RunningClock()))
         made = Cluster(group)
         for name in GROUP.witnesses:
             made.voters[name] = await voter(stack, name)

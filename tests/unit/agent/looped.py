@@ -17,7 +17,7 @@ from agent.decision.view import View
 from agent.group.loop import GroupLoop, Reports
 from agent.toolkit.instant import Instant
 from tests.polling import eventually_async
-from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, Stage, staged
+from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, ShiftedClock, Stage, staged
 
 KEY = lease_key(SPEC.name)
 
@@ -61,9 +61,9 @@ class Looped:
 
 
 @asynccontextmanager
-async def looped(spec: GroupSpec = SPEC, *, member: bool = True) -> AsyncIterator[Looped]:
+async def looped(spec: GroupSpec = SPEC, *, member: bool = True, clock: ShiftedClock | None = None) -> AsyncIterator[Looped]:
     """Built, not started; stopped afterwards in any case. It has no session yet."""
-    async with staged(spec) as stage:
+    async with staged(spec, clock=clock) as stage:
         stage.knowledge.session = None
         if not member:
             stage.tools.service = stage.tools.watchdog = None

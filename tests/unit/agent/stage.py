@@ -367,16 +367,15 @@ def swift_folder() -> Iterator[Path]:
 
 
 @asynccontextmanager
-async def staged(spec: GroupSpec = SPEC, *, fenced: bool = True) -> AsyncIterator[Stage]:
+async def staged(spec: GroupSpec = SPEC, *, fenced: bool = True, clock: ShiftedClock | None = None) -> AsyncIterator[Stage]:
     """The hands of pg1 with an open session. `fenced`: a watchdog has to stand."""
     with swift_folder() as folder:
-        async with _staged(folder, spec, fenced=fenced) as stage:
+        async with _staged(folder, spec, clock or ShiftedClock(), fenced=fenced) as stage:
             yield stage
 
 
 @asynccontextmanager
-async def _staged(folder: Path, spec: GroupSpec, *, fenced: bool) -> AsyncIterator[Stage]:
-    clock = ShiftedClock()
+async def _staged(folder: Path, spec: GroupSpec, clock: ShiftedClock, *, fenced: bool) -> AsyncIterator[Stage]:
     spec = spec if fenced else replace(spec, required_fences=frozenset[FenceLayer]())
     wires = Wires(await LocalCoordinator.open(folder / "store.db", clock))
     state = StateFolder.open(folder / NODE, WRITER)

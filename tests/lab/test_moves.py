@@ -10,7 +10,7 @@ import pytest
 from tests.install import needs
 from tests.lab.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.debian.manual import script_of
-from tests.plugins.left_out import left_out
+from tests.plugins.left_out import left_out, require_part
 
 pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
 
@@ -22,6 +22,7 @@ REDIS = "timeout 5 redis-cli --no-auth-warning -a secret -h 192.0.2.100"
 
 @pytest.fixture(scope="module")
 def tree() -> Path:
+    require_part("Debian tree")
     if (missing := needs.prepare_part(needs.TREE_WITH_OTHERS, print)) is not None:
         left_out(f"{missing.part.left_out}: {missing.cause}", missing.part.how)
     return needs.OTHERS_TREE

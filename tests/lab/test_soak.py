@@ -14,7 +14,7 @@ from tests.lab.fences import in_words as fences_in_words
 from tests.lab.lab import what_is_missing
 from tests.lab.measures import Acknowledged, Samples, Span, gaps_s, new_primary_after_s, rank, read_samples
 from tests.lab.soak import Report, in_words
-from tests.plugins.left_out import left_out
+from tests.plugins.left_out import left_out, require_part
 
 ROOT = Path(__file__).resolve().parents[2]
 S = 1_000_000_000
@@ -97,6 +97,7 @@ print(json.dumps(asdict(report)))
 def test_a_find_ends_the_soak_and_keeps_everything(tmp_path: Path) -> None:
     """An acknowledged row is said to be gone from the second round on."""
 
+    require_part("Consul")
     if (missing := what_is_missing()) is not None:
         left_out(*missing)
     done = subprocess.run([sys.executable, "-c", FINDS, str(tmp_path)], check=False, capture_output=True, text=True, cwd=ROOT)

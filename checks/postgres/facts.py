@@ -110,7 +110,7 @@ class PostgresFacts(Facts):
     """Primary: whether a process of it waits for the WAL to be written to disk, as far as this role may see."""
     activity: ActivityFacts | None = None
     waiting_commit: str | None = None
-    """Primary: identifies the oldest transaction whose commit waits for a synchronous standby; None if there is none."""
+    """Primary: when the oldest statement began whose commit waits for a synchronous standby; None if there is none."""
     is_read_only_for_all: bool = False
     """default_transaction_read_only is on for the whole server, not only for this role or database."""
 
@@ -175,10 +175,8 @@ SELECT json_build_object(
   'default_read_only', current_setting('default_transaction_read_only') = 'on',
   'is_replay_paused', CASE WHEN server.in_recovery THEN pg_is_wal_replay_paused() ELSE false END,
   'replays_late', server.in_recovery AND current_setting('recovery_min_apply_delay') <> '0',
-  'awaits_wal', NOT server.in_recovery AND EXISTS (
-    SELECT FROM pg_stat_get_activity(NULL) WHERE lower(wait_event) IN ('walwrite', 'walsync')),
-  'waiting_commit', CASE WHEN NOT server.in_recovery AND current_setting('synchronous_standby_names') <> '' THEN (
-    SELECT concat(pid, ' ', query_start) FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep' ORDER BY query_start LIMIT 1) END,
+  'awaits_wal', coalesce(waits.for_wal, false),
+  'waiting_commit', waits.oldest_commit::text,
   'is_read_only_for_all', CASE WHEN current_setting('default_transaction_read_only') = 'on' THEN (
     SELECT source IN ('configuration file', 'command line', 'global') FROM pg_show_all_settings()
     WHERE name = 'default_transaction_read_only') ELSE false END,
@@ -188,6 +186,9 @@ FROM (SELECT pg_is_in_recovery() AS in_recovery OFFSET 0) AS server
 CROSS JOIN pg_control_system() AS system
 CROSS JOIN pg_control_checkpoint() AS checkpoint
 CROSS JOIN pg_control_recovery() AS recovery
+CROSS JOIN LATERAL (
+  SELECT bool_or(lower(wait_event) IN ('walwrite', 'walsync')), min(query_start) FILTER (WHERE wait_event = 'SyncRep')
+  FROM pg_stat_get_activity(NULL) WHERE NOT server.in_recovery) AS waits (for_wal, oldest_commit)
 LEFT JOIN pg_stat_wal_receiver AS receiver ON true
 """  # noqa: S608 (made of this file's constants only)
 

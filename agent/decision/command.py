@@ -53,6 +53,11 @@ class FormGroup(Command, resource=Resource.LEASE):
     record: LeaseRecord
     words: tuple[CountedVote, ...]
 
+    @property
+    def is_first(self) -> bool:
+        """False when the holder recreates a deleted key. `words` cannot tell: a lone member that adopts its primary has none."""
+        return self.epoch == 0
+
 
 @dataclass(frozen=True, slots=True)
 class RenewLease(Command, resource=Resource.LEASE):

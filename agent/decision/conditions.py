@@ -107,8 +107,10 @@ def commits_nothing(ctx: Context) -> bool:
 def must_ask(ctx: Context) -> bool:
     """The lease is this node's and alive, nothing commits, and a round is due. Not for a service that nobody can use for too long."""
     tenure = ctx.tenure
-    if tenure is None or not ctx.group.failsafe or not ctx.has_time or ctx.is_suspended or tenure.vacating or cannot_be_ended(ctx):
+    if tenure is None or not ctx.group.failsafe or not ctx.has_time or tenure.vacating or cannot_be_ended(ctx):
         return False
+    if ctx.is_suspended and ctx.is_disarmed:
+        return False  # in a pause, a deadline matters only while the watchdog is still armed
     due = tenure.asked is None or holder_elapsed_s(tenure.asked, ctx.now) >= ctx.group.renew_s
     return due and renewal_is_late(ctx) and not ctx.view.coordination.went_back and not safeguards.cannot_lead(ctx)
 
@@ -361,7 +363,7 @@ def is_its_operators(ctx: Context) -> bool:
 def may_unseal(ctx: Context) -> bool:
     """Once the watchdog's clock stands still: it would end what an operator starts."""
     leads = is_its_operators(ctx) and ctx.state is ServiceState.PRIMARY and ctx.view.service.sealed
-    return leads and (ctx.view.fences.suspended or not ctx.must_stand(FenceLayer.WATCHDOG)) and ctx.may_try(UnsealService)
+    return leads and ctx.is_disarmed and ctx.may_try(UnsealService)
 
 
 def must_stop_receiving(ctx: Context) -> bool:

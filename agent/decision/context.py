@@ -24,6 +24,7 @@ BACKOFF_S = 0.2
 """Pause after the first failure of a command; doubled by each further one."""
 BACKOFF_MAX_S = 10.0
 INTENT_TIMEOUT_S = 60.0
+"""An intent that could not be carried out ends after this time."""
 REPLAY_WAIT_S = 30.0
 """How long a switchover waits for a standby's replay backlog before it is refused."""
 
@@ -105,6 +106,11 @@ class Context:
     def is_suspended(self) -> bool:
         """The own lease is paused for certain: it expires for nobody, its holder included."""
         return self.tenure is not None and self.tenure.stays_paused
+
+    @property
+    def is_disarmed(self) -> bool:
+        """The watchdog is suspended for a pause, or the group has none."""
+        return self.view.fences.suspended or not self.must_stand(FenceLayer.WATCHDOG)
 
     @once
     def has_time(self) -> bool:

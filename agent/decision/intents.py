@@ -6,13 +6,10 @@ from agent.decision.candidate import has_replay_backlog, lacks_only_its_place
 from agent.decision.command import IntentOutcome
 from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
-from agent.decision.group import FenceLayer
 from agent.decision.safeguards import switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.words import size_text
-
-"""An intent that nobody could carry out ends after this time."""
 
 Ended = tuple[Intent, IntentOutcome, str]
 
@@ -35,8 +32,28 @@ def _judge(ctx: Context, intent: Intent) -> Ended | None:
     if ended is not None:
         return intent, *ended
     if observer_elapsed_s(intent.seen, ctx.now) >= INTENT_TIMEOUT_S:
-        return intent, IntentOutcome.EXPIRED, f"nothing came of it within {INTENT_TIMEOUT_S:.0f} s; ask again"
+        return _timed_out(ctx, intent)
     return None
+
+
+def _timed_out(ctx: Context, intent: Intent) -> Ended | None:
+    """Report the state that the group is really in. While a renewal that would change it may still commit, that is not known."""
+    assert ctx.record is not None
+    assert ctx.tenure is not None
+    paused = ctx.record.paused
+    if any(attempt.record.paused != paused for attempt in ctx.tenure.attempts):
+        return None
+    if intent.kind is IntentKind.SWITCHOVER:
+        state = f"{ctx.view.node} holds the lease, and its service is {ctx.state.value}"
+    elif not paused:
+        state = "The group is not paused"
+    elif intent.kind is IntentKind.RESUME:
+        state = "The group is still paused"
+    elif ctx.is_disarmed:
+        state = f"The group IS paused, but the primary on {ctx.view.node} would come up read-only after a restart"
+    else:
+        state = f"The group IS paused, but the watchdog on {ctx.view.node} is still armed, so do not stop that agent"
+    return intent, IntentOutcome.EXPIRED, f"Timed out after {INTENT_TIMEOUT_S:.0f} s. {state}. Check with quorate status"
 
 
 def _overtaken(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:
@@ -51,9 +68,11 @@ def _judge_pause(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | No
     assert ctx.record is not None
     if overtaken := _overtaken(ctx, intent):
         return overtaken
-    disarmed = ctx.view.fences.suspended or not ctx.must_stand(FenceLayer.WATCHDOG)
-    done = ctx.record.paused and disarmed and not may_unseal(ctx)
-    return (IntentOutcome.DONE, "paused: nobody takes over, nothing is started or stopped") if done else None
+    if not ctx.record.paused or not ctx.is_disarmed or may_unseal(ctx):
+        return None
+    if ctx.state is not ServiceState.PRIMARY:
+        return IntentOutcome.DONE, f"paused, but the service on {ctx.view.node} is {ctx.state.value}. It is not restarted until you resume"
+    return IntentOutcome.DONE, "paused: nobody takes over, nothing is started or stopped"
 
 
 def _judge_resume(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:

@@ -483,7 +483,8 @@ class GroupLoop:
             self._place = None
             return
         if armed is not None:
-            knowledge.fences = replace(knowledge.fences, armed_epoch=armed.epoch, armed_deadline=armed.deadline, suspended=armed.paused)
+            knowledge.fences = replace(knowledge.fences, armed_epoch=armed.epoch, armed_deadline=armed.deadline)
+        knowledge.fences = replace(knowledge.fences, suspended=armed is not None and armed.paused)
 
     async def _adopt_port(self) -> None:
         """Have the port's lease be what the watchdog holds: an earlier life's, or one that is new to a service which runs already."""
@@ -501,7 +502,7 @@ class GroupLoop:
         self._knowledge.fences = standing_now(self.tools)
 
     async def watchdog_came_back(self) -> None:
-        """A new watchdog answers: it holds nothing yet. What was armed in the old one is void."""
-        self._knowledge.fences = FenceView(frozenset())
+        """A new watchdog answers: it holds nothing yet. What was armed in the old one is void, but it recalls a pause."""
+        self._knowledge.fences = FenceView(frozenset(), suspended=self._knowledge.fences.suspended)
         await self._adopt_fences()
         self.wake()

@@ -17,6 +17,7 @@ from agent.simulation import (
     directed_heirs,
     directed_late,
     directed_lease,
+    directed_pauses,
     directed_promises,
     directed_restarts,
     run,
@@ -35,6 +36,7 @@ SCHEDULES: tuple[Directed, ...] = (
     *directed_restarts.SCHEDULES,
     *directed_heirs.SCHEDULES,
     *directed_beginnings.SCHEDULES,
+    *directed_pauses.SCHEDULES,
 )
 BY_NAME = {directed.name: directed for directed in SCHEDULES}
 

@@ -304,7 +304,8 @@ def state_disk_slow(world: World, host: Host, fault: FaultEvent) -> None:
 # ------------------------------------------------------------------ operators
 
 
-def _ask(world: World, kind: IntentKind, node: str | None) -> None:
+def ask(world: World, kind: IntentKind, node: str | None) -> None:
+    """An operator submits a request for the current epoch."""
     entry = world.consul.store.entries.get(lease_key(GROUP))
     if entry is None or world.consul.leader is None:
         return
@@ -314,16 +315,17 @@ def _ask(world: World, kind: IntentKind, node: str | None) -> None:
         return
     wish = encode(StoredIntent(kind, node, epoch, "ada", "maintenance", 0.0))
     key = intent_key(GROUP, f"i{world.next_number()}")
+    world.invariants.requested(kind, key)
     world.consul.by_hand(lambda: world.consul.store.run((Operation(Verb.SET, key, value=wish),)))
 
 
 def switch_over(world: World, host: Host, fault: FaultEvent) -> None:
-    _ask(world, IntentKind.SWITCHOVER, None if fault.pick < 0.5 or not host.is_member else host.name)
+    ask(world, IntentKind.SWITCHOVER, None if fault.pick < 0.5 or not host.is_member else host.name)
 
 
 def pause(world: World, _: Host, fault: FaultEvent) -> None:
-    _ask(world, IntentKind.PAUSE, None)
-    world.after(fault.length_s, lambda: _ask(world, IntentKind.RESUME, None))
+    ask(world, IntentKind.PAUSE, None)
+    world.after(fault.length_s, lambda: ask(world, IntentKind.RESUME, None))
 
 
 def edit_terms(world: World, _: Host, fault: FaultEvent) -> None:
@@ -382,7 +384,7 @@ def _end_pause(world: World) -> None:
     entry = world.consul.store.entries.get(lease_key(GROUP))
     try:
         if entry is not None and decode_record(entry.value).paused:
-            _ask(world, IntentKind.RESUME, None)
+            ask(world, IntentKind.RESUME, None)
     except UnreadableRecord:
         return
 

@@ -78,6 +78,11 @@ class Host:
             self.database.kill()
             self._tell_agent()
 
+    def fence_service(self, by: str) -> None:
+        """The agent or the watchdog kills the service."""
+        self.world.invariants.fenced(self, f"fenced by {by}")
+        self.kill_service(f"fenced by {by}")
+
     def _tell_agent(self) -> None:
         life = self.life
         if life is not None:

@@ -7,10 +7,12 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from agent.coordination.coordinator import Snapshot
+from agent.coordination.intents import StoredIntent
 from agent.coordination.values import VoteValue, decode, decode_lease
+from agent.decision.command import IntentOutcome
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseRecord, LeaseState, lease_key, member_key
-from agent.decision.view import ServiceState
+from agent.decision.view import IntentKind, ServiceState
 from agent.simulation.plan import GROUP
 from agent.toolkit.instant import has_passed
 
@@ -30,6 +32,7 @@ SENTENCES: Mapping[str, str] = {
     "quorate-action": "a lease that was not given up changes hands only with the votes of a quorum",
     "fence-before-promote": "when clients can write to a service from now on, nobody else believes that they may",
     "epoch-monotonic": "the lease goes only forwards; each promotion is a new epoch's holder's and takes a new timeline",
+    "pause-disarms": "from when a pause is reported as done until a resume is requested, nothing fences the leader's service",
     "progress-after-heal": "when everything works again there is a primary within a bound, and all follow it",
 }
 """Each with what it says."""
@@ -68,6 +71,10 @@ class Invariants:
         """When each voter's heartbeat moved last."""
         self._paused_holder = ""
         """Whose lease was paused by the last record that was written: a restored snapshot tells of another one."""
+        self._pending_pause = ""
+        """The key of the newest pause request, unless a resume was requested after it."""
+        self._disarmed: tuple[Host, int] | None = None
+        """The leader, and its boot, while a pause is in force."""
         self.found: Broken | None = None
         """What broke first."""
         self.promotions = 0
@@ -90,6 +97,8 @@ class Invariants:
         serving = [host.name for host in self._world.members if host.serves_clients]
         if len(serving) > 1:
             self.broken("single-writer", f"{' and '.join(serving)} take writes at once")
+        if (paused := self._paused_leader()) is not None and paused.database.serves and not paused.lets_clients_in:
+            self.broken("pause-disarms", f"the port of {paused.name} was closed during a pause")
 
     def promoted(self, host: Host, asker: Life) -> None:
         """A service has just become writable."""
@@ -156,6 +165,34 @@ class Invariants:
         """In the end nothing is missing."""
         self._has_everything(host)
 
+    # ------------------------------------------------------------------ pauses
+
+    def requested(self, kind: IntentKind, key: str) -> None:
+        """An operator submitted a request under this key."""
+        if kind is IntentKind.PAUSE:
+            self._pending_pause = key
+        elif kind is IntentKind.RESUME:
+            self._pending_pause, self._disarmed = "", None
+
+    def fenced(self, host: Host, cause: str) -> None:
+        """The agent or the watchdog is about to kill the service."""
+        if host is self._paused_leader() and host.database.is_running:
+            self.broken("pause-disarms", f"{host.name} was {cause} during a pause")
+
+    def _paused_leader(self) -> Host | None:
+        """A reboot ends the guarantee: the watchdog remembers a pause for one boot only."""
+        return self._disarmed[0] if self._disarmed is not None and self._disarmed[0].boot == self._disarmed[1] else None
+
+    def _track_pause(self, commit: Commit) -> None:
+        """A pause is in force once the operator is told so. Restoring Consul or deleting the lease by hand voids it."""
+        record, entry = self.record_in(commit.after), commit.after.entries.get(self._pending_pause)
+        if record is None or commit.by == "restore":
+            self._pending_pause, self._disarmed = "", None
+        elif entry is not None and (request := decode(StoredIntent, entry.value)) is not None and request.outcome is IntentOutcome.DONE:
+            leader = self._world.hosts[record.holder]
+            is_same_boot = record.incarnation.startswith(f"{leader.name}.{leader.boot}-")
+            self._pending_pause, self._disarmed = "", (leader, leader.boot) if is_same_boot else None
+
     # ------------------------------------------------------------------ the lease
 
     @staticmethod
@@ -167,6 +204,7 @@ class Invariants:
     def committed(self, commit: Commit) -> None:
         """Something was written to the coordinator."""
         before, after, by = commit.before, commit.after, commit.by
+        self._track_pause(commit)
         for voter in self._world.voters:
             beat = member_key(GROUP, voter.name)
             if after.entries.get(beat) is not before.entries.get(beat):

@@ -18,6 +18,7 @@ from agent.simulation import (
     mutants_heirs,
     mutants_late,
     mutants_lease,
+    mutants_pauses,
     mutants_promises,
     mutants_restarts,
     mutants_service,
@@ -39,6 +40,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *mutants_late.MUTANTS,
     *mutants_restarts.MUTANTS,
     *mutants_heirs.MUTANTS,
+    *mutants_pauses.MUTANTS,
 )
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}
 

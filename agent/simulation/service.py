@@ -145,7 +145,7 @@ class SimulatedService:
 
     async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - nothing may hold a fence up
         await self._pause(0.002, 0.03)
-        self._host.kill_service("fenced by its agent")
+        self._host.fence_service("its agent")
 
     async def stop_receiving(self, guard: Guard) -> Position:
         database = self._running()

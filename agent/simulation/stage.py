@@ -9,11 +9,10 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from random import Random
 
-from agent.coordination.intents import StoredIntent
-from agent.coordination.values import VoteValue, decode, decode_lease, encode
+from agent.coordination.values import VoteValue, decode, decode_lease
 from agent.decision.group import Durability
-from agent.decision.lease import LeaseRecord, decode_record, intent_key, lease_key, member_key, receipt_key, vote_key
-from agent.decision.transaction import Operation, Verb
+from agent.decision.lease import LeaseRecord, decode_record, lease_key, member_key, receipt_key, vote_key
+from agent.decision.transaction import Operation
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.disk.state_folder import GroupState
 from agent.simulation import faults
@@ -163,11 +162,7 @@ class Stage:
 
     def ask(self, kind: IntentKind, node: str | None = None) -> None:
         """An operator wants something of this epoch."""
-        record, world = self.record, self.world
-        assert record is not None
-        wish = encode(StoredIntent(kind, node, record.epoch, "ada", "as the schedule has it", 0.0))
-        key = intent_key(GROUP, f"i{world.next_number()}")
-        world.consul.by_hand(lambda: world.consul.store.run((Operation(Verb.SET, key, value=wish),)))
+        faults.ask(self.world, kind, node)
 
     def keep_frozen(self, host: Host, for_s: float) -> None:
         """SIGSTOP its service, and whatever is started in its place, for so long."""

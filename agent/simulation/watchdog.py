@@ -45,7 +45,7 @@ class HostWatchdog:
     # ------------------------------------------------------------------ its life
 
     def kill(self) -> None:
-        """SIGKILL; its supervisor starts it again, and then it holds what was registered, with nothing armed."""
+        """SIGKILL; its supervisor starts it again, and then it holds what was registered, with nothing armed. A pause goes on."""
         self.is_alive, self.is_frozen, self._fencing = False, False, False
         self.number += 1
         number = self.number
@@ -54,7 +54,8 @@ class HostWatchdog:
     def start(self) -> None:
         self.is_alive, self._is_on_trial = True, False
         if self.state is not None:
-            self.state = GroupState(self.state.target)
+            pause = self.state.deadline if self.state.suspended else None
+            self.state = GroupState(self.state.target) if pause is None else rules.recall_pause(GroupState(self.state.target), pause)
             self._look_later()
         self._tell_agent()
 
@@ -119,7 +120,7 @@ class HostWatchdog:
             return
         self._fencing = False
         if self._host.database.falls_by_fence:
-            self._host.kill_service(f"fenced by the watchdog: {cause}")
+            self._host.fence_service(f"the watchdog: {cause}")
         self._host.take_address("the watchdog")
         self.state = rules.prove_fenced(self.state)
 

@@ -21,7 +21,7 @@ from agent.decision.transaction import Transaction
 from agent.decision.view import IntentKind
 from agent.group.commands.followers import renew_vips
 from agent.group.fences.watchdog_client import Armed
-from agent.group.tools import GroupTools
+from agent.group.tools import GroupTools, Watchdog
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, remaining_s
@@ -37,11 +37,11 @@ async def form_group(tools: GroupTools, command: FormGroup) -> str:
     """
     wanted = _above_all_seen(tools, command.record)
     await tools.remembered.note_record(wanted)
-    if not command.words:
+    if not command.is_first:
         _refuse_without_time(tools, command)
     attempt = Attempt(_named(tools, wanted), tools.clock.now()) if tools.knowledge.tenure is None else _remember(tools, wanted)
     record = attempt.record
-    runs = bool(command.words) and tools.knowledge.ran_before
+    runs = command.is_first and tools.knowledge.ran_before
     if runs:
         await tools.guard_as_it_runs(Armed(record.epoch, attempt.sent.after(record.terms.ttl_s), record.nonce))
     try:
@@ -51,11 +51,11 @@ async def form_group(tools: GroupTools, command: FormGroup) -> str:
             raise
         index = await _index_of_what_arrived(tools, record, error)
     await _hold(tools, record, index, attempt.sent)
-    if command.words and tools.knowledge.lost_since is not None:
+    if command.is_first and tools.knowledge.lost_since is not None:
         # whatever was said before spoke of epochs of a lease that is gone; a holder never votes, so nothing else would ever settle it
         await tools.remembered.loss_is_over()
         tools.knowledge.lost_since = None
-    return f"epoch {record.epoch} formed" if command.words else "the lost key was made anew"
+    return f"epoch {record.epoch} formed" if command.is_first else "the lost key was made anew"
 
 
 async def _index_of_what_arrived(tools: GroupTools, record: LeaseRecord, error: CoordinationError) -> int:
@@ -240,7 +240,8 @@ async def hand_over(tools: GroupTools) -> None:
     if not await _hand_to_watchdog(tools, tenure.epoch, tenure.deadline, tenure.record.nonce):
         return
     deadline = tools.owned_deadline
-    if tools.kernel is not None and tools.knowledge.fences.suspended:
+    has_watchdog = FenceLayer.WATCHDOG in tools.knowledge.group.required_fences
+    if tools.kernel is not None and (tools.knowledge.fences.suspended if has_watchdog else _stays_paused(tools)):
         await tools.kernel.stand()
     elif tools.kernel is not None and deadline is not None:
         await tools.kernel.arm(tenure.epoch, deadline)
@@ -255,9 +256,7 @@ async def _hand_to_watchdog(tools: GroupTools, epoch: int, deadline: Instant, no
     if tools.watchdog is None:
         return False
     try:
-        if may_disarm(tools):
-            await tools.watchdog.suspend(knowledge.group.name, epoch)
-            knowledge.fences = replace(knowledge.fences, refused="", suspended=True)
+        if may_disarm(tools) and await _suspend(tools, tools.watchdog, epoch):
             return True
         armed = await tools.watchdog.hand_over(knowledge.group.name, epoch, deadline, nonce, HAND_OVER_TIMEOUT_S)
     except WatchdogError as error:
@@ -269,15 +268,35 @@ async def _hand_to_watchdog(tools: GroupTools, epoch: int, deadline: Instant, no
     return True
 
 
-def may_disarm(tools: GroupTools) -> bool:
-    """A pause disarms only after it is committed and every voter that is alive has said that it saw it; a resume arms first.
+async def _suspend(tools: GroupTools, watchdog: Watchdog, epoch: int) -> bool:
+    """Whether the watchdog is suspended. One that refuses (its disk is full, or nothing is armed) needs the new deadline instead."""
+    knowledge = tools.knowledge
+    try:
+        await watchdog.suspend(knowledge.group.name, epoch)
+    except WatchdogError:
+        if knowledge.fences.suspended:
+            raise
+        return False
+    knowledge.fences = replace(knowledge.fences, refused="", suspended=True)
+    return True
 
-    Nor while a renewal that lifts it is on its way: somebody may have paused, resumed and paused again.
-    """
+
+def _stays_paused(tools: GroupTools) -> bool:
+    """The pause is committed, no renewal that lifts it is in flight, and no resume is requested."""
+    tenure, reading = tools.knowledge.tenure, tools.knowledge.reading
+    if tenure is None or reading is None:
+        return False
+    return tenure.stays_paused and not any(intent.kind is IntentKind.RESUME for intent in reading.intents)
+
+
+def may_disarm(tools: GroupTools) -> bool:
+    """A pause disarms the fences once every live voter has confirmed it. From then on only a resume arms them."""
     knowledge, reading = tools.knowledge, tools.knowledge.reading
     tenure, now, renew_s = knowledge.tenure, tools.clock.now(), knowledge.group.renew_s
-    if tenure is None or reading is None or not tenure.stays_paused or any(i.kind is IntentKind.RESUME for i in reading.intents):
+    if tenure is None or reading is None or not _stays_paused(tools):
         return False
+    if knowledge.fences.suspended:
+        return True
     alive = [m for name, m in reading.members.items() if name in knowledge.group.voters and is_fresh(m, renew_s, now)]
     return bool(alive) and all(member.paused_epoch == tenure.epoch for member in alive)
 

@@ -49,7 +49,7 @@ SWITCH = {"intents": [{"kind": "switchover"}]}
         (
             {"intents": [{"kind": "switchover", "epoch": 6, "seen": "60s ago"}], "service": {"state": "standby"}},
             IntentOutcome.EXPIRED,
-            "nothing came of it within 60 s; ask again",
+            "Timed out after 60 s. pg1 holds the lease, and its service is standby. Check with quorate status",
         ),
     ],
 )

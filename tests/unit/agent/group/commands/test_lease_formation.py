@@ -59,3 +59,11 @@ async def test_one_that_was_refused_leaves_it_as_it_ran(running: Stage) -> None:
         await lease_writer.form_group(running.tools, FormGroup(0, first_record(), (CountedVote("pg2", index),)))
     assert running.watchdog.calls[-1] == "release pg-main"
     assert running.knowledge.fences.armed_epoch is None
+
+
+async def test_a_lone_member_adopts_its_running_primary_without_any_confirmation(running: Stage) -> None:
+    await lease_writer.form_group(running.tools, FormGroup(0, first_record(), ()))
+    assert GUARDED in running.watchdog.calls
+    tenure = running.knowledge.tenure
+    assert tenure is not None
+    assert (tenure.epoch, tenure.index) == (1, (await lease_entry(running)).index)

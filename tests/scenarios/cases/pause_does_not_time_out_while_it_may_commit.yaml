@@ -1,0 +1,7 @@
+about: A renewal that would pause the group is still in flight after a minute. The outcome is unknown, so none is reported.
+given: {node: pg1, tenure: {attempts: [{paused: true}]}, intents: [{kind: pause, seen: 61s ago}]}
+expect: {situation: leading, never: [FinishIntent]}
+then:
+  - at: 0.1s
+    given: {tenure: {attempts: []}}
+    expect: {commands: [{FinishIntent: {outcome: expired, sentence: Timed out after 60 s. The group is not paused. Check with quorate status}}]}

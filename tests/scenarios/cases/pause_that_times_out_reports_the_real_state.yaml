@@ -1,0 +1,11 @@
+about: The pause is committed, but the watchdog is never disarmed. The operator is told that the group is paused all the same.
+given: {node: pg1, lease: {paused: true}, fences: {suspended: false}, intents: [{kind: pause, seen: 61s ago}]}
+expect:
+  situation: paused
+  rules: [finish-intent]
+  commands:
+    - FinishIntent:
+        outcome: expired
+        sentence: >-
+          Timed out after 60 s. The group IS paused, but the watchdog on pg1 is still armed, so do not stop that agent.
+          Check with quorate status

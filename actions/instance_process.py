@@ -44,6 +44,15 @@ def parent_of(pid: int) -> int | None:
     return None
 
 
+def any_is_runnable(pids: Iterable[int]) -> bool:
+    """Whether one of these is using a CPU or waiting for one. A process that is stopped, deadlocked or blocked on its disk is not."""
+    for pid in pids:
+        with contextlib.suppress(OSError, IndexError):
+            if stat_fields(pid)[0] == b"R":
+                return True
+    return False
+
+
 def oldest_s(pids: Iterable[int]) -> float | None:
     """The age of the oldest of these; None: none lives."""
     ages = []

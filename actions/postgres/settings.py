@@ -50,10 +50,8 @@ WHERE startup.backend_type = 'startup' AND client.backend_type = 'client backend
 ELSEWHERE = frozenset({"command line", "environment variable", "database", "user", "database user"})
 """Sources of a setting that no file overrides."""
 SURE_LOOKS = 20
-NO_TARGET = {
-    **dict.fromkeys((f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid")), ""),
-    "recovery_target_timeline": "latest",
-}
+TARGETS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))
+NO_TARGET = {**dict.fromkeys(TARGETS, ""), "recovery_target_timeline": "latest"}
 """Against what a restore to a point in time leaves in a configuration. A standby obeys it: replay pauses there for good, or the server
 promotes itself; and whoever is promoted there has lost what came after."""
 

@@ -314,6 +314,6 @@ def history(entries: Mapping[str, Sequence[HistoryEntry]], columns: int) -> Tabl
 
 
 def _lost(entry: HistoryEntry) -> str:
-    if entry.reason not in LED_ANEW:
+    if entry.reason not in LED_ANEW and not entry.lost_bytes:
         return NONE
     return "unknown" if entry.lost_bytes is None else f"{entry.lost_bytes} B"

@@ -31,6 +31,8 @@ class HistoryReason(StrEnum):
     FORMED = "formed"
     CRASHED = "crashed"
     """The predecessor's service crashed and its agent gave up."""
+    FENCED = "fenced"
+    """The predecessor's agent or watchdog killed its service; the entry's sentence says why."""
     EXPIRED = "expired"
     """The predecessor fell silent and a quorum saw its service down."""
     FORCED = "forced"
@@ -81,7 +83,7 @@ class HistoryEntry:
     duration_s: float
     timeline: int | None
     lost_bytes: int | None
-    """None: not known."""
+    """Acknowledged WAL that the new primary lacks, measured against the last renewal, so a lower bound. None: not known."""
     sentence: str
     steps: tuple[HistoryStep, ...] = ()
     """On the way to this leader, in the order in which they happened; empty: not known."""

@@ -64,6 +64,8 @@ class MemberValue:
     streams_as: str = ""
     is_reloaded: bool = False
     replays_late: bool = False
+    pending_restore: str = ""
+    archive_gap: str = ""
     host: str = ""
     """Where its agent runs, for people: a copied file or a cloned host gives two agents one name."""
     last_error: str = ""

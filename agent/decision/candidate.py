@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from agent.decision import acknowledged
 from agent.decision.engine_contract import Engine
 from agent.decision.group import Candidacy, GroupSpec
 from agent.decision.lease import LeaseRecord, LeaseState, Position
@@ -82,7 +83,7 @@ def _ranked(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberV
     best = max([last_known(group, record, members, engine, now), *(_position(members[n]) for n in group.members if not final[n])])
     for name in group.members:
         if not final[name]:
-            final[name] = _too_far_behind(_position(members[name]).lsn, best.lsn, group, record)
+            final[name] = _lost_data(members[name], record) or _too_far_behind(_position(members[name]).lsn, best.lsn, group, record)
     gave_up = record.holder if record.state is LeaseState.VACATED else None
     in_vain = {n: _tried_in_vain(members[n], record) if gave_up and engine.has_data else 0 for n in group.members if not final[n]}
     order = sorted(in_vain, key=lambda n: (in_vain[n], n == gave_up, _sort_key(n, members[n], group.members[n])))
@@ -107,6 +108,8 @@ def prospects(
     leads = Objection(Kind.LEADS, _what_the_holder_does(members.get(record.holder)))
     reasons = {name: leads if name == record.holder else _objection(name, group, record, members, engine, now) for name in group.members}
     for name in group.members:
+        if not reasons[name] and not members[name].receiving:  # the heartbeat of a streaming standby may be older than the record
+            reasons[name] = _lost_data(members[name], record)
         if not reasons[name]:
             reasons[name] = _too_far_behind(max(_position(members[name]).lsn, flushed.get(name, 0)), end, group, record)
     order = sorted((n for n in group.members if not reasons[n]), key=lambda n: _sort_key(n, members[n], group.members[n]))
@@ -210,6 +213,14 @@ def _not_final(member: MemberView, record: LeaseRecord) -> Objection | None:
     return Objection(Kind.NOT_FINAL, f"its final position for epoch {record.epoch} is not known yet")
 
 
+def _lost_data(member: MemberView, record: LeaseRecord) -> Objection | None:
+    """In `sync`: whether it is behind the acknowledged position. The last holder may take the lease regardless, but cannot promote."""
+    missing = acknowledged.missing_bytes(member, record)
+    if record.sync_set is None or not missing or member.name == record.holder:
+        return None
+    return Objection(Kind.LAG, acknowledged.shortfall(missing))
+
+
 def _too_far_behind(lsn: int, best_lsn: int, group: GroupSpec, record: LeaseRecord) -> Objection | None:
     """In `async`: whether more could be lost than max_lag. An ancestor's member is judged by its LSN alike."""
     lag_bytes = best_lsn - lsn
@@ -223,7 +234,7 @@ def last_known(group: GroupSpec, record: LeaseRecord, members: Mapping[str, Memb
 
     Of a service that is down, or does not answer, its host may know less than the record does, or than the voters were told. One that led,
     stands by and has said its final position has replayed all that it has: before that a rebooted one may still be at it. And where a crash
-    takes what was not saved, nobody can wait for that.
+    takes what was not saved, nobody can wait for that. A restored disk does not lower the acknowledged position.
     """
     holder = members.get(record.holder)
     said = NOWHERE if holder is None else _position(holder)
@@ -234,7 +245,7 @@ def last_known(group: GroupSpec, record: LeaseRecord, members: Mapping[str, Memb
     is_at_the_end = holder is not None and (holder.stopped_for_epoch == record.epoch or not engine.survives_a_crash)
     has_led = any(p.epoch == record.epoch and p.node == record.holder and not p.is_reserved for p in record.promotions)
     if holder is not None and holder.state is ServiceState.STANDBY and is_at_the_end and has_led:
-        return said
+        return replace(said, lsn=said.lsn + acknowledged.missing_bytes(holder, record))
     told = (member.leader_wrote_to or NOWHERE for member in members.values() if is_fresh(member, group.renew_s, now))
     return max([said, record.wrote_to or NOWHERE, *told])
 

@@ -135,6 +135,8 @@ class FenceService(Command, resource=Resource.SERVICE):
     """Make the service not writable at once: kill every process of it and see that none is left."""
 
     cause: str
+    hands_over: bool = False
+    """The holder then releases the lease for this cause, if another member can lead, instead of restarting the service."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -202,10 +202,17 @@ def must_prove_down(ctx: Context) -> bool:
     return ctx.tenure is not None and ctx.state is ServiceState.DOWN and not ctx.fenced_since_crash and not paused(ctx)
 
 
+def hung_limit_s(ctx: Context) -> float:
+    """How long the service may fail to respond. A leader that is working, on a long script for example, gets as long as a standby."""
+    ttl_s, patience_s = ctx.group.terms.ttl_s, ctx.group.patience_s
+    if ctx.tenure is None:
+        return patience_s
+    return max(ttl_s, patience_s) if ctx.view.service.is_busy else ttl_s
+
+
 def is_hung(ctx: Context) -> bool:
     since = ctx.view.service.since
-    limit_s = ctx.group.terms.ttl_s if ctx.tenure is not None else ctx.group.patience_s
-    hung = ctx.state is ServiceState.HUNG and since is not None and observer_elapsed_s(since, ctx.now) >= limit_s
+    hung = ctx.state is ServiceState.HUNG and since is not None and observer_elapsed_s(since, ctx.now) >= hung_limit_s(ctx)
     return hung and not paused(ctx) and not _may_be_saving_the_only_copy(ctx) and _may_fence_again(ctx)
 
 
@@ -356,7 +363,7 @@ def lacks_seal(ctx: Context) -> bool:
 def is_its_operators(ctx: Context) -> bool:
     """The own pause is in force, and nobody wants it to end: whoever restarts the service has the leader back, if it comes back whole."""
     wish = ctx.pause_intent
-    resumes = wish is not None and wish.kind is IntentKind.RESUME
+    resumes = wish is not None and wish.kind is IntentKind.RESUME and not safeguards.resume_refusal(ctx)
     return ctx.is_suspended and paused(ctx) and not resumes and ctx.engine.has_data and ctx.engine.survives_a_crash
 
 
@@ -370,7 +377,9 @@ def must_stop_receiving(ctx: Context) -> bool:
     if ctx.state is not ServiceState.STANDBY or not ctx.may_try(StopReceiving):
         return False
     if ctx.tenure is not None:
-        return ctx.view.service.upstream is not None or ctx.view.service.receiving
+        service = ctx.view.service
+        may_be_replaying = ctx.engine.survives_a_crash and ctx.loss is not None and service.stopped_for_epoch is None and not paused(ctx)
+        return service.upstream is not None or service.receiving or may_be_replaying
     return ctx.engine.has_data and ctx.is_vacancy and ctx.record is not None and ctx.view.service.stopped_for_epoch != ctx.record.epoch
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.decision import candidate, cooldown, durability, failsafe, quorum, veto
+from agent.decision import acknowledged, candidate, cooldown, durability, failsafe, quorum, veto
 from agent.decision.candidate import Ranking
 from agent.decision.command import Command, FenceService, PromoteService, Resource
 from agent.decision.cooldown import Hold
@@ -198,7 +198,9 @@ class Context:
         """What the holder's service, which was started anew, has lost; None: nothing, or it takes writes."""
         if self.tenure is None or self.state not in (ServiceState.STANDBY, ServiceState.DOWN):
             return None
-        return self.engine.loss(self.view.service, quorum.last_words(self.view, self.now), self.tenure.record)
+        record, candidates = self.tenure.record, () if self.record is None else self.prospects.order
+        by_crash = self.engine.loss(self.view.service, quorum.last_words(self.view, self.now), record)
+        return by_crash or acknowledged.loss(self.view, record, candidates, self.engine, self.now)
 
     # -------------------------------------------------------------- the vacancy
 

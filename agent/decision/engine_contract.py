@@ -43,6 +43,9 @@ class Engine(Protocol):
     def survives_a_crash(self) -> bool:
         """Whether a service that ended by force still has all that it wrote."""
 
+    def is_recoverable(self, lsn: int) -> bool:
+        """Whether a server that has flushed up to `lsn` is certain to reach it again in crash recovery."""
+
     def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:
         """How the service of `node` becomes a standby of `leader`."""
 

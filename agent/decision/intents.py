@@ -6,7 +6,7 @@ from agent.decision.candidate import has_replay_backlog, lacks_only_its_place
 from agent.decision.command import IntentOutcome
 from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
-from agent.decision.safeguards import switchover_target
+from agent.decision.safeguards import resume_refusal, switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.words import size_text
@@ -80,6 +80,8 @@ def _judge_resume(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | N
     assert ctx.record is not None
     if overtaken := _overtaken(ctx, intent):
         return overtaken
+    if ctx.is_suspended and (refusal := resume_refusal(ctx)):
+        return IntentOutcome.REFUSED, refusal
     attempts = () if ctx.tenure is None else ctx.tenure.attempts
     may_pause = ctx.record.paused or any(attempt.record.paused for attempt in attempts)
     done = not may_pause and not ctx.record.forced_epochs

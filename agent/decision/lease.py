@@ -18,6 +18,7 @@ from agent.decision.lease_record import (
     RATE_ERROR,
     RECORD_VERSION,
     RESERVED,
+    Acknowledged,
     Debt,
     LeaseRecord,
     LeaseState,
@@ -34,6 +35,7 @@ from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 __all__ = [
+    "Acknowledged",
     "Attempt",
     "CountedVote",
     "Debt",

@@ -58,6 +58,15 @@ class Position:
 
 
 @dataclass(frozen=True, slots=True)
+class Acknowledged:
+    """The WAL position up to which the primary on `node` may have acknowledged commits. See acknowledged.py."""
+
+    node: str
+    timeline: int
+    lsn: int
+
+
+@dataclass(frozen=True, slots=True)
 class Promotion:
     """One promotion: in which epoch, by whom, to which timeline, branching where from which parent.
 
@@ -154,6 +163,8 @@ class LeaseRecord:
     shared: str = ""
     """The terms that leader and followers must agree on, in short; empty: the record was written before there were any."""
     protocol: int = RECORD_VERSION
+    acknowledged: Acknowledged | None = None
+    """None: the engine keeps no durable position, or the writer predates this field. Older agents ignore it."""
 
     @property
     def is_vacant(self) -> bool:
@@ -223,7 +234,15 @@ def _record_of(raw: dict[str, object]) -> LeaseRecord:
         cause=_text(raw["cause"]),
         forced_epochs=() if is_first_form else tuple(_whole(e) for e in _list(raw["forced_epochs"])),
         shared="" if is_first_form else _text(raw["shared"]),
+        acknowledged=_acknowledged_of(raw.get("acknowledged")),
     )
+
+
+def _acknowledged_of(raw: object) -> Acknowledged | None:
+    if raw is None:
+        return None
+    node, timeline, lsn = _list(raw)
+    return Acknowledged(_text(node), _whole(timeline), _whole(lsn))
 
 
 def _promotion_of(raw: list[object]) -> Promotion:

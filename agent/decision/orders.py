@@ -96,8 +96,20 @@ def fence_remotely(ctx: Context) -> tuple[Command, ...]:
     return (FenceRemotely(conditions.epoch(ctx), veto.node, veto.epoch),)
 
 
-def fence(cause: str) -> Callable[[Context], tuple[Command, ...]]:
-    return lambda ctx: () if ctx.in_flight(FenceService) else (FenceService(conditions.epoch(ctx), cause),)
+def fence(cause: str, *, hands_over: bool = False) -> Callable[[Context], tuple[Command, ...]]:
+    return lambda ctx: () if ctx.in_flight(FenceService) else (FenceService(conditions.epoch(ctx), cause, hands_over),)
+
+
+def fence_hung(ctx: Context) -> tuple[Command, ...]:
+    busy = "was busy and " if ctx.view.service.is_busy else ""
+    cause = f"it {busy}did not respond for {conditions.hung_limit_s(ctx):g} s"
+    return fence(cause, hands_over=safeguards.fails_over_on_crash(ctx))(ctx)
+
+
+def fence_for_another(ctx: Context) -> tuple[Command, ...]:
+    """A stopped server does not show how far its WAL goes, so a verdict on its data has to outlast the fence."""
+    is_outdated = ctx.engine.survives_a_crash and ctx.loss is not None and not ctx.loss.may_pass
+    return fence(safeguards.cannot_lead(ctx) or safeguards.defers(ctx), hands_over=is_outdated)(ctx)
 
 
 def stop(cause: str, *, hurry: bool = False) -> Callable[[Context], tuple[Command, ...]]:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import candidate, cooldown, quorum
+from agent.decision import acknowledged, candidate, cooldown, quorum
 from agent.decision.command import FormGroup, PromoteService, RenewLease, SetSyncNames, UnsealService, VacateLease
 from agent.decision.context import Context
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import KEPT_FORCED, RESERVED, Debt, LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.quorum import is_fresh
-from agent.decision.safeguards import reserved_timeline, switchover_target, wants_pause, yields
+from agent.decision.safeguards import reserved_timeline, resume_refusal, switchover_target, wants_pause, yields
 from agent.decision.view import IntentKind, ServiceState
 
 KEPT_PROMOTIONS = 32
@@ -58,6 +58,7 @@ def taken_record(ctx: Context, cause: str) -> LeaseRecord:
     """The record of a new epoch over the one that is seen."""
     assert ctx.record is not None
     epoch, voters = max(ctx.record.epoch, ctx.view.highest_epoch) + 1, _voters(ctx, ctx.record)
+    becomes_sync = ctx.record.sync_set is None and _inherited_set(ctx) is not None  # it was elected within max_lag of that position
     return replace(
         first_record(ctx),
         epoch=epoch,
@@ -72,6 +73,8 @@ def taken_record(ctx: Context, cause: str) -> LeaseRecord:
         forced_epochs=(*ctx.record.forced_epochs, *((ctx.record.epoch,) if ctx.is_forceable else ()))[-KEPT_FORCED:],
         system_identifier=ctx.record.system_identifier or ctx.view.service.system_identifier,
         cause=cause,
+        acknowledged=None if becomes_sync else ctx.record.acknowledged,
+        paused=ctx.record.paused and bool(resume_refusal(ctx)),
     )
 
 
@@ -128,6 +131,7 @@ def renewed_record(ctx: Context) -> LeaseRecord:
         sequence=ctx.tenure.last_sequence + 1,
         nonce="",
         wrote_to=_wrote_to(ctx),
+        acknowledged=acknowledged.advanced(ctx.tenure.record, ctx.view.service, ctx.engine),
     )
 
 
@@ -254,9 +258,13 @@ def promised(ctx: Context) -> frozenset[str]:
 
 
 def _promotions(ctx: Context, record: LeaseRecord) -> tuple[Promotion, ...]:
-    """What happened replaces what was reserved for it; a holder that stands by reserves its next number before it promotes."""
+    """What happened replaces what was reserved for it; a holder that stands by reserves its next number before it promotes.
+
+    During a promotion the server shows the new timeline before it leaves recovery. Reserving another number then would leave a gap.
+    """
     service = ctx.view.service
-    if service.state is ServiceState.STANDBY and not service.receiving and service.upstream is None and reserved_timeline(ctx) is None:
+    is_ready = service.state is ServiceState.STANDBY and not service.receiving and service.upstream is None
+    if is_ready and reserved_timeline(ctx) is None and not ctx.in_flight(PromoteService):
         return _with_reservation(ctx, record.epoch, _completed(ctx, record.promotions))
     if service.state is not ServiceState.PRIMARY or service.position is None or not service.history:
         return record.promotions
@@ -310,6 +318,8 @@ def _paused(ctx: Context, record: LeaseRecord) -> bool:
         return record.paused
     if wish.kind is IntentKind.PAUSE:
         return record.paused or wants_pause(ctx)
+    if resume_refusal(ctx):
+        return record.paused
     is_sealed = ctx.view.service.sealed and not ctx.in_flight(UnsealService)
     is_fenced = ctx.is_armed and ctx.is_port_leased and (is_sealed or not ctx.must_stand(FenceLayer.SEAL))
     return record.paused and not (is_fenced and ctx.has_time)  # with an old date the holder would be late at once: renew first

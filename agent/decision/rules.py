@@ -144,7 +144,7 @@ TABLE: tuple[Rule, ...] = (
         "fence-hung",
         "The service has not answered for too long, and is not saving the only copy of its data: fence it, then it can start anew.",
         conditions.is_hung,
-        orders.fence("it answers no more"),
+        orders.fence_hung,
     ),
     _service(
         "service-busy",
@@ -156,7 +156,7 @@ TABLE: tuple[Rule, ...] = (
         "fence-failed-promotion",
         "The service cannot become writable here and another member can lead: fence, so that the lease can be given up.",
         conditions.lets_another_try,
-        lambda c: orders.fence(safeguards.cannot_lead(c) or safeguards.defers(c))(c),
+        orders.fence_for_another,
     ),
     _service(
         "step-down-unfenced",
@@ -187,6 +187,12 @@ TABLE: tuple[Rule, ...] = (
         "The holder's service is gone: prove that no process of it is left.",
         conditions.must_prove_down,
         orders.fence("it crashed"),
+    ),
+    _service(
+        "leave-restore",
+        "A point-in-time restore is pending in the data directory. Starting, promoting or rewinding the server would undo it.",
+        lambda c: bool(c.view.service.pending_restore),
+        orders.nothing,
     ),
     _service(
         "restart-in-place",

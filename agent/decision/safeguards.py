@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from typing import cast
+
 from agent.decision.candidate import has_replay_backlog
-from agent.decision.command import StopService
+from agent.decision.command import FenceService, StopService
 from agent.decision.context import Context
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import LeaseState
+from agent.decision.quorum import is_fresh
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.toolkit.instant import observer_elapsed_s, remaining_s
 
 LONGEST_TRY_S = 600.0
+KILLED = "quorate killed its service"
+"""Begins the cause of a release that follows a fence of a running service. The history tells these from crashes by it."""
 MAX_FAILED_PROMOTIONS = 3
 """After so many failed promotions in a row the holder lets somebody else try."""
 
@@ -94,6 +99,25 @@ def _resumes_own(ctx: Context) -> bool:
     return ctx.is_holder_by_record and wish is not None and wish.kind is IntentKind.RESUME
 
 
+def resume_refusal(ctx: Context) -> str:
+    """Why ending the pause would undo an operator's restore; empty: it would not."""
+    record, service = ctx.record, ctx.view.service
+    if record is None or not record.paused:
+        return ""
+    for name, member in sorted(ctx.view.members.items()):
+        if member.pending_restore and is_fresh(member, ctx.group.renew_s, ctx.now):
+            return f"Resuming would undo the restore on {name}: {member.pending_restore}"
+    if record.acknowledged is None or service.position is None or service.state is ServiceState.PRIMARY:
+        return ""
+    timeline = service.position.timeline
+    if timeline <= record.acknowledged.timeline or any(promotion.timeline == timeline for promotion in record.promotions):
+        return ""
+    return (
+        f"Resuming would discard the restored data on {ctx.view.node}: it is on timeline {timeline}, which the group has never used."
+        " Start the server by hand without standby.signal, so that it is the primary, then resume"
+    )
+
+
 def switchover_target(ctx: Context) -> tuple[Intent, str] | None:
     """The pending switchover of this epoch and the member that shall lead; None when there is none or nobody can."""
     intent = ctx.intent(IntentKind.SWITCHOVER)
@@ -119,10 +143,17 @@ def gives_up(ctx: Context) -> str:
     if not ctx.prospects.order:
         return ""
     if ctx.is_late:
-        return "its lease ran out"
+        return f"{KILLED} because its lease ran out"
     if yields(ctx):
         return "a quorum of observers cannot use its service"
-    return defers(ctx) or cannot_lead(ctx) or ("its service crashed" if ctx.group.on_crash is OnCrash.FAILOVER and has_led(ctx) else "")
+    fence = cast("FenceService", ctx.view.outcomes[FenceService.stored_as].command)
+    if fence.hands_over and fence.epoch == ctx.tenure.epoch:
+        return f"{KILLED} because {fence.cause}"
+    return defers(ctx) or cannot_lead(ctx) or ("its service crashed" if fails_over_on_crash(ctx) else "")
+
+
+def fails_over_on_crash(ctx: Context) -> bool:
+    return ctx.group.on_crash is OnCrash.FAILOVER and has_led(ctx)
 
 
 def defers(ctx: Context) -> str:

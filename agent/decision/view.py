@@ -150,6 +150,12 @@ class ServiceView:
     replay_lag_bytes: int | None = None
     """WAL that a standby has received but not yet replayed; None: unknown, or not a Postgres standby."""
     inventory: Inventory | None = None
+    is_busy: bool = False
+    """It is HUNG, but it is working: it says so, or it is using the CPU."""
+    pending_restore: str = ""
+    """Describes an unfinished point-in-time restore in its data directory and what to do about it; empty: there is none."""
+    archive_gap: str = ""
+    """Describes a gap in the WAL archive that only a new base backup closes; empty: none is known. Reported only; no rule reads it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -345,6 +351,8 @@ class MemberView:
     """Its service started from its own file of all writes."""
     replays_late: bool = False
     """Its service does so on purpose."""
+    pending_restore: str = ""
+    archive_gap: str = ""
     is_double: bool = False
     """Two agents have its name: nobody can tell whose service has what it says."""
     last_error: str = ""

@@ -15,7 +15,7 @@ from agent.decision.lease import LeaseRecord
 from agent.decision.view import LeaseView, MemberView, Replica, ServiceState, ServiceView
 from agent.toolkit.instant import observer_elapsed_s
 
-_terms = attrgetter(*(field.name for field in fields(LeaseRecord) if field.name not in ("sequence", "nonce", "wrote_to")))
+_terms = attrgetter(*(field.name for field in fields(LeaseRecord) if field.name not in ("sequence", "nonce", "wrote_to", "acknowledged")))
 """All of a record that a renewal leaves as it is."""
 
 # ------------------------------------------------------------------ a reading
@@ -125,6 +125,8 @@ def standing_facts(service: ServiceView) -> tuple[object, ...]:
         service.own_timelines,
         service.unwell,
         service.must_restart,
+        service.is_busy,
+        service.pending_restore,
     )
 
 
@@ -140,5 +142,6 @@ def is_told_at_once(service: ServiceView) -> tuple[object, ...]:
         service.position.timeline if service.position is not None else None,
         service.unwell,
         service.refuses_writes,
+        service.pending_restore,
         service.streams_as,
     )

@@ -109,6 +109,8 @@ class Knowledge:
     took_writes: bool = False
     sync_wait: SyncWait | None = None
     """For whom the commits of this node's service wait in vain, as the last turn found."""
+    loss: str = ""
+    """Why this holder's data rules out its promotion, as the last turn found."""
     restart_wanted: str = ""
     """Who wants this standby's service to be started anew; empty: nobody (any more)."""
     routes: tuple[VipView, ...] = ()
@@ -265,7 +267,7 @@ class Knowledge:
             name=self.node,
             moved=now,
             incarnation=self.incarnation,
-            problem=namesakes or service.unwell or self._unfit(),
+            problem=namesakes or service.pending_restore or self.loss or service.unwell or self._unfit(),
             paused_epoch=record.epoch if record is not None and record.paused else None,
             routes=tuple(VipView(route.name, route.present, route.rival, sentence=route.sentence) for route in self.routes),
             signposts=self.signposts,

@@ -161,6 +161,8 @@ class GroupLoop:
         decision = decide(self._memory, view, now)
         self._memory, self._decided_upon = decision.memory, self._state_here()
         self.view, self.decision, self._knowledge.sync_wait = view, decision, decision.sync_wait
+        loss = decision.context.loss
+        self._knowledge.loss = "" if loss is None or loss.may_pass else loss.sentence
         for report in self._reports.decided:
             report(view, decision, now)
         started = [command for command in decision.commands if not self._stopping and self.executor.start(command)]

@@ -13,6 +13,7 @@ from actions.base import ActionTimeout, ActionTooLate
 from actions.signpost import Happening, SignpostNews
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.history import HistoryEntry, HistoryReason, append, append_half
+from agent.decision.acknowledged import lost_bytes
 from agent.decision.command import (
     CastVote,
     Command,
@@ -39,7 +40,8 @@ from agent.decision.durability import SyncWait
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import Seen
-from agent.decision.lease import LeaseRecord
+from agent.decision.lease import Acknowledged, LeaseRecord
+from agent.decision.safeguards import KILLED
 from agent.decision.situation import Situation
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipState, VipView
 from agent.reporting.events import EventLog
@@ -122,6 +124,10 @@ class GroupReporter:
         """Intents that are being finished: the coordinator may show them as gone before the answer is here."""
         self._promoted: Promoted | None = None
         """A promotion that ended; its history is written when the next view shows what came of it."""
+        self._acknowledged: Acknowledged | None = None
+        """What the record said before the local service became the primary."""
+        self._killed = ""
+        """Why this agent killed its running service, until the service accepts writes again."""
         self._passage = Passage()
         self._routes: tuple[VipView, ...] = ()
         self._hears: bool | None = None
@@ -131,6 +137,11 @@ class GroupReporter:
     def decided(self, view: View, decision: Decision, now: Instant) -> None:
         """A turn was taken: a new situation is an event."""
         self._view = view
+        if view.service.state is not ServiceState.PRIMARY and view.lease.record is not None:
+            self._acknowledged = view.lease.record.acknowledged
+        for command in decision.commands:
+            if isinstance(command, FenceService) and decision.situation is Situation.HUNG:
+                self._killed = f"{KILLED} because {command.cause}"
         writes = self._look_at_writes(view, decision.sync_wait, now)
         ending = {command.identity for command in decision.commands if isinstance(command, FinishIntent)}
         self._ending.update({intent.identity: intent for intent in view.intents if intent.identity in ending})
@@ -166,12 +177,15 @@ class GroupReporter:
         is_new_gap, self._gap = writes.gap != self._gap, writes.gap  # whoever asks for the status looks as well, and may see its end first
         is_same_epoch, self._served = self._served in (None, record.epoch), record.epoch
         is_led_anew = self._promoted is not None or self._succession is not None or not is_same_epoch
+        killed, self._killed = self._killed, ""
         if writes.gap is None or not is_new_gap or is_led_anew or not view.node == writes.node == record.holder:
             return
         without_s, wall_s, node = observer_elapsed_s(*writes.gap), self._clock.wall_s(), view.node
         if without_s >= NOTED_S:
             times = wall_s - without_s, wall_s, without_s
-            entry = HistoryEntry(record.epoch, node, node, HistoryReason.BACK, *times, None, None, self._refusal)
+            entry = HistoryEntry(
+                record.epoch, node, node, HistoryReason.BACK, *times, None, self._lost_bytes(view), killed or self._refusal
+            )
             self._begin_to_write(entry.epoch, append(self._coordinator, view.group.name, entry))
 
     def _tell_coordination(self, view: View, now: Instant) -> None:
@@ -242,7 +256,7 @@ class GroupReporter:
         succession, command = promoted.succession, promoted.command
         duration_s = self._without_writes_s(promoted)
         self._metrics.failover_ended(view.group.name, succession.reason, FailoverOutcome.DONE, duration_s)
-        position = view.service.position
+        position, is_first = view.service.position, succession.previous_leader is None
         entry = HistoryEntry(
             epoch=command.epoch,
             leader=view.node,
@@ -252,7 +266,7 @@ class GroupReporter:
             ended_wall_s=promoted.ended_wall_s,
             duration_s=duration_s,
             timeline=None if position is None else position.timeline,
-            lost_bytes=0 if command.sync_names is not None else None,
+            lost_bytes=0 if is_first and command.sync_names is not None else self._lost_bytes(view),
             sentence=succession.sentence,
             steps=() if succession.previous_leader is None else self._passage.steps(promoted.ended.after(-duration_s)),
         )
@@ -260,6 +274,14 @@ class GroupReporter:
         if succession.previous_leader not in (None, view.node):
             words = f"{view.node} leads in the place of {succession.previous_leader}, after {duration_s:.1f} s without writes"
             self._note(EventKind.LEADER_CHANGED, f"{words}: {succession.sentence}", promoted.ended, command.epoch)
+
+    def _lost_bytes(self, view: View) -> int | None:
+        """In `async`, writes after the last renewal may be lost unseen, so finding no loss proves nothing."""
+        before, self._acknowledged = self._acknowledged, None
+        if before is None or view.service.position is None or view.lease.record is None:
+            return None
+        lost = lost_bytes(before, view.service)
+        return lost if lost or view.lease.record.sync_set is not None else None
 
     def _begin_to_write(self, epoch: int, writing: Awaitable[None]) -> None:
         task = asyncio.create_task(self._write(epoch, writing), name="write history")
@@ -322,5 +344,5 @@ def _reason(before: LeaseRecord | None, command: TakeLease | FormGroup, node: st
     if before.epoch in command.record.forced_epochs:
         return HistoryReason.FORCED
     if before.is_vacant:
-        return HistoryReason.CRASHED
+        return HistoryReason.FENCED if before.cause.startswith(KILLED) else HistoryReason.CRASHED
     return HistoryReason.RESUMED if before.holder == node else HistoryReason.EXPIRED

@@ -20,6 +20,7 @@ from agent.simulation import (
     directed_pauses,
     directed_promises,
     directed_restarts,
+    directed_restores,
     run,
 )
 from agent.simulation.schedule import Directed
@@ -37,6 +38,7 @@ SCHEDULES: tuple[Directed, ...] = (
     *directed_heirs.SCHEDULES,
     *directed_beginnings.SCHEDULES,
     *directed_pauses.SCHEDULES,
+    *directed_restores.SCHEDULES,
 )
 BY_NAME = {directed.name: directed for directed in SCHEDULES}
 

@@ -140,7 +140,20 @@ def lapse_twice_alone(stage: Stage) -> Moves:
     yield from stage.somebody_leads("it was alone all the time, and does not lead")
 
 
+def work_without_answering(stage: Stage) -> Moves:
+    """The primary is busy for longer than ttl, but not as long as quorum.patience."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    life = holder.database.life
+    stage.strike("freeze_service", holder, 8.0)
+    holder.database.is_busy = True
+    yield 10.0
+    if holder.database.life != life:
+        stage.world.invariants.broken("progress-after-heal", "a busy primary was killed before quorum.patience was over")
+
+
 SCHEDULES: tuple[Directed, ...] = (
+    Directed("busy-primary", "The primary is too busy to answer for 8 s.", "lab", work_without_answering, usual(patience_s=10.0)),
     Directed("outdated-standbys", "Both standbys were started so that a promotion would end them.", "late", outdated_standbys, usual(50.0)),
     Directed("heir-without-room", "Who took over cannot promote, and the old leader is back.", "late", take_over_without_room, usual(50.0)),
     Directed(

@@ -291,6 +291,20 @@ def lose_state(world: World, host: Host, fault: FaultEvent) -> None:
     _ = world
 
 
+def restore_disk(world: World, host: Host, fault: FaultEvent) -> None:
+    """A member's volume is restored from a snapshot, in half of the cases with the state directory on it.
+
+    The snapshot is older than the last renewal: a newer one is recognised only while a standby that has more is up.
+    """
+    record = world.invariants.record_in(world.consul.store.snapshot())
+    if record is None or record.acknowledged is None:
+        return
+    older = [snapshot for snapshot in host.snapshots if len(snapshot.log) < record.acknowledged.lsn]
+    if older:
+        host.restore(world.rng.choice(older), with_state=fault.pick < 0.5)
+        world.after(fault.length_s + 2, host.power_on)
+
+
 def state_disk_full(world: World, host: Host, fault: FaultEvent) -> None:
     host.disk.is_full = True
     world.after(fault.length_s, lambda: setattr(host.disk, "is_full", False))
@@ -398,7 +412,7 @@ TABLE: Mapping[str, Strike] = {
         *(power_cycle, power_off),
         *(isolate, deafen, mute, cut_pair, cut_from_consul, storm),
         *(kill_consul_leader, stop_consul, slow_consul, stale_consul, end_session, delete_key, restore_snapshot),
-        *(lose_state, state_disk_full, state_disk_slow),
+        *(lose_state, restore_disk, state_disk_full, state_disk_slow),
         *(switch_over, pause, edit_terms, step_wall_clock),
     )
 }

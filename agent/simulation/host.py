@@ -9,6 +9,7 @@ from agent.simulation.clocks import HostClocks
 from agent.simulation.disk import StateDisk
 from agent.simulation.kernel import Address, SimulatedPort
 from agent.simulation.life import Life
+from agent.simulation.postgres import DiskSnapshot
 from agent.simulation.watchdog import HostWatchdog
 from agent.toolkit.instant import Instant
 
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 
 RESTART_S = 0.1
 DEATH_NOTICE_S = 0.001
+KEPT_SNAPSHOTS = 6
 
 
 class Host:
@@ -37,6 +39,7 @@ class Host:
         self.address = Address(self)
         self.watchdog = HostWatchdog(self)
         self.database = world.parts.database(self)
+        self.snapshots: list[DiskSnapshot] = []
         self.life: Life | None = None
         self.agent_stays_dead = False
         self.is_stubborn = False
@@ -152,6 +155,23 @@ class Host:
         self.is_up, self.is_frozen = False, False
         self.disk.power_cut()
         self.world.changed()
+
+    def take_snapshot(self) -> None:
+        database = self.database
+        if database.initialised:
+            self.snapshots.append(DiskSnapshot(tuple(database.log), database.timeline, database.history, self.disk.state))
+            del self.snapshots[:-KEPT_SNAPSHOTS]
+
+    def restore(self, snapshot: DiskSnapshot, *, with_state: bool) -> None:
+        """Power off and put the data directory back as it was, with or without the state directory."""
+        self.power_off()
+        self.world.say(self.name, "disk.restored", f"to {len(snapshot.log)} writes{', with its state directory' * with_state}")
+        self.world.has_restored_disk = True
+        database = self.database
+        database.log, database.timeline, database.history = list(snapshot.log), snapshot.timeline, snapshot.history
+        database.checkpoint, database.sealed, database.initialised = database.lsn, True, True
+        if with_state:
+            self.disk.state = snapshot.state
 
     def power_on(self) -> None:
         """Another boot: clocks and kernel begin anew; the disk is as it was."""

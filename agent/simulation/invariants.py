@@ -161,6 +161,14 @@ class Invariants:
         if is_by_nothing:
             self.broken("no-acknowledged-loss", f"{host.name} threw its data away for that of {source.name}, which came back empty")
 
+    def has_complete_candidate(self) -> bool:
+        """Whether a member that the record makes eligible still has the recorded position, and every acknowledged write."""
+        record = self.record_in(self._world.consul.store.snapshot())
+        if record is None or record.sync_set is None or record.acknowledged is None:
+            return True
+        eligible = [self._world.hosts[name].database for name in (record.holder, *record.sync_set, *record.had_all)]
+        return any(database.lsn >= record.acknowledged.lsn and self._safe <= set(database.log) for database in eligible)
+
     def final_check(self, host: Host) -> None:
         """In the end nothing is missing."""
         self._has_everything(host)

@@ -21,6 +21,7 @@ from agent.simulation import (
     mutants_pauses,
     mutants_promises,
     mutants_restarts,
+    mutants_restores,
     mutants_service,
     run,
 )
@@ -41,6 +42,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *mutants_restarts.MUTANTS,
     *mutants_heirs.MUTANTS,
     *mutants_pauses.MUTANTS,
+    *mutants_restores.MUTANTS,
 )
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}
 

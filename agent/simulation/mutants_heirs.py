@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
-from agent.decision import candidate, orders, safeguards
+from agent.decision import candidate, conditions, orders, safeguards
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import ServiceView
 from agent.simulation.bending import everywhere
@@ -38,7 +38,12 @@ def standbys_stay_as_they_are() -> AbstractContextManager[None]:
     return row("restart-standby", orders.nothing)
 
 
+def busy_is_dead() -> AbstractContextManager[None]:
+    return everywhere(conditions.hung_limit_s, lambda ctx: ctx.group.terms.ttl_s)
+
+
 MUTANTS: tuple[Mutant, ...] = (
+    Mutant("busy-is-dead", "A busy primary is killed as soon as a frozen one.", "lab", "progress-after-heal", busy_is_dead, "busy-primary"),
     Mutant(
         "standbys-stay-as-they-are",
         "A standby that cannot do its part as it was started is left as it is.",

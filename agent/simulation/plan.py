@@ -77,8 +77,8 @@ RARE = ("restore_snapshot", "delete_key")
 RARE_SHARE = 0.15
 """What often ends with a person is drawn in few runs, so that most of them have to heal by themselves.
 
-A restored Consul is known by what the nodes remember. Where their state folders are lost as well, nothing is left that could know it: that
-pair is promised by nobody, and is not drawn."""
+A restored Consul is known by what the nodes remember. Where their state folders are lost or restored as well, nothing is left that could
+know it: that pair is promised by nobody, and is not drawn."""
 TERMS = (*((Terms(5.0, 0.5), 1.0),) * 6, (Terms(8.0, 0.8), 2.0), (Terms(8.0, 0.8), 2.0), (Terms(3.0, 0.3), 0.6), (Terms(2.0, 0.3), 0.4))
 """The configuration's default, most often: shorter terms cost as many turns more as they are shorter."""
 
@@ -146,7 +146,7 @@ def draw(seed: int, kinds: tuple[str, ...], drift: float = RATE_ERROR) -> Plan:
     rng = Random(seed)  # noqa: S311 - a simulation is seeded, not secret
     common = [kind for kind in kinds if kind not in RARE or rng.random() < RARE_SHARE]
     if "restore_snapshot" in common:
-        common = [kind for kind in common if kind != "lose_state"]
+        common = [kind for kind in common if kind not in ("lose_state", "restore_disk")]
     used = tuple(sorted(rng.sample(common, rng.randint(2, max(2, len(common) * 2 // 3)))))
     spec = draw_spec(rng)
     edge = rng.random() < 0.5

@@ -14,6 +14,7 @@ from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState
 
 if TYPE_CHECKING:
+    from agent.group.disk.state_folder import GroupState
     from agent.simulation.host import Host
     from agent.simulation.world import World
 
@@ -30,6 +31,16 @@ class Sender:
     reply: str
     flushed: int
     replied_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class DiskSnapshot:
+    """A member's data directory and its agent's state directory at one instant."""
+
+    log: tuple[int, ...]
+    timeline: int
+    history: tuple[Branch, ...]
+    state: GroupState | None
 
 
 @dataclass(slots=True)
@@ -58,6 +69,9 @@ class Database:
     sealed: bool = True
     initialised: bool = True
     is_frozen: bool = False
+    is_busy: bool = False
+    """It is frozen because it is working."""
+    has_pending_restore: bool = False
     is_full: bool = False
     """Its disk takes no more writes."""
     is_outdated: bool = False
@@ -130,7 +144,7 @@ class Database:
     def kill(self) -> None:
         """No process of it is left."""
         self.state, self.receiving, self.promoting = ServiceState.DOWN, False, None
-        self.effective_lsn, self.is_frozen = None, False
+        self.effective_lsn, self.is_frozen, self.is_busy = None, False, False
         self.senders.clear()
         self.life += 1
 

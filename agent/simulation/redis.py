@@ -249,7 +249,7 @@ class RedisHands(SimulatedService):
             return ServiceView(state, position=self._ended_at, sealed=True, unwell=self._fault)
         self._ended_at, self._fault = None, ""
         if state is ServiceState.HUNG:
-            return ServiceView(state)
+            return ServiceView(state, is_busy=database.is_busy)
         return ServiceView(
             state,
             position=database.date or database.position,

@@ -67,7 +67,7 @@ class SimulatedService:
         if not database.initialised:
             return ServiceView(ServiceState.DOWN, initialised=False)
         if state is ServiceState.HUNG:
-            return ServiceView(state)
+            return ServiceView(state, is_busy=database.is_busy)
         if answers:
             self._wrote_to = database.position if state is ServiceState.PRIMARY else None
         return ServiceView(
@@ -83,6 +83,7 @@ class SimulatedService:
             replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
             unwell="its disk is full" if database.is_full else OUTDATED if database.is_outdated and answers else "",
             must_restart=OUTDATED if database.is_outdated and answers else "",
+            pending_restore="a point-in-time restore is not finished" if database.has_pending_restore else "",
         )
 
     def _position_offline(self, database: Database) -> Position:

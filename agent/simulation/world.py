@@ -80,6 +80,7 @@ class World:
         """At which host, after how many steps of its commands, its agent is killed."""
         self.needs_person = False
         """Something was done that only a person can mend."""
+        self.has_restored_disk = False
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._events = 0
         self._situations: dict[str, str] = {}
@@ -145,6 +146,8 @@ class World:
     def _keep_image(self) -> None:
         self.images.append(self.consul.store.image())
         del self.images[:-6]
+        for host in self.members:
+            host.take_snapshot()
         self.after(IMAGE_EVERY_S, self._keep_image)
 
     # ------------------------------------------------------------------ one run
@@ -264,9 +267,13 @@ class World:
             self.say(host.name, f"is {name}", decision.reason)
 
     def _is_lost(self) -> bool:
-        """The key is gone, and nobody who held it is left to make it anew; or no member has any data left, and none may be chosen."""
+        """The key is gone, and nobody who held it is left to make it anew; or no member has any data left, and none may be chosen.
+
+        Or restored disks have left no eligible member with all acknowledged writes.
+        """
         is_blank = all(host.database.is_blank for host in self.members)
-        self.needs_person = self.needs_person or is_blank or lease_key(GROUP) not in self.consul.store.entries
+        is_destroyed = self.has_restored_disk and not self.invariants.has_complete_candidate()
+        self.needs_person = self.needs_person or is_blank or is_destroyed or lease_key(GROUP) not in self.consul.store.entries
         return self.needs_person
 
     def say(self, host: str, what: str, sentence: str) -> None:

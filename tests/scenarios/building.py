@@ -14,7 +14,19 @@ from agent.decision.command import Command, HookRole, IntentOutcome, RejoinMode
 from agent.decision.context import Context
 from agent.decision.failsafe import Promise
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
-from agent.decision.lease import Attempt, Debt, LeaseRecord, LeaseState, Position, Promotion, Sight, Tenure, Terms, encode_record
+from agent.decision.lease import (
+    Acknowledged,
+    Attempt,
+    Debt,
+    LeaseRecord,
+    LeaseState,
+    Position,
+    Promotion,
+    Sight,
+    Tenure,
+    Terms,
+    encode_record,
+)
 from agent.decision.memory import Memory
 from agent.decision.quorum import votes_needed
 from agent.decision.situation import Situation
@@ -149,6 +161,7 @@ class Builder:
             shared=words.take("shared", self.group.shared),
             system_identifier=words.take("system_identifier", SYSTEM),
             cause=words.take("cause", "the last failover"),
+            acknowledged=Acknowledged(*words.take("acknowledged")) if words.has("acknowledged") else None,
         )
 
     def _lease(self) -> LeaseView:
@@ -242,6 +255,8 @@ class Builder:
             replication_id=words.take("replication_id", ""),
             is_reloaded=words.take("is_reloaded", default=False),
             took_writes=words.take("took_writes", default=False),
+            is_busy=words.take("is_busy", default=False),
+            pending_restore=words.take("pending_restore", ""),
         )
         words.close()
         return view
@@ -325,6 +340,7 @@ class Builder:
             leader_wrote_to=None if told is None else Position(*told),
             highest_epoch=words.take("highest_epoch", 0),
             is_reloaded=words.take("is_reloaded", default=False),
+            pending_restore=words.take("pending_restore", ""),
             is_double=words.take("is_double", default=False),
             replay_lag_bytes=words.take("replay_lag_bytes"),
         )
@@ -392,6 +408,7 @@ class Builder:
             "wrote_to": Position(*HERE),
             "awaits": (),
             "hurry": False,
+            "hands_over": said.get("hands_over", False),
         }
         chosen = {f.name: plain[f.name] for f in fields(kind)}
         if "record" in said and "record" in chosen:

@@ -19,7 +19,7 @@ from psycopg.conninfo import make_conninfo
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import oldest_s
+from actions.instance_process import any_is_runnable, oldest_s
 from actions.postgres.files import newest_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
 from actions.postgres.offline import read_offline
@@ -28,6 +28,7 @@ from actions.postgres.server_log import exit_cause
 from agent.decision.lease import Position
 from agent.decision.view import Branch, RefusalCause, Replica, ServiceState, ServiceView
 from agent.engines.postgres.disk_space import DiskSpace
+from agent.engines.postgres.pending_restore import PendingRestore
 from agent.engines.postgres.refusals import Refusal, Refusals
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
@@ -87,6 +88,7 @@ class PostgresReader:
         """Facts are read on a connection of their own, so that no action stands in their way."""
         self._room = DiskSpace((self._data_dir, self._data_dir / "pg_wal"))
         self.refusals = Refusals()
+        self._restore = PendingRestore(instance)
         self._answered: tuple[int, int] | None = None
         """The postmaster (pid, start time) that has answered."""
         self._offline: Offline | None = None
@@ -125,6 +127,10 @@ class PostgresReader:
         """The facts of this moment."""
         try:
             seen = await self._read(timeout_s)
+            if seen.state is ServiceState.HUNG:
+                seen = replace(seen, is_busy=await asyncio.to_thread(self._is_working))
+            elif seen.state is not ServiceState.PRIMARY and (restore := await self._restore.describe(self.main_pid)):
+                seen = replace(seen, pending_restore=restore)
         except PermissionError as error:
             seen = ServiceView(ServiceState.UNKNOWN, sentence=f"{error.filename} may not be read by the agent's user")
         return replace(seen, streams_as=stream_name(self._instance.node))
@@ -291,6 +297,9 @@ class PostgresReader:
     def _oldest_s(self) -> float | None:
         """The age of the oldest process of the service; None: there is none. Found by the data directory, not by a pid."""
         return oldest_s(members_of(str(self._data_dir), self._instance.owner_uid))
+
+    def _is_working(self) -> bool:
+        return any_is_runnable(members_of(str(self._data_dir), self._instance.owner_uid))
 
     async def _floors(self) -> Mapping[str, int]:
         try:

@@ -14,12 +14,18 @@ from agent.decision.engine_contract import Rejoin
 from agent.decision.lease import LeaseRecord, Promotion
 from agent.decision.view import Branch, MemberView, ServiceState, ServiceView
 
+WAL_PAGE_BYTES = 8192
+
 
 class PostgresEngine:
     """The engine `postgres`."""
 
     has_data = True
     survives_a_crash = True
+
+    def is_recoverable(self, lsn: int) -> bool:
+        """WAL is flushed and sent up to the end of a record or of a page. A page may end inside a record, which recovery discards."""
+        return lsn % WAL_PAGE_BYTES != 0
 
     def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:
         """FOLLOW when the own history is a beginning of the leader's; COPY when a timeline number was taken twice; else REWIND."""
@@ -62,7 +68,7 @@ class PostgresEngine:
         return ""
 
     def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
-        """Nothing: what was acknowledged is on its disk, whatever ended it."""
+        """A crash loses nothing. A disk that was restored to an earlier state is detected by decision/acknowledged.py."""
 
 
 def newest_promotion(record: LeaseRecord) -> Promotion | None:

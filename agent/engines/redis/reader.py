@@ -19,7 +19,7 @@ from functools import partial
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import Process, oldest_s
+from actions.instance_process import Process, any_is_runnable, oldest_s
 from actions.redis.dates import last_date, note_date
 from actions.redis.files import Line, is_sealed
 from actions.redis.instance import Address, RedisInstance
@@ -121,9 +121,10 @@ class RedisReader:
         reason, sentence = failed.failure.reason, failed.failure.sentence
         if reason in FULL or (reason in OURS and reason not in QUIET):
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
-        is_busy = isinstance(failed, Refused) and failed.code == "BUSY"
-        hung = is_busy or (self._answered == life and reason not in QUIET)
-        return ServiceView(ServiceState.HUNG if hung else ServiceState.STARTING, sentence=sentence)
+        says_busy = isinstance(failed, Refused) and failed.code == "BUSY"  # only after busy-reply-threshold, and only in a script
+        if says_busy or (self._answered == life and reason not in QUIET):
+            return ServiceView(ServiceState.HUNG, sentence=sentence, is_busy=says_busy or any_is_runnable(life[:1]))
+        return ServiceView(ServiceState.STARTING, sentence=sentence)
 
     async def _timeline_of(self, facts: RedisFacts) -> Line | None:
         if self._known is None or self._known.replication_id != facts.replication_id:

@@ -41,6 +41,11 @@ class RedisEngine:
         self._timelines = PostgresEngine()
         """Timelines and their switch points are judged alike."""
 
+    def is_recoverable(self, lsn: int) -> bool:
+        """Redis loses what it has not saved."""
+        del lsn
+        return False
+
     def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:
         """FOLLOW when the own history is a beginning of the leader's, or Redis has made it one already; else COPY.
 

@@ -22,6 +22,11 @@ class ServiceEngine:
     has_data = False
     survives_a_crash = True
 
+    def is_recoverable(self, lsn: int) -> bool:
+        """There is no data."""
+        del lsn
+        return False
+
     def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:  # noqa: ARG002
         """There is nothing to differ in."""
         return Rejoin.FOLLOW

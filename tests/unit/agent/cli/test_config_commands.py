@@ -60,7 +60,7 @@ def test_schema_prints_the_schema() -> None:
 @pytest.mark.parametrize(
     ("options", "reader"), [([], yaml.safe_load), (["--output", "json"], json.loads), (["-o", "yaml"], yaml.safe_load)]
 )
-def test_show_prints_the_configuration_in_force(options: list[str], reader) -> None:  # noqa: ANN001 two functions of different types
+def test_show_prints_the_configuration_in_force(options: list[str], reader) -> None:
     tree = reader(runner.invoke(app, ["show", *options, FILE]).stdout)
     assert tree["groups"]["pg-main"]["members"]["pg1"]["port"] == 5433
     assert tree["defaults"]["every"] == "5s"

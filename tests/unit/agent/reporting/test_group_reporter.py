@@ -29,8 +29,9 @@ from agent.decision.command import (
     WriteReceipt,
 )
 from agent.decision.event_kind import EventKind
-from agent.decision.lease import CountedVote, Debt, LeaseRecord, LeaseState, encode_record
+from agent.decision.lease import Acknowledged, CountedVote, Debt, LeaseRecord, LeaseState, encode_record
 from agent.decision.memory import Memory
+from agent.decision.safeguards import KILLED
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipView
@@ -333,13 +334,30 @@ async def test_a_leader_that_takes_writes_again_tells_how_long_it_did_not(told: 
     assert all(entry.duration_s == pytest.approx(lasts_s + 0.2) for entry in entries)
 
 
-async def test_with_synchronous_standbys_nothing_was_lost(told: Told) -> None:
-    order = takes()
-    told.turn(OVER, order)
+@pytest.mark.parametrize(("sync_set", "beyond", "lost"), [((), 0, 0), ((), 677, 677), ((), None, None), (None, 677, 677), (None, 0, None)])
+async def test_the_loss_is_measured(told: Told, sync_set: tuple[str, ...] | None, beyond: int | None, lost: int | None) -> None:
+    """`beyond`: how far the recorded position is ahead of the new primary; None: an older agent recorded none."""
+    here = leading_view().service.position
+    acknowledged = None if beyond is None else Acknowledged("pg1", here.timeline, here.lsn + beyond)
+    order = takes(replace(OVER, acknowledged=acknowledged), sync_set=sync_set)
+    told.is_writable = False
+    told.turn(replace(OVER, acknowledged=acknowledged), order)
     told.end(order)
-    told.leads(promotes(names=("pg3",)))
+    told.is_writable = True
+    told.end(promotes(names=sync_set))
+    told.turn(order.record, situation=Situation.LEADING)
     (entry,) = await told.history()
-    assert entry.lost_bytes == 0
+    assert entry.lost_bytes == lost
+
+
+@pytest.mark.parametrize(("cause", "reason"), [("its service crashed", "crashed"), (f"{KILLED} because it was busy", "fenced")])
+async def test_a_killed_service_is_told_from_a_crashed_one(told: Told, cause: str, reason: str) -> None:
+    over = replace(OVER, state=LeaseState.VACATED, cause=cause)
+    order = takes(over, state=LeaseState.HELD)
+    told.turn(over, order)
+    told.end(order)
+    told.leads(promotes())
+    assert [entry.reason for entry in await told.history()] == [reason]
 
 
 async def test_a_promotion_that_fails_may_succeed_the_next_time(told: Told) -> None:

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -216,6 +217,21 @@ async def test_what_silence_means(error: Callable[[], Any], before: ServiceState
     assert (await server.reader.read(1.0)).state is after
     server.life = (8, 80)
     assert (await server.reader.read(1.0)).state is before, "another life has not answered yet"
+
+
+async def test_a_silent_server_is_busy_if_it_says_so_or_uses_the_cpu() -> None:
+    running, gone = (os.getpid(), 1), (2**22 + 1, 1)
+    says_busy = Refused(Failure(Reason.FAILED, "busy with a script"), "BUSY")
+    for life, answer, is_busy in (
+        (gone, says_busy, True),
+        (running, failed(Reason.TIMEOUT)(), True),
+        (gone, failed(Reason.TIMEOUT)(), False),
+    ):
+        server = Server(life=life)
+        await server.reader.read(1.0)
+        server.answer = answer
+        seen = await server.reader.read(1.0)
+        assert (seen.state, seen.is_busy) == (ServiceState.HUNG, is_busy)
 
 
 async def test_nonsense_is_no_reason_to_act() -> None:

@@ -1,0 +1,63 @@
+"""What the readers make of a real server that is busy, frozen, or being restored."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+
+from actions.postgres.lifecycle import Start
+from agent.decision.view import ServiceState
+from agent.engines.postgres.reader import PostgresReader
+from tests.polling import eventually_async
+from tests.servers.postgres import oldest_and_newest
+from tests.servers.postgres_member import instance_of, member, new_server
+
+SPIN = "SELECT count(*) FROM (SELECT generate_series(1, 1e12::bigint)) AS endless"
+
+
+async def seen_as(reader, state, timeout_s=60.0):
+    async def look():
+        seen = await reader.read(timeout_s)
+        return seen if seen.state is state else None
+
+    return await eventually_async(look)
+
+
+async def test_a_postgres_that_does_not_respond_is_busy_only_while_it_works():
+    with new_server(oldest_and_newest()[0]) as server:
+        server.start()
+        reader = PostgresReader(instance_of(server, "n1"), {}, lambda _: "")
+        await seen_as(reader, ServiceState.PRIMARY)
+        query = asyncio.ensure_future(asyncio.to_thread(server.psql, SPIN))
+        spinning = f"SELECT pid FROM pg_stat_activity WHERE query = '{SPIN}' AND state = 'active'"  # noqa: S608 (a constant)
+        worker = int(await eventually_async(lambda: server.psql(spinning)))
+        try:
+            server.signal_all(signal.SIGSTOP)
+            await eventually_async(lambda: is_busy(reader, expected=False))
+            os.kill(worker, signal.SIGCONT)
+            await eventually_async(lambda: is_busy(reader, expected=True))
+        finally:
+            server.kill()
+            await asyncio.gather(query, return_exceptions=True)
+            await reader.close()
+
+
+async def is_busy(reader, *, expected):
+    return (await seen_as(reader, ServiceState.HUNG, 0.2)).is_busy is expected
+
+
+async def test_a_restore_is_pending_only_with_a_target_and_until_quorate_has_run_the_data():
+    with new_server(oldest_and_newest()[0], settings={"restore_command": "false"}) as server:
+        reader = PostgresReader(instance_of(server, "n1"), {}, lambda _: "")
+        (server.data_dir / "recovery.signal").touch()
+        assert (await seen_as(reader, ServiceState.DOWN)).pending_restore == ""
+        with (server.data_dir / "postgresql.auto.conf").open("a") as file:
+            file.write("recovery_target_name = 'before_the_drop'\n")
+        assert "before_the_drop" in (await seen_as(reader, ServiceState.DOWN)).pending_restore
+        async with member(server, "n1") as node:
+            await node.do(Start(node.instance, node.session))
+        assert (await seen_as(reader, ServiceState.STANDBY)).pending_restore == ""
+        await reader.close()
+        server.stop()
+        assert (await seen_as(reader, ServiceState.DOWN)).pending_restore == ""

@@ -255,6 +255,13 @@ groups:
           summary: "{{ $labels.group }}: {{ $labels.member }} is not what it should be"
           description: "A member is not what it should be: not heard, its service down, following somebody else, or receiving nothing."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratememberunhealthy
+      - alert: QuorateArchiveGap
+        expr: max by (group) (quorate_archive_gap) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.group }}: the WAL archive has a gap. Take a new base backup"
+          description: "A restore from an older backup would stop at the last failover, without an error."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratearchivegap
       - alert: QuorateReplicationLag
         expr: max by (group, member) (quorate_replication_lag_bytes) > 64 * 1024 * 1024
         for: 2m

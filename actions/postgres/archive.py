@@ -41,15 +41,21 @@ async def archive_hangs(instance: PostgresInstance, command: str, timeline: int)
 
     What it may find goes nowhere. It runs as the server does, beside it.
     """
-    place = instance.data_dir / PROBE
-    said = {"f": f"{timeline + 1:08X}.history", "p": str(place), "r": f"{timeline:08X}{0:016X}", "%": "%"}
-    words = re.sub(r"%([fpr%])", lambda match: said[match[1]], command)
     try:
-        await run_words(instance, ("/bin/sh", "-c", words), HANGS_S)
+        await archived_size(instance, command, f"{timeline + 1:08X}.history")
     except ActionTimeout:
         return f"its restore_command gives no answer within {HANGS_S:g} s: a failover would be late by it"
     except ActionError:
         return ""
+    return ""
+
+
+async def archived_size(instance: PostgresInstance, command: str, name: str) -> int | None:
+    """The size of a file that restore_command fetches, None if it fetches none. The file is discarded. Raises ActionError."""
+    place = instance.data_dir / f"{PROBE}-{name}"
+    values = {"f": name, "p": str(place), "r": f"{0:024X}", "%": "%"}
+    try:
+        done = await run_words(instance, ("/bin/sh", "-c", re.sub(r"%([fpr%])", lambda match: values[match[1]], command)), HANGS_S)
+        return place.stat().st_size if done.code == 0 and place.exists() else None
     finally:
         place.unlink(missing_ok=True)
-    return ""

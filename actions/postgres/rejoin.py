@@ -27,6 +27,7 @@ from actions.instance import Login
 from actions.ownership import give_path
 from actions.postgres import files, keep, places
 from actions.postgres.action import PostgresAction
+from actions.postgres.archive_gaps import COPY_LABEL
 from actions.postgres.commands import KEPT_BYTES, Finished, run
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, format_lsn, slot_name
 from actions.postgres.lifecycle import Start, Stop, standby_settings
@@ -219,7 +220,7 @@ class Copy(_Rejoin):
         fresh = [*tablespaces.values()] if wal is None else [*tablespaces.values(), wal]
         staging = await asyncio.to_thread(make_staging, instance.data_dir, instance.owner_uid, fresh)
         source = instance.remote_conninfo(self.upstream, instance.replication, None)
-        arguments = ["-D", str(staging), "-d", source, "-w", "-X", "stream", "-c", "fast", "-R", "--progress", *options]
+        arguments = ["-D", str(staging), "-d", source, "-w", "-X", "stream", "-c", "fast", "-R", "-l", COPY_LABEL, "--progress", *options]
         arguments += [] if wal is None else [f"--waldir={wal}"]
         done = await self._copy(*arguments)
         if done.code != 0 and "replication slot" in done.said:

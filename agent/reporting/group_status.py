@@ -110,6 +110,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         receiving=seen is not None and seen.receiving,
         upstream=None if seen is None else seen.upstream,
         healthy=not problem,
+        has_archive_gap=seen is not None and problem not in UNHEARD and bool(seen.archive_gap),
         problem=problem,
         heartbeat_age_s=None if seen is None else max(0.0, observer_elapsed_s(seen.moved, now)),
         routes=() if seen is None else tuple(VipStatus(r.name, r.state, r.present, r.rival, r.sentence) for r in seen.routes),

@@ -255,6 +255,12 @@ TABLE: tuple[Shown | Counted, ...] = (
     ),
     _of_groups(
         "member",
+        "quorate_archive_gap",
+        "1 if the primary found a gap in the WAL archive that only a new base backup closes.",
+        lambda g: ((member.name, member.has_archive_gap) for member in g.members if member.name == g.leader),
+    ),
+    _of_groups(
+        "member",
         "quorate_replication_lag_seconds",
         "How long ago the leader had what the standby has now.",
         lambda g: ((member.name, member.lag_s) for member in g.members),

@@ -239,6 +239,8 @@ class MemberStatus:
     """Who receives from its service and is no member: nobody waits for them, and they never lead."""
     lag_s: float | None = None
     """How long ago the leader had what a standby has now; None: unknown."""
+    has_archive_gap: bool = False
+    """This primary found a gap in the WAL archive that only a new base backup closes."""
     last_error: str = ""
     """The last error that its agent met and that still applies; empty if there is none, or if its agent is unreachable."""
     replay_lag_bytes: int | None = None

@@ -392,3 +392,14 @@ tests:
           - {labels: '{alertname="QuorateSentinelNoQuorum", group="few"}', value: 1}
           - {labels: '{alertname="QuorateSentinelsMiscounted", group="even"}', value: 1}
           - {labels: '{alertname="QuorateSentinelSilent", group="well", sentinel="192.0.2.21:26379"}', value: 1}
+
+  - name: a gap in the WAL archive
+    interval: 15s
+    input_series:
+      - {series: 'quorate_archive_gap{group="pg-main", member="pg2", instance="pg1"}', values: "0 1x4"}
+      - {series: 'quorate_archive_gap{group="other", member="pg2", instance="pg1"}', values: "0x5"}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="QuorateArchiveGap", group="pg-main"}', value: 1}

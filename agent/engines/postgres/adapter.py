@@ -25,6 +25,7 @@ from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
 from agent.decision.view import Inventory, ServiceView
 from agent.engines.instances import login_of
+from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.logins import follower_doors, refusal
 from agent.engines.postgres.reader import PostgresReader, target_of
@@ -61,6 +62,7 @@ class PostgresAdapter:
         self._survey = Survey(
             (self._renew_password, self._keep_slots, self._ask_standing, self._ask_doors, self._ask_archive), SystemClock()
         )
+        self._audit = ArchiveAudit(instance)
         self._seen: PostgresFacts | None = None
         self._restore_command = ""
         self._inventory: Inventory | None = None
@@ -76,7 +78,8 @@ class PostgresAdapter:
     async def read(self, timeout_s: float) -> ServiceView:
         seen = await self._reader.read(timeout_s)
         self._follows = seen.upstream
-        return replace(seen, inventory=self._inventory)
+        gap = self._audit.gap(seen)
+        return replace(seen, inventory=self._inventory, archive_gap=gap, caution=gap or seen.caution)
 
     def main_pid(self) -> int | None:
         return self._reader.main_pid()
@@ -193,6 +196,7 @@ class PostgresAdapter:
 
     async def close(self) -> None:
         await self._survey.close()
+        await self._audit.close()
         await self._session.drop()
         await self._reader.close()
 

@@ -1,0 +1,183 @@
+"""Closes the gaps that a failover leaves in the WAL archive. A restore to `latest` would stop at one without an error.
+
+There are two kinds. Postgres looks for the latest timeline by counting upwards until a history file is missing, so a number that was
+reserved and never used hides all later timelines. And a standby regards the WAL that it receives as archived, so segments that the old
+primary had not archived yet never are.
+
+The new primary still has these files, the unused numbers as placeholders. They are marked .ready, and Postgres's own archiver sends them.
+An archive_command may refuse a file that the archive already has, and would then be stuck on it. So restore_command is asked first, and
+a file that the archiver fails on is withdrawn. Without a working restore_command only placeholders are sent, and WAL is not verified.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from actions.base import ActionError
+from actions.ownership import created
+from actions.postgres import files
+from actions.postgres.archive import archived_size
+from actions.postgres.instance import PostgresInstance
+from actions.postgres.session import PostgresSession
+
+COPY_LABEL = "quorate member"
+"""The label of base backups that rebuild a member. They are not kept, so they close no gap."""
+MAX_TIMELINES = 64
+MAX_SEGMENTS = 256
+"""How far back one pass looks."""
+ARCHIVER = """
+SELECT current_setting('archive_mode') <> 'off', current_setting('restore_command'), coalesce(last_failed_wal, ''),
+  (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_segment_size')
+FROM pg_stat_archiver
+"""
+
+
+@dataclass(slots=True)
+class Gaps:
+    """What one pass found. The archive is continuous if both are empty."""
+
+    pending: list[str] = field(default_factory=list)
+    """Files that the archiver has yet to send."""
+    lost: str = ""
+    """A file that could not be sent, if no base backup was taken since."""
+
+
+async def close_gaps(instance: PostgresInstance, session: PostgresSession, timeline: int) -> Gaps:
+    """One pass over the archive of a primary on `timeline`. Call it again while files are pending. Raises ActionError."""
+    is_archiving, restore_command, failed, segment_bytes = (await session.rows(ARCHIVER))[0]
+    history = await asyncio.to_thread(files.read_history, instance.data_dir, timeline)
+    if not is_archiving or not history:
+        return Gaps()
+    audit = _Audit(instance, str(restore_command), str(failed), int(segment_bytes))
+    try:
+        await audit.run(timeline, history)
+        audit.gaps.lost = await asyncio.to_thread(_remember, instance.data_dir, timeline, audit.gaps.lost)
+    except OSError as error:
+        raise ActionError(f"the WAL archive cannot be checked: {error}") from error
+    if audit.has_queued:
+        await session.rows("SELECT pg_reload_conf()")  # wakes the archiver
+    return audit.gaps
+
+
+class _Audit:
+    def __init__(self, instance: PostgresInstance, restore_command: str, failed: str, segment_bytes: int) -> None:
+        self._instance = instance
+        self._wal = instance.data_dir / "pg_wal"
+        self._restore_command = restore_command
+        self._failed = failed
+        self._segment_bytes = segment_bytes
+        self.gaps = Gaps()
+        self.has_queued = False
+
+    async def run(self, timeline: int, history: tuple[tuple[int, int], ...]) -> None:
+        own = files.history_path(self._instance.data_dir, timeline).name
+        if await self._has_status(own, "ready"):  # a placeholder must not be the newest history file in the archive
+            self.gaps.pending.append(own)
+            return
+        if not self._restore_command or await self._size(own) is None:
+            self._restore_command = ""
+        else:
+            await self._check_segments(history)  # first, because the next checkpoint may recycle them
+        for number in range(timeline - 1, max(1, timeline - MAX_TIMELINES), -1):
+            await self._check_history(number)
+
+    async def _check_history(self, number: int) -> None:
+        name = files.history_path(self._instance.data_dir, number).name
+        if self._restore_command:
+            if await self._size(name) is not None:
+                await self._withdraw(name)
+            elif await self._is_here(name):
+                await self._send(name)
+        elif await asyncio.to_thread(files.is_placeholder, self._instance.data_dir, number) and not await self._has_status(name, "done"):
+            await self._send(name)
+
+    async def _check_segments(self, history: tuple[tuple[int, int], ...]) -> None:
+        """Walk back from each timeline switch. The segment in which it falls is archived under the new timeline."""
+        for _, switch_lsn in reversed(history[-MAX_TIMELINES:]):
+            last = switch_lsn // self._segment_bytes - 1
+            is_newest = switch_lsn == history[-1][1]
+            if not is_newest and not await self._is_here(self._segment(last, history)):
+                return  # left to the primary of that time
+            await self._check_segments_from(last, history)
+
+    async def _check_segments_from(self, last: int, history: tuple[tuple[int, int], ...]) -> None:
+        """The archiver works in order, so the first segment that is found ends the gap."""
+        for number in range(last, 0, -1):
+            name = self._segment(number, history)
+            if name in self.gaps.pending:
+                return
+            size = await self._size(name)
+            if size == self._segment_bytes:
+                await self._withdraw(name)
+                return
+            if size is None and last - number < MAX_SEGMENTS and await self._is_here(name):
+                await self._send(name)
+                continue
+            if size is not None or await self._has_older(number, history):
+                self.gaps.lost = name
+            return
+
+    async def _has_older(self, number: int, history: tuple[tuple[int, int], ...]) -> bool:
+        """Whether the archive begins before this segment; if not, no backup needs it. Samples at growing distances."""
+        distance = 1
+        while distance < number:
+            if await self._size(self._segment(number - distance, history)) is not None:
+                return True
+            distance += 1 + distance // 4
+        return False
+
+    def _segment(self, number: int, history: tuple[tuple[int, int], ...]) -> str:
+        """The name of a segment that was completed before the last switch: that of the timeline that completed it."""
+        timeline = next((timeline for timeline, switch_lsn in history if number < switch_lsn // self._segment_bytes), history[-1][0])
+        return f"{timeline:08X}{files.segment_place(number, self._segment_bytes)}"
+
+    async def _size(self, name: str) -> int | None:
+        return await archived_size(self._instance, self._restore_command, name)
+
+    async def _is_here(self, name: str) -> bool:
+        return await asyncio.to_thread((self._wal / name).is_file)
+
+    def _status(self, name: str, status: str) -> Path:
+        return self._wal / "archive_status" / f"{name}.{status}"
+
+    async def _has_status(self, name: str, status: str) -> bool:
+        return await asyncio.to_thread(self._status(name, status).exists)
+
+    async def _send(self, name: str) -> None:
+        if not await self._has_status(name, "ready"):
+            await asyncio.to_thread(self._mark_ready, name)
+            self.has_queued = True
+        elif name == self._failed and not self._restore_command:
+            await self._withdraw(name)
+            self.gaps.lost = name
+            return
+        self.gaps.pending.append(name)
+
+    def _mark_ready(self, name: str) -> None:
+        with created(self._status(name, "ready"), self._instance.data_dir.stat(), anew=False):
+            self._status(name, "done").unlink(missing_ok=True)
+
+    async def _withdraw(self, name: str) -> None:
+        """Keep the archiver from staying stuck on a file that the archive has, or may have."""
+        if name == self._failed:
+            with contextlib.suppress(FileNotFoundError):
+                await asyncio.to_thread(self._status(name, "ready").rename, self._status(name, "done"))
+
+
+def _remember(data_dir: Path, timeline: int, lost: str) -> str:
+    """Keep a gap on disk until the next base backup: once later files are archived, no pass would find it again."""
+    marker = data_dir / "pg_wal" / f"{timeline:08X}.quorate-gap"
+    if _was_backed_up(data_dir, timeline):
+        marker.unlink(missing_ok=True)
+    elif lost and not marker.exists():
+        files.write_durably(marker, lost.encode())
+    return files.read_bytes(marker).decode(errors="replace") if marker.exists() else ""
+
+
+def _was_backed_up(data_dir: Path, timeline: int) -> bool:
+    """Whether a base backup was taken from this primary on its current timeline, going by the backup history files."""
+    backups = (data_dir / "pg_wal").glob(f"{timeline:08X}*.backup")
+    return any(f"LABEL: {COPY_LABEL}\n".encode() not in files.read_bytes(backup) for backup in backups)

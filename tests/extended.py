@@ -76,6 +76,8 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_gates.py",
         "integration/test_namesakes.py",
         "integration/test_notifications.py",
+        "integration/test_operators.py::test_a_leaders_agent_goes_on",
+        "integration/test_operators.py::test_a_switchover_goes_to_whoever",
         "integration/test_postgres_formation.py",
         "integration/test_postgres_handed_over.py",
         "integration/test_redis_formation.py",

@@ -57,6 +57,8 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
     "the slower cases on real Postgres, Redis and Consul": (
         "contract/*[consul-with-acl",
         "contract/test_coordinator.py::test_a_writer_that_is_killed_again_and_again*[consul",
+        "integration/test_archive_gaps.py::test_w",
+        "integration/test_member_starts.py::test_a_standby_follows",
         "integration/test_action_postgres_backlog.py",
         "integration/test_action_postgres_catching_up.py",
         "integration/test_action_postgres_new_timeline.py",

@@ -9,11 +9,13 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from actions.base import ActionError, ActionTimeout
+from actions.base import ActionError
 from actions.instance_process import oldest_s, parent_of
 from actions.postgres.commands import run_words
 from actions.postgres.instance import PostgresInstance
+from actions.postgres.offline import read_setting
 from actions.postgres.process import processes_of, title_of
+from actions.postgres.session import PostgresSession
 
 
 class ArchiveHangs(ActionError):
@@ -26,6 +28,8 @@ HELD_UP_S = 1.0
 """How long a failover waits for one program: what comes out of a near archive does so within tenths of a second."""
 HANGS_S = 20.0
 """How long a start waits for one program. A far archive that has to be woken takes seconds."""
+MAX_TIMELINES = 64
+"""How many history files one search asks the archive for."""
 _STARTUP = re.compile(r"postgres: (?:.*: )?startup\b")
 
 
@@ -36,18 +40,18 @@ def restoring_s(data_dir: Path) -> float:
     return oldest_s(pid for pid in members if parent_of(pid) in waiting) or 0.0
 
 
-async def archive_hangs(instance: PostgresInstance, command: str, timeline: int) -> str:
-    """Why a failover would wait for the archive: asked for a history that nobody has, as Postgres asks, it gives no answer. Empty: it does.
+async def configured_restore_command(instance: PostgresInstance, session: PostgresSession) -> str:
+    """restore_command as the configuration has it, even if the server was started without the archive. Raises ActionError."""
+    setting, source = (await session.rows("SELECT setting, source FROM pg_settings WHERE name = 'restore_command'"))[0]
+    return await read_setting(instance, "restore_command") if source == "command line" else str(setting)
 
-    What it may find goes nowhere. It runs as the server does, beside it.
-    """
-    try:
-        await archived_size(instance, command, f"{timeline + 1:08X}.history")
-    except ActionTimeout:
-        return f"its restore_command gives no answer within {HANGS_S:g} s: a failover would be late by it"
-    except ActionError:
-        return ""
-    return ""
+
+async def latest_timeline(instance: PostgresInstance, command: str, timeline: int) -> int:
+    """The timeline that `latest` means for a server on `timeline`, found as Postgres finds it. Raises ActionTimeout and ActionError."""
+    for latest in range(timeline, timeline + MAX_TIMELINES):
+        if await archived_size(instance, command, f"{latest + 1:08X}.history") is None:
+            break
+    return latest
 
 
 async def archived_size(instance: PostgresInstance, command: str, name: str) -> int | None:

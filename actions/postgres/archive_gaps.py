@@ -19,17 +19,16 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.ownership import created
 from actions.postgres import files
-from actions.postgres.archive import archived_size
+from actions.postgres.archive import MAX_TIMELINES, archived_size, configured_restore_command
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.session import PostgresSession
 
 COPY_LABEL = "quorate member"
 """The label of base backups that rebuild a member. They are not kept, so they close no gap."""
-MAX_TIMELINES = 64
 MAX_SEGMENTS = 256
 """How far back one pass looks."""
 ARCHIVER = """
-SELECT current_setting('archive_mode') <> 'off', current_setting('restore_command'), coalesce(last_failed_wal, ''),
+SELECT current_setting('archive_mode') <> 'off', coalesce(last_failed_wal, ''),
   (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_segment_size')
 FROM pg_stat_archiver
 """
@@ -47,11 +46,11 @@ class Gaps:
 
 async def close_gaps(instance: PostgresInstance, session: PostgresSession, timeline: int) -> Gaps:
     """One pass over the archive of a primary on `timeline`. Call it again while files are pending. Raises ActionError."""
-    is_archiving, restore_command, failed, segment_bytes = (await session.rows(ARCHIVER))[0]
+    is_archiving, failed, segment_bytes = (await session.rows(ARCHIVER))[0]
     history = await asyncio.to_thread(files.read_history, instance.data_dir, timeline)
     if not is_archiving or not history:
         return Gaps()
-    audit = _Audit(instance, str(restore_command), str(failed), int(segment_bytes))
+    audit = _Audit(instance, await configured_restore_command(instance, session), str(failed), int(segment_bytes))
     try:
         await audit.run(timeline, history)
         audit.gaps.lost = await asyncio.to_thread(_remember, instance.data_dir, timeline, audit.gaps.lost)

@@ -267,6 +267,17 @@ def unreached_futures(data_dir: Path, timeline: int, lsn: int) -> tuple[int, ...
     return tuple(number for number in later if any(tli == timeline and switch > lsn for tli, switch in read_history(data_dir, number)))
 
 
+def forget_foreign_futures(data_dir: Path, trusted: frozenset[int]) -> None:
+    """Remove the history files of later timelines that are not `trusted`. Postgres keeps a copy of each one that it finds in the archive.
+
+    A base backup or a rewind has its source's files, and needs them.
+    """
+    own = newest_timeline(data_dir)
+    foreign = tuple(number for number in known_histories(data_dir) if number > max([own, *trusted]))
+    if foreign and not (data_dir / "backup_label").exists():
+        forget_futures(data_dir, foreign)
+
+
 def forget_futures(data_dir: Path, futures: tuple[int, ...]) -> None:
     """Remove the history files of futures that never came. The server has to be down."""
     for number in futures:

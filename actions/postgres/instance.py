@@ -83,6 +83,10 @@ class PostgresInstance(Instance):
         more = {} if database is None else {"dbname": database}
         return self._over_network(upstream, login, {"application_name": f"{APPLICATION} of {self.node}", **more})
 
+    def starting_conninfo(self, upstream: Upstream) -> str:
+        """primary_conninfo for a standby whose history has not been compared with the upstream's. No commit waits for this name."""
+        return make_conninfo(self.primary_conninfo(upstream), application_name=f"{APPLICATION} of {self.node}")
+
     def _over_network(self, upstream: Upstream, login: Login, more: Mapping[str, str]) -> str:
         return make_conninfo("", host=upstream.host, port=upstream.port, user=login.user, **LINK, **self.tls, **more)
 

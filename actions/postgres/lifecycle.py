@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import signal
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import psycopg
@@ -18,11 +20,14 @@ from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance_process import Process, signal_process, until
 from actions.ownership import created
 from actions.postgres.action import PostgresAction
-from actions.postgres.archive import HANGS_S, NO_ARCHIVE, restoring_s
+from actions.postgres.archive import HANGS_S, NO_ARCHIVE, latest_timeline, restoring_s
 from actions.postgres.commands import Finished, run
 from actions.postgres.files import (
     complete_first_segment,
+    forget_foreign_futures,
     is_initialised,
+    newest_timeline,
+    read_role_settings,
     remove_placeholders,
     seal,
     unseal,
@@ -41,7 +46,7 @@ from actions.postgres.process import (
     title_of,
     wait_until_gone,
 )
-from actions.postgres.recovery import lock, must_recover_alone, recover_alone, unlock
+from actions.postgres.recovery import lock, must_recover_alone, needs_more_wal, recover_alone, unlock
 from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import NO_TARGET, read_standing
@@ -50,6 +55,20 @@ KILL_BUDGET_S = 5.0
 ARCHIVE_POLL_S = 1.0
 LAST_WORDS_S = 0.5
 """What is left of a server that is shut down has so long to end by itself: its archiver may wait for a silent archive."""
+
+
+@dataclass(frozen=True, slots=True)
+class GroupHistory:
+    """What a start needs to know about the group. The default is what an agent knows before it has read the lease: nothing."""
+
+    timelines: frozenset[int] = frozenset()
+    """The timelines that the group is known to have used."""
+    safe_beyond: Mapping[int, int] = field(default_factory=dict)
+    """See recovery.must_recover_alone."""
+    leader: Upstream | None = None
+
+
+UNKNOWN_GROUP = GroupHistory()
 
 
 class Start(PostgresAction[Process]):
@@ -61,7 +80,10 @@ class Start(PostgresAction[Process]):
 
     Whatever the configuration says, nothing is set lower than the data's own primary had it: Postgres would not start.
 
-    A crashed primary that would let nobody in finishes its recovery alone before: see recovery.py.
+    A server that would accept no connections without more WAL finishes its recovery in single-user mode first (see recovery.py), or
+    streams from the group's leader from the start. If neither is possible it is waited for only `stuck_s`, and keeps recovering.
+
+    Postgres recovers towards the newest timeline that it finds. If that is not one of the group's, the archive is left out.
     """
 
     def __init__(
@@ -72,10 +94,15 @@ class Start(PostgresAction[Process]):
         upstream: Upstream | None = None,
         slot: str = "",
         has_archive: bool = True,
+        group: GroupHistory = UNKNOWN_GROUP,
+        stuck_s: float = math.inf,
     ) -> None:
         super().__init__(instance, session)
         self.timeout_s = instance.start_timeout_s
         self._has_archive = has_archive
+        self._group = group
+        self._stuck_s = stuck_s
+        self._is_stuck = False
         self._follows = upstream is not None
         self._settings = standby_settings(instance, upstream, slot)
 
@@ -85,8 +112,13 @@ class Start(PostgresAction[Process]):
             await asyncio.to_thread(self._refuse_unfit)
             await guard.step("start")
             await self.session.drop()
-            alone = not self._follows and await must_recover_alone(self.instance)
+            alone = not self._follows and await must_recover_alone(self.instance, self._group.safe_beyond)
+            if not self._follows and not alone and await needs_more_wal(self.instance):
+                leader = self._group.leader
+                self._settings["primary_conninfo"] = "" if leader is None else self.instance.starting_conninfo(leader)
+                self._is_stuck = leader is None
             await asyncio.to_thread(self._prepare, alone=alone)
+            self._has_archive = self._has_archive and await self._may_use_archive()
             await _make_statistics_folder(self.instance)
             if alone:
                 await guard.step("recover_alone")
@@ -122,10 +154,23 @@ class Start(PostgresAction[Process]):
         write_passfile(self.instance)
         write_role_settings(self.instance.data_dir, self._settings)
         remove_placeholders(self.instance.data_dir)
+        forget_foreign_futures(self.instance.data_dir, self._group.timelines)
         complete_first_segment(self.instance.data_dir)
         remove_stale_locks(self.instance.data_dir, self.instance.socket_dir, self.instance.port)
         with contextlib.suppress(FileExistsError), created(self.instance.log_file, self.instance.data_dir.stat()):
             pass
+
+    async def _may_use_archive(self) -> bool:
+        """Not if it hangs, and not if it ends in a timeline that the group may never have had, such as that of a test restore."""
+        own = await asyncio.to_thread(newest_timeline, self.instance.data_dir)
+        try:
+            command = await read_setting(self.instance, "restore_command")
+            latest = await latest_timeline(self.instance, command, own) if command else own
+        except ActionError as error:  # the start itself reports a broken configuration
+            return not isinstance(error, ActionTimeout)
+        finally:
+            self.goes_on()
+        return latest == own or latest in self._group.timelines
 
     async def _launch(self) -> None:
         seen = _size(self.instance.log_file)
@@ -142,7 +187,7 @@ class Start(PostgresAction[Process]):
         instance, settings = self.instance, {**NO_TARGET, **({} if self._has_archive else NO_ARCHIVE), **more}
         options = [f"-c {name}={value}" for name, value in settings.items()]
         options += [] if instance.config_file is None else [f"-c config_file='{_shell_safe(instance.config_file)}'"]
-        wait_s = max(1, round(self.timeout_s))
+        wait_s = max(1, round(min(self.timeout_s, self._stuck_s) if self._is_stuck else self.timeout_s))
         where = ["-D", str(instance.data_dir), "-l", str(instance.log_file)]
         arguments = ["start", "-s", "-w", "-t", str(wait_s), *where, "-o", " ".join(options)]
         name = {"PGAPPNAME": stream_name(instance.node)}
@@ -171,6 +216,18 @@ class Start(PostgresAction[Process]):
             await self.session.rows("SELECT 1")
             return True
         return False
+
+
+async def why_restart(instance: PostgresInstance, group: GroupHistory) -> str:
+    """Why a server that does not accept connections would do so after another Start; empty if that would change nothing."""
+    if not await needs_more_wal(instance):
+        return ""
+    if await must_recover_alone(instance, group.safe_beyond):
+        return "it has to finish crash recovery in single-user mode before it accepts connections"
+    source = (await asyncio.to_thread(read_role_settings, instance.data_dir))["primary_conninfo"]
+    if group.leader is None or source in (instance.starting_conninfo(group.leader), instance.primary_conninfo(group.leader)):
+        return ""
+    return f"it needs WAL from {group.leader.node} before it accepts connections"
 
 
 def standby_settings(instance: PostgresInstance, upstream: Upstream | None, slot: str = "") -> dict[str, str]:

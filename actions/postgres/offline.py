@@ -61,6 +61,8 @@ class OfflineFacts:
     """Where a replay from that checkpoint begins."""
     floors: Mapping[str, int] = field(default_factory=dict)
     """The least that a standby of this data must be set to."""
+    is_in_backup: bool = False
+    """Recovery from a base backup or a rewind has begun, and has not reached consistency."""
 
     @property
     def initialised(self) -> bool:
@@ -124,7 +126,8 @@ def parse_controldata(text: str, data_dir: Path) -> OfflineFacts:
     if state is ControlState.SHUT_DOWN:
         end = record_end(data_dir, timelines[0], checkpoint, segment_bytes, page_bytes)
     floors = {name: int(fields[words]) for name, words in FLOORS.items() if fields.get(words, "").isdigit()}
-    return OfflineFacts(state, system, max(timelines), checkpoint, max(end, recovered), timelines[0], redo, floors)
+    is_in_backup = fields.get("Backup start location", "0/0") != "0/0"
+    return OfflineFacts(state, system, max(timelines), checkpoint, max(end, recovered), timelines[0], redo, floors, is_in_backup)
 
 
 def record_end(data_dir: Path, timeline: int, lsn: int, segment_bytes: int, page_bytes: int) -> int:

@@ -7,30 +7,33 @@ recovers, listens to nobody, and ends with a shutdown in order, after which noth
 So another lock holds meanwhile: a setting with which no server starts that would let clients in. It is durable before the seal goes, and
 goes after the seal is back. A start that is broken off in between is begun again by the next one.
 
-The single user writes a checkpoint on the timeline that was here. So this must be where that timeline ends: not a standby, nor the image of
-a disk, whose primary wrote something else there. Hence only who began the newest timeline here does it, and not after a reboot, when that
-could have been restored, or have lost what others received. If another member leads by now, this one has to be rewound.
+The single user writes a checkpoint at the end of the local WAL, on the same timeline. So the group must have no WAL of its own there. That
+is known of a primary that has not been rebooted. Otherwise the data may have been restored from a snapshot, and the WAL has to reach a
+position that the lease record supplies: the acknowledged one for the last primary, or the end of a timeline that the group has left.
+Any other member gets the WAL that it waits for from the leader.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Mapping
 from pathlib import Path
+from types import MappingProxyType
 
 from actions.base import ActionError
 from actions.instance_process import until
 from actions.ownership import created
-from actions.postgres.commands import launch, run
+from actions.postgres import local_wal
+from actions.postgres.commands import launch
 from actions.postgres.files import SEAL, newest_timeline, read_auto_conf, read_bytes, seal, write_auto_conf
 from actions.postgres.instance import PostgresInstance, format_lsn
-from actions.postgres.offline import ControlState, read_offline
+from actions.postgres.offline import ControlState, OfflineFacts, read_offline
 
 LOCK = "superuser_reserved_connections = 262143 # quorate: its recovery is not finished, and nobody else may start it"
 """More than max_connections can be. A single user does not look at it."""
 NEAR = 1 << 20
 """A checkpoint notes what is open right before its own record; others may write between."""
-WALDUMP_S = 10.0
 NOTE = "quorate.primary"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
@@ -57,24 +60,39 @@ def _note(instance: PostgresInstance) -> bytes:
     return f"{instance.node} {newest_timeline(instance.data_dir)} {BOOT_ID.read_text(encoding='ascii')}".encode()
 
 
-async def must_recover_alone(instance: PostgresInstance) -> bool:
-    """Whether this crashed primary would let nobody in as a standby that follows nobody. To be asked before anything here is changed."""
-    return await asyncio.to_thread(was_primary, instance) and await _had_a_large_transaction(instance)
+async def must_recover_alone(instance: PostgresInstance, safe_beyond: Mapping[int, int] = MappingProxyType({})) -> bool:
+    """Whether a standby start would never accept connections, and single-user recovery is safe. Ask before changing anything here.
 
-
-async def _had_a_large_transaction(instance: PostgresInstance) -> bool:
-    """Whether the last checkpoint could not name all that was open."""
+    `safe_beyond`: for each timeline, the LSN that the local WAL has to reach.
+    """
+    is_primary = await asyncio.to_thread(was_primary, instance)
+    timeline = await asyncio.to_thread(newest_timeline, instance.data_dir)
+    if not is_primary and (timeline not in safe_beyond or await asyncio.to_thread((instance.data_dir / "backup_label").exists)):
+        return False
     with contextlib.suppress(ActionError):  # then it is started as every other
         facts = await read_offline(instance)
-        begin, end = max(facts.redo_lsn, facts.checkpoint_lsn - NEAR), facts.checkpoint_lsn
-        if begin == end:  # a shutdown's: nothing was open
-            return False
-        wal, timeline = str(instance.data_dir / "pg_wal"), str(facts.checkpoint_timeline)
-        where = ["-p", wal, "-t", timeline, "-s", format_lsn(begin), "-e", format_lsn(end)]
-        done = await run(instance, "pg_waldump", *where, "-r", "Standby", timeout_s=WALDUMP_S)
-        snapshots = [line for line in done.said.splitlines() if "RUNNING_XACTS" in line]
-        return bool(snapshots) and "subxid ov" in snapshots[-1]  # "ovf" before 16, "overflowed" since
+        is_waiting = await _had_a_large_transaction(instance, facts)
+        return is_waiting and (is_primary or await local_wal.reaches(instance, timeline, facts.redo_lsn, safe_beyond[timeline]))
     return False
+
+
+async def needs_more_wal(instance: PostgresInstance) -> bool:
+    """Whether a standby may refuse connections until it has received WAL: after a large transaction, a rewind or a base backup."""
+    with contextlib.suppress(ActionError):
+        facts = await read_offline(instance)
+        is_unfinished = facts.is_in_backup or await asyncio.to_thread((instance.data_dir / "backup_label").exists)
+        return is_unfinished or await _had_a_large_transaction(instance, facts)
+    return False
+
+
+async def _had_a_large_transaction(instance: PostgresInstance, facts: OfflineFacts) -> bool:
+    """Whether the last checkpoint could not name all that was open."""
+    begin, end = max(facts.redo_lsn, facts.checkpoint_lsn - NEAR), facts.checkpoint_lsn
+    if begin == end:  # a shutdown's: nothing was open
+        return False
+    done = await local_wal.dump(instance, facts.checkpoint_timeline, begin, "-e", format_lsn(end), "-r", "Standby")
+    snapshots = [line for line in done.said.splitlines() if "RUNNING_XACTS" in line]
+    return bool(snapshots) and "subxid ov" in snapshots[-1]  # "ovf" before 16, "overflowed" since
 
 
 def lock(data_dir: Path) -> None:

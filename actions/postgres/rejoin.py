@@ -82,7 +82,7 @@ class _Rejoin(PostgresAction[None]):
         """Start as a standby of the upstream and stream. The start needs the upstream: it is not consistent without its WAL."""
         await guard.step("start")
         patient = replace(self.instance, start_timeout_s=self.timeout_s)  # it replays all that was written meanwhile before it answers
-        await Start(patient, self.session, upstream=self.upstream, slot=facts.slot).apply(guard)
+        await Start(patient, self.session, upstream=self.upstream, slot=facts.slot, group=facts.group).apply(guard)
         await guard.step("follow")
         await Follow(self.instance, self.session, self.upstream).apply(guard)
 

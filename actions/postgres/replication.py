@@ -27,7 +27,7 @@ from actions.postgres import files, half_record
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive import ArchiveHangs
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, format_lsn, parse_lsn, slot_name
-from actions.postgres.lifecycle import Start, Stop
+from actions.postgres.lifecycle import GroupHistory, Start, Stop
 from actions.postgres.session import PostgresSession, fetch, upstream_connection, within, words_of
 from actions.postgres.settings import (
     GRACE_POLLS,
@@ -159,6 +159,10 @@ class UpstreamFacts:
     def history(self) -> tuple[tuple[int, int], ...]:
         """Its timeline's ancestors, oldest first, each with the LSN where its child began."""
         return files.parse_history(self.history_file)
+
+    @property
+    def group(self) -> GroupHistory:
+        return GroupHistory(frozenset({self.timeline, *(timeline for timeline, _ in self.history)}))
 
 
 async def ask_upstream(instance: PostgresInstance, upstream: Upstream, timeout_s: float = UPSTREAM_S) -> UpstreamFacts:
@@ -304,7 +308,7 @@ class Follow(PostgresAction[None]):
         await asyncio.to_thread(files.write_durably, files.history_path(data_dir, facts.timeline), facts.history_file)
         await asyncio.to_thread(half_record.begin_timeline, data_dir, own, switch, child)  # last: who finds it looks no more
         self.goes_on()
-        await Start(self.instance, self.session).apply(guard)
+        await Start(self.instance, self.session, group=facts.group).apply(guard)
 
     def _prepare(self) -> None:
         files.remove_placeholders(self.instance.data_dir)

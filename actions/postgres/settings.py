@@ -10,6 +10,7 @@ with a signal not yet handled.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import signal
 from collections.abc import Callable, Mapping
@@ -20,6 +21,7 @@ from psycopg.sql import SQL, Identifier, Literal
 
 from actions.base import ActionError
 from actions.instance_process import POLL_S, signal_process, until
+from actions.postgres import local_wal
 from actions.postgres.archive import HELD_UP_S, ArchiveHangs, restoring_s
 from actions.postgres.files import ROLE_SETTINGS, standing_role_settings, write_role_settings
 from actions.postgres.instance import PostgresInstance, parse_lsn
@@ -50,6 +52,7 @@ WHERE startup.backend_type = 'startup' AND client.backend_type = 'client backend
 ELSEWHERE = frozenset({"command line", "environment variable", "database", "user", "database user"})
 """Sources of a setting that no file overrides."""
 SURE_LOOKS = 20
+SLOW_ARCHIVE_S = 0.2
 TARGETS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))
 NO_TARGET = {**dict.fromkeys(TARGETS, ""), "recovery_target_timeline": "latest"}
 """Against what a restore to a point in time leaves in a configuration. A standby obeys it: replay pauses there for good, or the server
@@ -176,12 +179,15 @@ class ReplayEnd:
 
     To see the startup process idle once is none: when its receiver ends, it sleeps BEFORE it reads what that one still wrote. So it is
     woken, and has to come back without having found anything.
+
+    With a slow archive it is never idle: its retry interval has passed by the time restore_command fails. Then pg_wal is read instead.
     """
 
     def __init__(self, instance: PostgresInstance, session: PostgresSession) -> None:
         self._instance = instance
         self._session = session
         self._woken_at: Standing | None = None
+        self._polls = 0
 
     @property
     def is_near(self) -> bool:
@@ -191,12 +197,20 @@ class ReplayEnd:
     async def is_reached(self) -> bool:
         """Once at each poll."""
         if not await startup_is_idle(self._session):
-            return False
+            self._polls += 1
+            return self._polls % STUCK_POLLS == 0 and await self._only_asks_the_archive()
         standing = await read_standing(self._session)
         if standing == self._woken_at:
             return True
         self._woken_at = standing
         signal_member((await _where(self._session, "startup"))[0], self._instance.data_dir, signal.SIGHUP)
+        return False
+
+    async def _only_asks_the_archive(self) -> bool:
+        if await asyncio.to_thread(restoring_s, self._instance.data_dir) < SLOW_ARCHIVE_S:
+            return False
+        with contextlib.suppress(ActionError):
+            return await local_wal.ends_at(self._instance, await _replayed(self._session))
         return False
 
 

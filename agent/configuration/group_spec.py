@@ -42,6 +42,7 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
         remote_fence=group.remote_fence is not None,
         required_fences=required_fences_of(group),
         hooks=hook_roles(group),
+        dns_ttl_s=float(max((follower.dns.ttl for follower in group.follows_leader if follower.dns is not None), default=0)),
         failsafe=not absence,
         failsafe_absence=absence,
     )

@@ -203,6 +203,13 @@ class SetSyncNames(Command, resource=Resource.SETTINGS):
     names: tuple[str, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class DisconnectClients(Command, resource=Resource.SETTINGS):
+    """Close the client connections of a former primary that are older than `older_than_s`, so that pools reconnect to the leader."""
+
+    older_than_s: float
+
+
 # ------------------------------------------------------------------ what follows the leader
 
 

@@ -385,7 +385,8 @@ def must_stop_receiving(ctx: Context) -> bool:
 
 def must_start_anew(ctx: Context) -> bool:
     """Before there is a lease, and in a pause, the service is its operator's."""
-    wants = ctx.state is ServiceState.STANDBY and bool(ctx.view.service.must_restart) and ctx.may_try(StopService)
+    is_standby = ctx.state in (ServiceState.STANDBY, ServiceState.STARTING)
+    wants = is_standby and bool(ctx.view.service.must_restart) and ctx.may_try(StopService)
     return wants and ctx.record is not None and not paused(ctx) and not ctx.view.coordination.went_back
 
 

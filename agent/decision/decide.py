@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from agent.decision import explain, rules, timers
+from agent.decision import explain, rules, stale_clients, timers
 from agent.decision.command import Command, Resource
 from agent.decision.context import Context
 from agent.decision.diagnosis import diagnose
@@ -91,6 +91,7 @@ def _remember(ctx: Context) -> Memory:
         vacancy_since=since(ctx.is_vacancy, memory.vacancy_since),
         deaf_since=since(_is_deaf(ctx), memory.deaf_since),
         outranked_since=since(ctx.is_outranked, memory.outranked_since),
+        rerouted_since=since(stale_clients.is_rerouted(ctx), memory.rerouted_since),
         led_epoch=tenure.epoch if tenure is not None and writable else memory.led_epoch,
     )
     return memory if remembered == memory else remembered

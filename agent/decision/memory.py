@@ -32,5 +32,7 @@ class Memory:
     """The local standby is set to receive from somebody and receives nothing."""
     outranked_since: Instant | None = None
     """This node leads, and a member of higher priority could."""
+    rerouted_since: Instant | None = None
+    """Another member leads, and its DNS records and proxies point to it."""
     led_epoch: int | None = None
     """The newest epoch of this node's own in which its service was seen to take writes."""

@@ -281,7 +281,7 @@ def _with_reservation(ctx: Context, epoch: int, promotions: tuple[Promotion, ...
     position = ctx.view.service.position
     if position is None:
         return promotions
-    number = max([position.timeline, *(p.timeline for p in promotions)]) + 1
+    number = max([position.timeline, ctx.view.service.archived_timeline, *(p.timeline for p in promotions)]) + 1
     return _kept((*promotions, Promotion(epoch, ctx.view.node, number, position.timeline, RESERVED)))
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from agent.decision import conditions, orders, safeguards, signposts, vips
+from agent.decision import conditions, orders, safeguards, signposts, stale_clients, vips
 from agent.decision.command import (
     AgreeToForm,
     CastVote,
@@ -240,6 +240,12 @@ TABLE: tuple[Rule, ...] = (
         "Commits wait for other standbys than they should: say it to the service.",
         conditions.sync_names_differ,
         orders.set_sync_names,
+    ),
+    _settings(
+        "disconnect-clients",
+        "This node was the primary and cached DNS answers have expired: disconnect its clients, so that pools reconnect to the leader.",
+        stale_clients.must_disconnect,
+        stale_clients.disconnect,
     ),
     # -------- votes
     _vote(

@@ -154,6 +154,8 @@ class ServiceView:
     """It is HUNG, but it is working: it says so, or it is using the CPU."""
     pending_restore: str = ""
     """Describes an unfinished point-in-time restore in its data directory and what to do about it; empty: there is none."""
+    archived_timeline: int = 0
+    """The latest timeline in the WAL archive, which may be that of a test restore; 0: unknown."""
     archive_gap: str = ""
     """Describes a gap in the WAL archive that only a new base backup closes; empty: none is known. Reported only; no rule reads it."""
 

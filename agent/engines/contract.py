@@ -13,7 +13,7 @@ from typing import Protocol, runtime_checkable
 
 from actions.base import Guard
 from agent.decision.command import RejoinMode
-from agent.decision.lease import Position, Promotion
+from agent.decision.lease import LeaseRecord, Position, Promotion
 from agent.decision.view import ServiceView
 from agent.watchdog.deadline import Kind
 from checks.base import Status
@@ -40,8 +40,20 @@ class Judged(Protocol):
 class Acquainted(Protocol):
     """What a service has, too, that has to know the other members' streams apart from strangers'."""
 
-    def meet(self, streams: Mapping[str, str]) -> None:
-        """Take under which name each other node's service receives; empty: under its node's, because its agent is of an older version."""
+    def meet(self, streams: Mapping[str, str], record: LeaseRecord | None) -> None:
+        """Take under which name each other node's service receives; empty: under its node's, because its agent is of an older version.
+
+        `record` tells a start which timelines are the group's, and who leads; None: not read yet.
+        """
+        ...
+
+
+@runtime_checkable
+class ServesReads(Protocol):
+    """A service whose standbys accept clients."""
+
+    async def disconnect_clients(self, older_than_s: float) -> int:
+        """Close a standby's network connections from clients that are older than this. Returns how many."""
         ...
 
 

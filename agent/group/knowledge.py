@@ -17,7 +17,7 @@ from agent.decision.durability import SyncWait, refusal_of, with_signs_of_life
 from agent.decision.failsafe import Promise, Question
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.high_water_mark import NOWHERE, HighWaterMark
-from agent.decision.lease import LeaseState, Position, Tenure, settle
+from agent.decision.lease import LeaseRecord, LeaseState, Position, Tenure, settle
 from agent.decision.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.veto import subjects
 from agent.decision.view import (
@@ -353,6 +353,11 @@ class Knowledge:
         if word is None or lease is None or lease.record is None or lease.sight is None or lease.record.epoch != word.epoch:
             return None
         return word.wrote_to if observer_elapsed_s(lease.sight.since, word.heard) > 0 else None
+
+    @property
+    def trusted_record(self) -> LeaseRecord | None:
+        """The record as last read, unless the coordinator went back in time."""
+        return None if self.reading is None or self.went_back else self.reading.lease.record
 
     @property
     def streams(self) -> Mapping[str, str]:

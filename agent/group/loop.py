@@ -333,7 +333,7 @@ class GroupLoop:
             return
         async with self._service_lock:
             if isinstance(service, Acquainted):
-                service.meet(self._knowledge.streams)
+                service.meet(self._knowledge.streams, self._knowledge.trusted_record)
             seen = await service.read(timeout_s=max(0.5, self._knowledge.group.renew_s))
             if self._knowledge.take_service(seen, self._clock.now()):
                 self._publish_now.set()

@@ -152,7 +152,15 @@ def work_without_answering(stage: Stage) -> Moves:
         stage.world.invariants.broken("progress-after-heal", "a busy primary was killed before quorum.patience was over")
 
 
+def stay_starting(stage: Stage) -> Moves:
+    """A standby accepts no connections until it is started with an upstream."""
+    yield from stage.led()
+    _, _, third = stage.cast()
+    third.database.state, third.database.receiving = ServiceState.STARTING, False
+
+
 SCHEDULES: tuple[Directed, ...] = (
+    Directed("stuck-starting", "A standby stays in recovery without accepting connections.", "late", stay_starting, usual(12.0)),
     Directed("busy-primary", "The primary is too busy to answer for 8 s.", "lab", work_without_answering, usual(patience_s=10.0)),
     Directed("outdated-standbys", "Both standbys were started so that a promotion would end them.", "late", outdated_standbys, usual(50.0)),
     Directed("heir-without-room", "Who took over cannot promote, and the old leader is back.", "late", take_over_without_room, usual(50.0)),

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from agent.decision import candidate, conditions, orders, safeguards
 from agent.decision.lease import LeaseRecord
-from agent.decision.view import ServiceView
+from agent.decision.view import ServiceState, ServiceView
 from agent.simulation.bending import everywhere
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_service import row
@@ -42,7 +42,19 @@ def busy_is_dead() -> AbstractContextManager[None]:
     return everywhere(conditions.hung_limit_s, lambda ctx: ctx.group.terms.ttl_s)
 
 
+def starts_are_waited_for() -> AbstractContextManager[None]:
+    return row("restart-standby", lambda ctx: orders.stop("restart")(ctx) if ctx.state is ServiceState.STANDBY else ())
+
+
 MUTANTS: tuple[Mutant, ...] = (
+    Mutant(
+        "starting-for-good",
+        "A server that needs another start before it accepts connections is waited for.",
+        "late",
+        "progress-after-heal",
+        starts_are_waited_for,
+        "stuck-starting",
+    ),
     Mutant("busy-is-dead", "A busy primary is killed as soon as a frozen one.", "lab", "progress-after-heal", busy_is_dead, "busy-primary"),
     Mutant(
         "standbys-stay-as-they-are",

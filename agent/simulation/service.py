@@ -68,6 +68,8 @@ class SimulatedService:
             return ServiceView(ServiceState.DOWN, initialised=False)
         if state is ServiceState.HUNG:
             return ServiceView(state, is_busy=database.is_busy)
+        if state is ServiceState.STARTING:
+            return ServiceView(state, must_restart="it needs WAL before it accepts connections")
         if answers:
             self._wrote_to = database.position if state is ServiceState.PRIMARY else None
         return ServiceView(

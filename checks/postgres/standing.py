@@ -42,8 +42,6 @@ class StandingFacts:
     idle_slots: tuple[IdleSlot, ...]
     oldest_transaction: int
     """How many transactions ago the oldest row was written that was not frozen since."""
-    restore_command: str
-    """How a standby fetches from the archive; empty: it has none, or this role may not see it."""
     connections: int
     places: int
     """Of ordinary roles: in use, and all."""
@@ -63,7 +61,6 @@ SELECT json_build_object(
       'wal_status', wal_status) ORDER BY slot_name), '[]'::json)
     FROM pg_replication_slots WHERE NOT active),
   'oldest_transaction', (SELECT max(age(datfrozenxid)) FROM pg_database),
-  'restore_command', current_setting('restore_command', true),
   'connections', (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'),
   'places', {PLACES}
 )::text

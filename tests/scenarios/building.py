@@ -45,6 +45,7 @@ from agent.decision.view import (
     PrimarySighting,
     ServiceState,
     ServiceView,
+    SignpostView,
     Told,
     View,
     VoteView,
@@ -126,6 +127,7 @@ class Builder:
             remote_fence=words.take("remote_fence", default=False),
             preempt_after_s=words.take("preempt_after"),
             hooks=frozenset(HookRole(role) for role in words.take("hooks", ())),
+            dns_ttl_s=words.take("dns_ttl", 0.0),
             failsafe=words.take("failsafe", default=False),
             required_fences=frozenset(FenceLayer(f) for f in words.take("fences", ("seal", "watchdog"))),
         )
@@ -255,6 +257,7 @@ class Builder:
             replication_id=words.take("replication_id", ""),
             is_reloaded=words.take("is_reloaded", default=False),
             took_writes=words.take("took_writes", default=False),
+            archived_timeline=words.take("archived_timeline", 0),
             is_busy=words.take("is_busy", default=False),
             pending_restore=words.take("pending_restore", ""),
         )
@@ -341,6 +344,7 @@ class Builder:
             highest_epoch=words.take("highest_epoch", 0),
             is_reloaded=words.take("is_reloaded", default=False),
             pending_restore=words.take("pending_restore", ""),
+            signposts=tuple(SignpostView("dns db", self.record.epoch, here) for here in words.take("points_here", [])),
             is_double=words.take("is_double", default=False),
             replay_lag_bytes=words.take("replay_lag_bytes"),
         )
@@ -408,6 +412,7 @@ class Builder:
             "wrote_to": Position(*HERE),
             "awaits": (),
             "hurry": False,
+            "older_than_s": 0.0,
             "hands_over": said.get("hands_over", False),
         }
         chosen = {f.name: plain[f.name] for f in fields(kind)}

@@ -9,11 +9,11 @@ from dataclasses import replace
 
 import psycopg
 
-from actions.base import ActionError, Guard
-from actions.postgres.archive import archive_hangs
+from actions.base import ActionError, ActionStranded, ActionTimeout, Guard
+from actions.postgres.archive import HANGS_S, configured_restore_command, latest_timeline
 from actions.postgres.files import renew_passfile
-from actions.postgres.instance import PostgresInstance, Upstream
-from actions.postgres.lifecycle import Fence, Seal, Start, Stop, Unseal, flush
+from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
+from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush
 from actions.postgres.promotion import Promote, SetSyncNames
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
@@ -22,13 +22,15 @@ from actions.postgres.slots import drop_slots_of_former_members, keep_slots
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
-from agent.decision.lease import Position, Promotion
-from agent.decision.view import Inventory, ServiceView
+from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
+from agent.decision.view import Inventory, ServiceState, ServiceView
 from agent.engines.instances import login_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.logins import follower_doors, refusal
 from agent.engines.postgres.reader import PostgresReader, target_of
+from agent.engines.postgres.rules import safe_beyond
+from agent.engines.postgres.stuck_start import STUCK_S, StuckStart
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.survey import Survey
 from agent.watchdog.deadline import Kind
@@ -43,6 +45,11 @@ SENDER_TIMEOUTS = 2
 
 Postgres' own 60 s would leave a dead standby's sender, which holds its slot and its name, in the way of the one that comes back."""
 SENDER_TIMEOUT_LEAST_S = 2.0
+DISCONNECT = """
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+WHERE pg_is_in_recovery() AND backend_type = 'client backend' AND pid <> pg_backend_pid() AND client_addr IS NOT NULL
+  AND backend_start < now() - make_interval(secs => %s) AND application_name NOT LIKE %s
+"""
 STANDING_S = 10.0
 FLUSH_S = 60.0
 """How long a planned stop is put off for a checkpoint, while the server serves: what is dirty then, it has to write without clients."""
@@ -64,7 +71,10 @@ class PostgresAdapter:
         )
         self._audit = ArchiveAudit(instance)
         self._seen: PostgresFacts | None = None
-        self._restore_command = ""
+        self._stuck = StuckStart(instance, SystemClock())
+        self._record: LeaseRecord | None = None
+        self._archived_timeline = 0
+        self._has_retried_archive = False
         self._inventory: Inventory | None = None
         self._follows: str | None = None
         self._reader = PostgresReader(instance, upstreams, self._find)
@@ -79,13 +89,23 @@ class PostgresAdapter:
         seen = await self._reader.read(timeout_s)
         self._follows = seen.upstream
         gap = self._audit.gap(seen)
+        stuck = await self._stuck.reason(seen, self._group() if seen.state is ServiceState.STARTING else UNKNOWN_GROUP)
+        seen = replace(seen, must_restart=seen.must_restart or stuck, archived_timeline=self._archived_timeline)
         return replace(seen, inventory=self._inventory, archive_gap=gap, caution=gap or seen.caution)
 
     def main_pid(self) -> int | None:
         return self._reader.main_pid()
 
-    def meet(self, streams: Mapping[str, str]) -> None:
-        self._reader.streams = replace(self._reader.streams, said=streams)
+    def meet(self, streams: Mapping[str, str], record: LeaseRecord | None = None) -> None:
+        self._reader.streams, self._record = replace(self._reader.streams, said=streams), record
+
+    def _group(self) -> GroupHistory:
+        record = self._record
+        if record is None:
+            return UNKNOWN_GROUP
+        timelines = frozenset(promotion.timeline for promotion in record.promotions if not promotion.is_reserved)
+        has_leader = record.state is LeaseState.HELD and record.holder in self._upstreams
+        return GroupHistory(timelines, safe_beyond(record, self._instance.node), self._upstream(record.holder) if has_leader else None)
 
     def _find(self, facts: PostgresFacts) -> str:
         self._seen = facts
@@ -121,7 +141,6 @@ class PostgresAdapter:
         with contextlib.suppress(ProbeFailed, TimeoutError):
             async with asyncio.timeout(STANDING_S), await connect(target_of(self._instance), Progress(RunLog())) as connection:
                 standing = await read_standing_facts(connection, STANDING_S)
-                self._restore_command = standing.restore_command
                 self._reader.refusals.transaction_age = standing.oldest_transaction
                 with contextlib.suppress(ProbeFailed):  # an unreadable pg_hba.conf must not hide the other findings
                     self._inventory = await read_inventory(connection, STANDING_S)
@@ -138,14 +157,32 @@ class PostgresAdapter:
         return ""
 
     async def _ask_archive(self) -> str:
-        if self._seen is None or not self._seen.in_recovery or not self._restore_command:
+        """Whether the archive responds, and which timeline is the latest there."""
+        seen, session = self._seen, PostgresSession(self._instance)
+        try:
+            command = await configured_restore_command(self._instance, session)
+        except (ActionError, psycopg.Error):
             return ""
-        return await archive_hangs(self._instance, self._restore_command, self._seen.timeline)
+        finally:
+            await session.drop()
+        if seen is None or not command:
+            return ""
+        try:
+            latest = self._archived_timeline = await latest_timeline(self._instance, command, seen.timeline)
+        except ActionError as error:
+            hangs = seen.in_recovery and isinstance(error, ActionTimeout)
+            return f"its restore_command gives no answer within {HANGS_S:g} s: a failover would be late by it" if hangs else ""
+        if seen.in_recovery or latest == seen.timeline or self._seen is None or self._seen.timeline != seen.timeline:
+            return ""
+        return (
+            f"the WAL archive contains timeline {latest}, which this group never used, and a restore to latest would follow it."
+            " Turn off archive_mode in test restores, and remove that timeline from the archive or switch over"
+        )
 
     # ------------------------------------------------------------------ changes
 
     async def start(self, guard: Guard) -> None:
-        await Start(self._instance, self._session).apply(guard)
+        await Start(self._instance, self._session, group=self._group(), stuck_s=STUCK_S).apply(guard)
 
     async def flush(self) -> None:
         await flush(PostgresSession(self._instance), FLUSH_S)
@@ -162,7 +199,22 @@ class PostgresAdapter:
         return Position(final.timeline, final.lsn)
 
     async def follow(self, leader: str, guard: Guard) -> None:
-        await Follow(self._instance, self._session, self._upstream(leader)).apply(guard)
+        try:
+            await Follow(self._instance, self._session, self._upstream(leader)).apply(guard)
+        except ActionStranded:
+            if self._has_retried_archive or not await self._lacks_its_archive():
+                raise
+            self._has_retried_archive = True  # the group's timelines may be known by now, which saves a base backup
+            await self.stop(guard)
+            await self.start(guard)
+            await Follow(self._instance, self._session, self._upstream(leader)).apply(guard)
+        self._has_retried_archive = False
+
+    async def _lacks_its_archive(self) -> bool:
+        with contextlib.suppress(psycopg.Error):
+            running = (await self._session.rows("SHOW restore_command"))[0][0]
+            return bool(running != await configured_restore_command(self._instance, self._session))
+        return False
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         if mode is RejoinMode.REWIND:
@@ -177,12 +229,21 @@ class PostgresAdapter:
         return tuple(self._reader.streams.name_of(member) for member in members)
 
     async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:
-        highest = max((each.timeline for each in known), default=0)
+        highest = max([self._archived_timeline, *(each.timeline for each in known)])
         action = Promote(self._instance, self._session, self._names_of(sync_names or ()), highest)
         self._reader.effective = None  # of an earlier promotion: the same names may be told again, and are in force later
         promoted = await action.apply(guard)
         if promoted.waited_from_start:  # whatever was acknowledged before this promotion is below its switch point
             self._reader.effective = (sync_names or (), promoted.switch_lsn)
+
+    async def disconnect_clients(self, older_than_s: float) -> int:
+        session = PostgresSession(self._instance)
+        try:
+            return len(await session.rows(DISCONNECT, (older_than_s, f"{APPLICATION}%")))
+        except psycopg.Error as error:
+            raise ActionError(f"Postgres did not disconnect its clients: {words_of(error)}") from None
+        finally:
+            await session.drop()
 
     async def seal(self, guard: Guard) -> None:
         await Seal(self._instance, self._session).apply(guard)

@@ -76,6 +76,14 @@ def newest_promotion(record: LeaseRecord) -> Promotion | None:
     return max((p for p in record.promotions if not p.is_reserved), key=lambda p: (p.epoch, p.timeline), default=None)
 
 
+def safe_beyond(record: LeaseRecord, node: str) -> dict[int, int]:
+    """For each timeline, the LSN beyond which WAL that `node` writes cannot be mistaken for the group's."""
+    ends = {p.parent_timeline: _end_of(p.parent_timeline, record) for p in record.promotions if not p.is_reserved}
+    last = record.acknowledged
+    own = {last.timeline: last.lsn} if last is not None and last.node == node else {}
+    return own | {timeline: end for timeline, end in ends.items() if end is not None}
+
+
 def _of_another_branch(member: MemberView, newest: Promotion) -> str:
     """A timeline of the group's number that began elsewhere is another one: somebody promoted by hand."""
     if not member.history or member.history[-1] == Branch(newest.parent_timeline, newest.switch_lsn):

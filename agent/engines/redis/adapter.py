@@ -17,6 +17,7 @@ from actions.redis.instance import LOOPBACK, NOBODY, Address, RedisInstance, Ups
 from actions.redis.lifecycle import DoesNotStart, Fence, Seal, Start, StartAnew, Stop
 from actions.redis.process import find_server, noted_process, program_in
 from actions.redis.replication import Copy, Follow, Promote, StopReceiving, ask_timeline, remember
+from actions.redis.session import connected
 from agent.configuration.engine_section import redis_of
 from agent.configuration.model import Configuration
 from agent.configuration.redis_tls import redis_context
@@ -181,6 +182,15 @@ class RedisAdapter:
             await action.apply(guard)
         finally:
             self._is_promoting = False
+
+    async def disconnect_clients(self, older_than_s: float) -> int:
+        """All of them, because CLIENT KILL can select by age only from Redis 7.4 on. Subscribers and replicas stay."""
+        del older_than_s
+        try:
+            async with asyncio.timeout(self._instance.query_timeout_s), connected(self._instance.local) as session:
+                return int(str(await session.do("CLIENT", "KILL", "TYPE", "normal")))
+        except TimeoutError:
+            raise ActionError("Redis did not disconnect its clients in time") from None
 
     async def seal(self, guard: Guard) -> None:
         await Seal(self._instance).apply(guard)

@@ -56,6 +56,7 @@ EXECUTORS: Mapping[type[Command], Run] = {
     kinds.SealService: service_runner.seal,
     kinds.UnsealService: service_runner.unseal,
     kinds.SetSyncNames: service_runner.set_sync_names,
+    kinds.DisconnectClients: service_runner.disconnect_clients,
     kinds.RaiseVips: route_runner.raise_vips,
     kinds.DropVips: route_runner.drop_vips,
     kinds.ProbeVips: route_runner.probe_vips,

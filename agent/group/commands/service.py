@@ -13,6 +13,7 @@ import structlog
 from actions.base import ActionError, ActionStranded
 from agent.decision.command import (
     Command,
+    DisconnectClients,
     FenceService,
     FollowLeader,
     PromoteService,
@@ -22,7 +23,7 @@ from agent.decision.command import (
     StopService,
 )
 from agent.decision.lease import Position
-from agent.engines.contract import Flushes
+from agent.engines.contract import Flushes, ServesReads
 from agent.group.disk.journal import JournalOutcome
 from agent.group.tools import GroupTools, disk_errors
 from agent.toolkit.errors import QuorateError
@@ -161,3 +162,9 @@ async def set_sync_names(tools: GroupTools, command: SetSyncNames) -> str:
     async with _journaled(tools, command) as entry:
         await tools.the_service().set_sync_names(command.names, tools.lease_guard(command, entry))
     return f"commits wait for {', '.join(command.names)}" if command.names else "commits wait for nobody"
+
+
+async def disconnect_clients(tools: GroupTools, command: DisconnectClients) -> str:
+    service = tools.the_service()
+    count = await service.disconnect_clients(command.older_than_s) if isinstance(service, ServesReads) else 0
+    return f"closed {count} client connections that may have been meant for the primary"

@@ -2,8 +2,9 @@ from pathlib import Path
 
 import pytest
 
+from actions.base import ActionTimeout
 from actions.postgres import archive as postgres_archive
-from actions.postgres.archive import archive_hangs, restoring_s
+from actions.postgres.archive import latest_timeline, restoring_s
 from tests.polling import PATIENCE_S
 from tests.unit.actions.examples import instance
 
@@ -13,13 +14,18 @@ def test_a_folder_in_which_nothing_works_waits_for_nothing(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize(
-    ("command", "hangs"), [("false", False), ("no-such-program %f", False), ("touch %p; echo 100%% %f %r > said", False), ("sleep 5", True)]
+    ("command", "latest"),
+    [("false", 10), ("no-such-program %f", 10), ("true", 10), ("case %f in 0000000[BCE].history) echo 100%% > %p;; *) false;; esac", 12)],
 )
-async def test_an_archive_is_asked_for_what_nobody_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, hangs: bool) -> None:
-    monkeypatch.setattr(postgres_archive, "HANGS_S", 0.3 if hangs else PATIENCE_S)
-    own, said = instance(data_dir=tmp_path), tmp_path / "said"
-    answer = await archive_hangs(own, command.replace("said", str(said)), 10)
-    assert bool(answer) is hangs
-    assert sorted(path.name for path in tmp_path.iterdir()) == (["said"] if said.exists() else []), "what it found goes nowhere"
-    if said.exists():
-        assert said.read_text() == "100% 0000000B.history 0000000A0000000000000000\n"
+async def test_the_latest_timeline_is_the_last_before_a_gap(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, latest: int
+) -> None:
+    monkeypatch.setattr(postgres_archive, "HANGS_S", PATIENCE_S)
+    assert await latest_timeline(instance(data_dir=tmp_path), command, 10) == latest
+    assert not list(tmp_path.iterdir()), "what was fetched is discarded"
+
+
+async def test_an_archive_that_hangs_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(postgres_archive, "HANGS_S", 0.3)
+    with pytest.raises(ActionTimeout):
+        await latest_timeline(instance(data_dir=tmp_path), "sleep 500", 10)

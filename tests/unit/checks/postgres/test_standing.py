@@ -9,7 +9,6 @@ WELL = StandingFacts(
     archive_waits_s=0,
     idle_slots=(IdleSlot("starting", 1 << 20, "reserved"),),
     oldest_transaction=200_000_000,
-    restore_command="",
     connections=3,
     places=97,
 )

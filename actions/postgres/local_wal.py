@@ -1,0 +1,37 @@
+"""How far the WAL in pg_wal goes, according to pg_waldump. It works whether or not the server runs or accepts connections."""
+
+from __future__ import annotations
+
+import asyncio
+
+from actions.postgres.commands import Finished, run
+from actions.postgres.files import newest_timeline, read_history
+from actions.postgres.instance import PostgresInstance, format_lsn
+
+WALDUMP_S = 10.0
+WINDOW_BYTES = 16 << 20
+"""How much WAL before a position is read to show that it is reached."""
+END_OF_WAL = ("could not find a valid record", "could not find file", "error in WAL record")
+
+
+async def dump(instance: PostgresInstance, timeline: int, begin_lsn: int, *options: str) -> Finished:
+    """Raises ActionError."""
+    where = ("-p", str(instance.data_dir / "pg_wal"), "-t", str(timeline), "-s", format_lsn(begin_lsn))
+    return await run(instance, "pg_waldump", *where, *options, timeout_s=WALDUMP_S)
+
+
+async def reaches(instance: PostgresInstance, timeline: int, redo_lsn: int, lsn: int) -> bool:
+    """Whether there is valid WAL up to `lsn`. `redo_lsn` is where recovery begins. Raises ActionError."""
+    history = await asyncio.to_thread(read_history, instance.data_dir, timeline)
+    begin = max(redo_lsn, lsn - WINDOW_BYTES, *(switch_lsn for _, switch_lsn in history))
+    return begin >= lsn or (await dump(instance, timeline, begin, "-e", format_lsn(lsn), "--quiet")).code == 0
+
+
+async def ends_at(instance: PostgresInstance, lsn: int) -> bool:
+    """Whether no complete record follows `lsn`. Raises ActionError."""
+    timeline = await asyncio.to_thread(newest_timeline, instance.data_dir)
+    history = await asyncio.to_thread(read_history, instance.data_dir, timeline)
+    if history and lsn < history[-1][1]:
+        return False
+    done = await dump(instance, timeline, lsn, "-n", "1")
+    return done.code != 0 and any(message in done.said for message in END_OF_WAL)

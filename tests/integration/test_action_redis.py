@@ -22,6 +22,7 @@ from actions.redis.replication import Copy, Follow, Promote, StopReceiving, ask_
 from actions.redis.session import RedisRefused, RedisSession
 from agent.configuration.instances import Redis, RedisTls
 from agent.configuration.redis_tls import redis_context
+from agent.engines.redis.adapter import RedisAdapter
 from tests.guards import no_step
 from tests.polling import eventually, eventually_async
 from tests.servers.redis_member import ON_BOTH, RedisMember
@@ -376,3 +377,15 @@ async def test_over_tls_alone_it_leads_and_follows(redis_binary: Path, tmp_path:
         assert (await ask_timeline(one.instance.local, 2.0)) == read_history(one.instance.data_dir)[-1]._replace(
             replication_id=(await one.info())["master_replid"]
         )
+
+
+async def test_a_former_master_disconnects_its_clients_and_keeps_replicating(one: RedisMember, two: RedisMember) -> None:
+    await pair(one, two)
+    service = RedisAdapter(two.instance, {}, {}, 2.0)
+    with socket.create_connection((LOOPBACK, two.port), timeout=60) as pooled:
+        pooled.sendall(b"PING\r\n")
+        assert pooled.recv(16) == b"+PONG\r\n"
+        assert await service.disconnect_clients(0) >= 1
+        assert pooled.recv(16) == b""
+    assert (await service.read(60)).receiving
+    await service.close()

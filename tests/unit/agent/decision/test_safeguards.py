@@ -142,7 +142,7 @@ def test_who_a_switchover_is_for(change: Mapping[str, Any], target: str | None) 
         ({"outcomes": {"FenceService": {"ok": False}}}, ""),
         ({"intents": [{"kind": "switchover"}]}, "switchover"),
         ({"members": {"pg2": "none", "pg3": "none"}}, ""),
-        ({"tenure": {"sent": "9s ago"}}, "its lease ran out"),
+        ({"tenure": {"sent": "9s ago"}}, "quorate killed its service because its lease ran out"),
         ({"outcomes": {"PromoteService": {"ok": False, "failures": 3}}}, "its promotion keeps failing"),
         ({"outcomes": {"PromoteService": {"ok": False, "failures": 2}}, "group": {"on_crash": "restart"}}, ""),
         ({"fences": {"standing": []}}, "its fences are missing: watchdog"),

@@ -15,9 +15,11 @@ steps:
     host: h1
     shell: |
       python - <<'END'
-      import json, urllib.request
+      import json, os, pathlib, urllib.request
+      token = pathlib.Path(os.environ["QUORATE_TOKEN_FILE"]).read_text().strip()
       def get(path):
-          return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://192.0.2.11:8480{path}", timeout=10).read().decode()
+          request = urllib.request.Request(f"http://192.0.2.11:8480{path}", headers={"Authorization": f"Bearer {token}"})
+          return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=10).read().decode()
       checks = {check["name"]: check for check in json.loads(get("/api/v1/status"))["checks"]}
       assert checks.pop("port")["status"] == "healthy"
       assert 'quorate_check_failures_total{check="port",kind="tcp",level="liveness"} 0.0' in get("/metrics")

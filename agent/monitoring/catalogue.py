@@ -13,6 +13,9 @@ from agent.monitoring.worker.pool import WorkerCheck, WorkerPool
 from checks.base import AnyCheck
 from checks.loading import is_plugin
 
+BATCH_FROM_S = 5.0
+"""Checks with a shorter interval run exactly on time."""
+
 
 def needs_workers(configuration: Configuration, node: str) -> bool:
     """Whether the node takes part in a group. Witnesses count, because a leader in failsafe mode needs their prompt replies."""
@@ -26,18 +29,24 @@ def catalogue_of(
     groups = [group for group in configuration.groups.values() if node in group.members]
     health = frozenset(name for group in groups for name in instance_of(group, node).judged_by)
     return tuple(
-        _scheduled(name, entry, configuration, build_check(entry) if pool is None else _in_worker(pool, name, entry, health))
+        _scheduled(
+            name,
+            entry,
+            configuration,
+            build_check(entry) if pool is None else _in_worker(pool, name, entry, health, configuration.defaults.every),
+        )
         for name, entry in sorted(configuration.checks.items())
         if (entry.on is None or node in entry.on) and (only is None or name in only)
     )
 
 
-def _in_worker(pool: WorkerPool, name: str, entry: CheckEntry, health: frozenset[str]) -> WorkerCheck:
+def _in_worker(pool: WorkerPool, name: str, entry: CheckEntry, health: frozenset[str], default_every_s: float) -> WorkerCheck:
     known, is_health = (pool, name, entry.type, entry.level), name in health
+    is_batched = not is_health and (entry.every or default_every_s) >= BATCH_FROM_S
     if not is_plugin(entry.type):
         kind, options = loaded_kind(entry.type), options_of(entry)
-        return WorkerCheck(*known, options, partial(kind, entry.level, options), kind.part, is_health=is_health)
-    check = WorkerCheck(*known, entry.others, partial(build_check, entry), is_plugin=True, is_health=is_health)
+        return WorkerCheck(*known, options, partial(kind, entry.level, options), kind.part, is_health=is_health, is_batched=is_batched)
+    check = WorkerCheck(*known, entry.others, partial(build_check, entry), is_plugin=True, is_health=is_health, is_batched=is_batched)
     # Restarting the worker of a health check would delay a failover, so other plugins are kept out of it.
     return replace(check, worker="plugins") if health and not is_health else check
 

@@ -163,7 +163,8 @@ class Scheduler:
         async for name, scheduled in _in_pieces(tuple(wanted.items())):
             runner = scheduled.check if isinstance(scheduled.check, WorkerCheck) else Prober(scheduled.check)
             self._entries[name] = _Entry(CheckState(scheduled, RiseFall(scheduled.rise, scheduled.fall)), runner)
-            self._timetable.enter(name, scheduled.every_s, now, self._clock.fraction())
+            is_batched = isinstance(runner, WorkerCheck) and runner.is_batched
+            self._timetable.enter(name, scheduled.every_s, now, self._clock.fraction(), is_batched=is_batched)
         self._changed.set()
         for name, old in before.items():  # what was said by a check that is another one now, or none, counts no more
             now_stands = self._entries[name].state if name in self._entries else CheckState(old.scheduled, RiseFall(1, 1))

@@ -23,6 +23,7 @@ class _Row:
     anchor_ns: int
     """Tick 0 of the grid."""
     due_ns: int
+    is_batched: bool
 
 
 class Timetable:
@@ -31,11 +32,14 @@ class Timetable:
     def __init__(self) -> None:
         self._rows: dict[str, _Row] = {}
 
-    def enter(self, name: str, every_s: float, now: Instant, spread: float) -> None:
-        """Plan `name` anew. `spread`, in [0, 1), places its first run and its grid; a random number."""
+    def enter(self, name: str, every_s: float, now: Instant, spread: float, *, is_batched: bool = False) -> None:
+        """Plan `name` anew. `spread`, in [0, 1), places its first run and its grid; a random number.
+
+        The ticks of batched names are rounded up to whole seconds, so that they fall together.
+        """
         first_ns = now.boot_ns + _ns(min(every_s, FIRST_WITHIN_S) * spread)
         # The grid begins half an interval after the first run at the earliest, so that the two never fall together.
-        self._rows[name] = _Row(every_s, first_ns + _ns(every_s * (0.5 + spread)), first_ns)
+        self._rows[name] = _Row(every_s, first_ns + _ns(every_s * (0.5 + spread)), first_ns, is_batched)
 
     def remove(self, name: str) -> None:
         self._rows.pop(name, None)
@@ -59,6 +63,8 @@ class Timetable:
         # From the tick that was due, not from now: a tick's own jitter must not push the next one off the grid.
         number = max(0, math.floor((max(now_ns, row.due_ns) - row.anchor_ns) / every_ns) + 1)
         row.due_ns = row.anchor_ns + number * every_ns + _ns(row.every_s * JITTER * fraction)
+        if row.is_batched:
+            row.due_ns += -row.due_ns % NANOSECONDS
 
 
 def _ns(seconds: float) -> int:

@@ -194,6 +194,15 @@ async def test_isolated_checks_take_turns_and_a_faulty_plugin_leaves_the_shared_
     assert len(node.logged("check_worker.failed", worker="shared")) == 2
 
 
+async def test_a_batch_survives_a_member_that_hangs_and_one_that_crashes(tmp_path: Path) -> None:
+    checks = {f"good{number}": {**BYSTANDER, "every": "5s"} for number in range(10)}
+    bad, hung = {"type": "faulty", "fault": "abort", "every": "5s"}, {"type": "faulty", "wait_s": 3600, "timeout": "1h", "every": "2h"}
+    async with running(tmp_path, {**checks, "bad": bad, "hung": hung}) as node:
+        await eventually_async(lambda: all(node.results[name] for name in (*checks, "bad")))
+    assert {name: node.statuses(name) for name in checks} == {name: {Status.HEALTHY} for name in checks}
+    assert node.statuses("bad") == {Status.UNKNOWN}
+
+
 async def test_a_plugin_does_not_share_the_worker_of_a_health_check(tmp_path: Path) -> None:
     async with running(tmp_path, {"bad": {"type": "faulty", "fault": "abort"}, "health": BYSTANDER}, ("health",)) as node:
         await node.next_result("bad", Status.UNKNOWN)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import faulthandler
+import gc
 import json
 import os
 import pickle
@@ -32,6 +33,10 @@ TICK_S = 0.05
 SPINNING_S = 0.5
 """A plugin that uses less CPU time than this is not considered to be spinning."""
 CLOSE_S = 0.5
+BATCH_WAIT_S = 0.1
+"""For up to this long, batched runs wait for one another, so that they reuse connections and do not inflate their latencies."""
+MAX_BATCH = 20
+"""With more runs in progress, none waits."""
 
 
 def main(arguments: list[str]) -> NoReturn:
@@ -72,7 +77,9 @@ def _serve(channel: int, activity: int) -> None:
     asyncio.set_event_loop(loop)
     tracker = Tracker(activity, SystemClock())
     tracker.install(loop)
-    loop.run_until_complete(_Worker(tracker).serve(socket.socket(fileno=channel)))
+    reader, writer = loop.run_until_complete(asyncio.open_unix_connection(sock=socket.socket(fileno=channel)))
+    gc.freeze()
+    loop.run_until_complete(_Worker(tracker, writer).serve(reader))
 
 
 @dataclass(slots=True)
@@ -86,16 +93,18 @@ class _Entry:
 
 
 class _Worker:
-    def __init__(self, tracker: Tracker) -> None:
+    def __init__(self, tracker: Tracker, writer: asyncio.StreamWriter) -> None:
+        self._writer = writer
+        self._replies: list[bytes] = []
+        self._last_batched: asyncio.Task[None] | None = None
         self._tracker = tracker
         self._entries: dict[int, _Entry] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._tick_due_s: float | None = None
         self._lag_s = 0.0
 
-    async def serve(self, channel: socket.socket) -> None:
+    async def serve(self, reader: asyncio.StreamReader) -> None:
         """Handle requests until the agent closes the connection."""
-        reader, writer = await asyncio.open_unix_connection(sock=channel)
         while True:
             try:
                 (length,) = LENGTH.unpack(await reader.readexactly(LENGTH.size))
@@ -108,7 +117,10 @@ class _Worker:
             if request.factory is not None:
                 self._entries[request.check_id] = _Entry(request.factory, Usage(request.check_id, request.is_plugin))
             entry = self._entries[request.check_id]
-            entry.run = self._start(entry, self._answer(entry, request.timeout_s, writer))
+            after = self._last_batched if request.is_batched and len(self._tasks) < MAX_BATCH else None
+            entry.run = self._start(entry, self._answer(entry, request, after))
+            if request.is_batched:
+                self._last_batched = entry.run
             if self._tick_due_s is None:
                 self._tick()
         for check_id in tuple(self._entries):
@@ -132,7 +144,13 @@ class _Worker:
             entry.prober.cancel()
             self._start(entry, _close(entry.prober))
 
+    def _flush(self) -> None:
+        if self._replies:
+            self._writer.write(b"".join(self._replies))
+            self._replies.clear()
+
     def _tick(self) -> None:
+        self._flush()
         now_s = self._tracker.now_s()
         if self._tick_due_s is not None:
             late_s = now_s - self._tick_due_s
@@ -147,9 +165,11 @@ class _Worker:
         overdue_s = 0.0 if self._tick_due_s is None else self._tracker.now_s() - self._tick_due_s
         return self._lag_s + max(0.0, overdue_s)
 
-    async def _answer(self, entry: _Entry, timeout_s: float, writer: asyncio.StreamWriter) -> None:
+    async def _answer(self, entry: _Entry, request: Run, after: asyncio.Task[None] | None) -> None:
+        if after is not None and not after.done():
+            await asyncio.wait({after}, timeout=BATCH_WAIT_S)
         try:
-            reply = await self._run(entry, timeout_s)
+            reply = await self._run(entry, request.timeout_s)
         except MemoryError:
             self._tracker.out_of_memory()
         except ConfigurationError as error:
@@ -157,7 +177,9 @@ class _Worker:
             reply = reply_of(entry.usage.check_id, Outcome(invalid), "")
         except Exception as error:  # noqa: BLE001 - from a plugin's constructor or facts
             reply = reply_of(entry.usage.check_id, failed(error), "")
-        writer.write(encode_reply(reply))
+        self._replies.append(encode_reply(reply))
+        if not request.is_batched:  # the next tick sends the replies of a batch together
+            self._flush()
 
     async def _run(self, entry: _Entry, timeout_s: float) -> Reply:
         usage = entry.usage

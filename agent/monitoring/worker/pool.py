@@ -77,6 +77,8 @@ class WorkerCheck:
     is_plugin: bool = False
     is_health: bool = False
     """A group's failover depends on it, so it never queues behind other checks."""
+    is_batched: bool = False
+    """It may run up to a second late, together with others. Waking two processes costs more CPU time than most checks do."""
     worker: str = SHARED
     """The worker that runs it unless it is isolated."""
 
@@ -136,7 +138,8 @@ class WorkerPool:
         """Run a check once. The caller must not run the same check twice at a time."""
         member = self._members.get(check)
         if member is None:
-            member = self._members[check] = _Member(check, Run(next(self._ids), timeout_s, check.is_plugin, pickle.dumps(check.factory)))
+            request = Run(next(self._ids), timeout_s, check.is_plugin, check.is_batched, pickle.dumps(check.factory))
+            member = self._members[check] = _Member(check, request)
         delayed, reason = 0, ""
         for _ in range(MAX_ATTEMPTS):
             if not member.is_fault_reported or member.backoff.remaining_s(self._clock.now(), 1.0, MAX_RETRY_DELAY_S):

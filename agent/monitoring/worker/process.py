@@ -109,10 +109,15 @@ class WorkerProcess:
         self._end(None)
 
     def _send(self, request: Run | Drop) -> None:
-        if self._writer is None:
-            self._unsent.append(encode_request(request))
-        elif not self._writer.is_closing():
-            self._writer.write(encode_request(request))
+        """Requests from the same iteration of the event loop are written together, which wakes the worker once."""
+        if not self._unsent:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._unsent.append(encode_request(request))
+
+    def _flush(self) -> None:
+        if self._writer is not None and not self._writer.is_closing():
+            self._writer.write(b"".join(self._unsent))
+            self._unsent.clear()
 
     def _end(self, failure: Failure | None) -> None:
         if self.is_over:
@@ -164,8 +169,8 @@ class WorkerProcess:
         resources.callback(transport.close)
         replies, writer = await asyncio.open_unix_connection(sock=channel, limit=MAX_REPLY_BYTES)
         resources.callback(writer.transport.abort)
-        writer.write(b"".join(self._unsent))
-        self._unsent, self._writer = [], writer
+        self._writer = writer
+        self._flush()
 
         reading = asyncio.create_task(self._read_replies(replies, process, record))
         watching = asyncio.create_task(self._watch(process, record))

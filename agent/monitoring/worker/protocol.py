@@ -35,6 +35,7 @@ class Run:
     check_id: int
     timeout_s: float
     is_plugin: bool
+    is_batched: bool
     factory: bytes | None
 
 

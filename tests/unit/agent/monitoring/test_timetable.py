@@ -69,3 +69,9 @@ def test_a_removed_name_is_due_no_more() -> None:
     table.remove("a")
     assert table.wait_s(START) is None
     assert table.take_due(START.after(9.0), 0.0) == ()
+
+
+def test_batched_ticks_fall_on_whole_seconds_and_keep_their_rate() -> None:
+    table = Timetable()
+    table.enter("a", 5.5, START, 0.2, is_batched=True)
+    assert ticks(table, 25.0) == [0.2, 5.0, 10.0, 16.0, 21.0, 27.0]

@@ -61,7 +61,6 @@ from agent.monitoring.catalogue import catalogue_of, needs_workers
 from agent.monitoring.check_report import count_run, judge, note_change
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
-from agent.monitoring.worker.pool import WorkerPool
 from agent.notifications.notifications import Notifications
 from agent.reloading import BEGIN_ANEW, FileReader, begins_anew, end_or_begin_anew
 from agent.reporting.events import EventLog
@@ -83,6 +82,7 @@ from checks.loading import is_plugin
 if TYPE_CHECKING:
     from agent.coordination.peers.client import PeerClient
     from agent.engines.sentinel.loop import SentinelLoop
+    from agent.monitoring.worker.pool import WorkerPool
     from agent.web.access import Access
     from agent.web.server import Serving
     from agent.web.tokens import FollowedTokens
@@ -208,7 +208,6 @@ class App:
             audit=audit,
             metrics=metrics,
             scheduler=Scheduler(clock, on_run=partial(count_run, metrics)),
-            workers=WorkerPool(clock) if needs_workers(configuration, node) else None,
             tokens=tokens,
         )
         if configuration.api.peer_key_file is not None:
@@ -300,6 +299,8 @@ class App:
         told = (parts.scheduler, parts.audit, parts.watchdog, parts.followed, parts.folder, parts.refused, parts.gates, parts.watches)
         face = StatusService(parts.node, parts.clock, parts.coordinator, parts.groups, *told, parts.remediations, parts.notifications)
         parts.scheduler.subscribe(partial(note_change, parts.audit))
+        if needs_workers(parts.configuration, parts.node):  # imported in a thread, so that no renewal waits for it
+            parts.workers = (await asyncio.to_thread(import_module, "agent.monitoring.worker.pool")).WorkerPool(parts.clock)
         await self._take_catalogue(parts, await asyncio.to_thread(catalogue_of, parts.configuration, parts.node, pool=parts.workers))
         parts.scheduler.start()
         await self._serve(parts, face)

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -20,11 +21,12 @@ from agent.decision.group import GroupSpec
 from agent.group.loop import GroupLoop
 from agent.monitoring.catalogue import catalogue_of, needs_workers
 from agent.monitoring.scheduler import ScheduledCheck
-from agent.monitoring.worker.pool import WorkerPool
-from agent.monitoring.worker.validation import validate_in_child
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.threads import LateAnswer, Ticket, Worker
 from checks.loading import is_plugin
+
+if TYPE_CHECKING:
+    from agent.monitoring.worker.pool import WorkerPool
 
 log = structlog.get_logger()
 BEGIN_ANEW = 75
@@ -93,6 +95,8 @@ class FileReader:
         def fresh(_: Ticket) -> Fresh:
             configuration = seen_from(load(self._path, self._environment, skip_plugins=self._pool is not None), self._node)
             if self._pool is not None and _needs_plugin_validation(running, configuration, self._node):
+                from agent.monitoring.worker.validation import validate_in_child  # noqa: PLC0415 - not before the first renewal
+
                 validate_in_child(self._path, self._environment)
             try:
                 refuse_restart_only(running, configuration)

@@ -71,6 +71,14 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_action_postgres_rejoin.py::test_an_agent_that_dies_in_",
         "integration/test_action_postgres_replication.py::test_one_that_replays_late_on_purpose",
     ),
+    "the slower cases with faulty check plugins": (
+        "integration/test_check_worker.py::test_only_the_faulty_check_is_blamed[segfault",
+        "integration/test_check_worker.py::test_only_the_faulty_check_is_blamed[exit",
+        "integration/test_check_worker.py::test_only_the_faulty_check_is_blamed[leak",
+        "integration/test_check_worker.py::test_a_repeat_offender",
+        "integration/test_check_worker.py::test_hung_threads",
+        "integration/test_check_worker.py::test_isolated_checks_take_turns",
+    ),
     "most end-to-end tests with several agents on one host": (
         "integration/test_agent_with_consul.py",
         "integration/test_faults.py::test_primary_started_by_hand",

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from agent.configuration.check_kinds import build_check, loaded_kind, options_of
 from agent.configuration.engine_section import instance_of
 from agent.configuration.model import CheckEntry, Configuration
 from agent.monitoring.scheduler import ScheduledCheck
-from agent.monitoring.worker.pool import WorkerCheck, WorkerPool
+from agent.monitoring.worker.handle import WorkerCheck
 from checks.base import AnyCheck
 from checks.loading import is_plugin
+
+if TYPE_CHECKING:
+    from agent.monitoring.worker.pool import WorkerPool
 
 BATCH_FROM_S = 5.0
 """Checks with a shorter interval run exactly on time."""

@@ -20,7 +20,7 @@ import structlog
 from agent.monitoring.probing import Bug, Outcome, Prober
 from agent.monitoring.rise_fall import Part, RiseFall, step_parts
 from agent.monitoring.timetable import Timetable
-from agent.monitoring.worker.pool import PARALLEL, WorkerCheck
+from agent.monitoring.worker.handle import PARALLEL, WorkerCheck
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant
 from checks.base import AnyCheck, Facts, Result, Status

@@ -11,27 +11,25 @@ import contextlib
 import itertools
 import pickle
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from functools import partial
 
 import structlog
 
 from agent.monitoring.probing import Outcome
+from agent.monitoring.worker.handle import PARALLEL, WorkerCheck
 from agent.monitoring.worker.process import START_S, STOP_S, Failure, Limits, WorkerProcess
 from agent.monitoring.worker.protocol import Reply, Run
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import Worker
-from checks.base import AnyCheck, Level, Result, Status
+from checks.base import Result, Status
 
 log = structlog.get_logger()
 
-SHARED = "shared"
 SHARED_LIMITS = Limits(blocked_s=1.0, loading_s=5.0)
 ISOLATED_LOADING_S = 30.0
-PARALLEL = 32
-"""Concurrent runs in one worker, not counting health checks."""
 MAX_ISOLATED = 4
 """Concurrent processes for isolated checks, not counting health checks. If more checks are isolated, they take turns."""
 MAX_ATTEMPTS = 8
@@ -59,34 +57,6 @@ class _Backoff:
         if self.last is None:
             return 0.0
         return max(0.0, min(most_s, first_s * 2.0 ** min(self.failures - 1, 16)) - observer_elapsed_s(self.last, now))
-
-
-@dataclass(eq=False, slots=True)
-class WorkerCheck:
-    """The agent's handle of a check that runs in a worker."""
-
-    pool: WorkerPool
-    name: str
-    kind: str
-    level: Level
-    options: object
-    """Compared on reload."""
-    factory: Callable[[], AnyCheck]
-    """Constructs the check in the worker; must be picklable."""
-    part: str = ""
-    is_plugin: bool = False
-    is_health: bool = False
-    """A group's failover depends on it, so it never queues behind other checks."""
-    is_batched: bool = False
-    """It may run up to a second late, together with others. Waking two processes costs more CPU time than most checks do."""
-    worker: str = SHARED
-    """The worker that runs it unless it is isolated."""
-
-    async def run(self, timeout_s: float) -> Outcome:
-        return await self.pool.run(self, timeout_s)
-
-    async def close(self) -> None:
-        self.pool.release(self)
 
 
 @dataclass(eq=False, slots=True)

@@ -1,0 +1,45 @@
+"""The scheduler's view of a check in a worker. Separate from the pool, which the agent imports only after its groups have started."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from agent.monitoring.probing import Outcome
+from checks.base import AnyCheck, Level
+
+if TYPE_CHECKING:
+    from agent.monitoring.worker.pool import WorkerPool
+
+SHARED = "shared"
+PARALLEL = 32
+"""Concurrent runs in one process. In a worker, health checks do not count."""
+
+
+@dataclass(eq=False, slots=True)
+class WorkerCheck:
+    """The agent's handle of a check that runs in a worker."""
+
+    pool: WorkerPool
+    name: str
+    kind: str
+    level: Level
+    options: object
+    """Compared on reload."""
+    factory: Callable[[], AnyCheck]
+    """Constructs the check in the worker; must be picklable."""
+    part: str = ""
+    is_plugin: bool = False
+    is_health: bool = False
+    """A group's failover depends on it, so it never queues behind other checks."""
+    is_batched: bool = False
+    """It may run up to a second late, together with others. Waking two processes costs more CPU time than most checks do."""
+    worker: str = SHARED
+    """The worker that runs it unless it is isolated."""
+
+    async def run(self, timeout_s: float) -> Outcome:
+        return await self.pool.run(self, timeout_s)
+
+    async def close(self) -> None:
+        self.pool.release(self)

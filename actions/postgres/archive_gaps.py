@@ -6,13 +6,14 @@ primary had not archived yet never are.
 
 The new primary still has these files, the unused numbers as placeholders. They are marked .ready, and Postgres's own archiver sends them.
 An archive_command may refuse a file that the archive already has, and would then be stuck on it. So restore_command is asked first, and
-a file that the archiver fails on is withdrawn. Without a working restore_command only placeholders are sent, and WAL is not verified.
+a waiting file that the archive has is withdrawn. Without a working restore_command only placeholders are sent, and WAL is not verified.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import signal
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -21,6 +22,7 @@ from actions.ownership import created
 from actions.postgres import files
 from actions.postgres.archive import MAX_TIMELINES, archived_size, configured_restore_command
 from actions.postgres.instance import PostgresInstance
+from actions.postgres.process import processes_of, signal_member, title_of
 from actions.postgres.session import PostgresSession
 
 COPY_LABEL = "quorate member"
@@ -56,8 +58,7 @@ async def close_gaps(instance: PostgresInstance, session: PostgresSession, timel
         audit.gaps.lost = await asyncio.to_thread(_remember, instance.data_dir, timeline, audit.gaps.lost)
     except OSError as error:
         raise ActionError(f"the WAL archive cannot be checked: {error}") from error
-    if audit.has_queued:
-        await session.rows("SELECT pg_reload_conf()")  # wakes the archiver
+    await asyncio.to_thread(_wake_archiver, instance.data_dir)
     return audit.gaps
 
 
@@ -69,55 +70,60 @@ class _Audit:
         self._failed = failed
         self._segment_bytes = segment_bytes
         self.gaps = Gaps()
-        self.has_queued = False
+        self._sizes: dict[str, int | None] = {}
 
     async def run(self, timeline: int, history: tuple[tuple[int, int], ...]) -> None:
         own = files.history_path(self._instance.data_dir, timeline).name
+        await self._check_leftovers(timeline)
         if await self._has_status(own, "ready"):  # a placeholder must not be the newest history file in the archive
             self.gaps.pending.append(own)
             return
-        if not self._restore_command or await self._size(own) is None:
+        if await self._size(own) is None:
             self._restore_command = ""
-        else:
-            await self._check_segments(history)  # first, because the next checkpoint may recycle them
+        else:  # segments first, because the next checkpoint may recycle them
+            newest = history[-1][1] // self._segment_bytes
+            for number in sorted({switch_lsn // self._segment_bytes for _, switch_lsn in history[-MAX_TIMELINES:]}):
+                if newest - number <= MAX_SEGMENTS:
+                    await self._check_segments_before(number, history)
         for number in range(timeline - 1, max(1, timeline - MAX_TIMELINES), -1):
             await self._check_history(number)
+
+    async def _check_leftovers(self, timeline: int) -> None:
+        """Files that were waiting when this member was last the primary may have been archived by another member since."""
+        waiting = await asyncio.to_thread(lambda: sorted(path.stem for path in (self._wal / "archive_status").glob("*.ready")))
+        for name in [name for name in waiting if name < f"{timeline:08X}"][:MAX_SEGMENTS]:
+            size = await self._size(name)
+            if size is not None and (name.endswith((".history", ".backup")) or size == self._segment_bytes):
+                await self._withdraw(name)
+            elif self._restore_command:
+                self.gaps.pending.append(name)
 
     async def _check_history(self, number: int) -> None:
         name = files.history_path(self._instance.data_dir, number).name
         if self._restore_command:
-            if await self._size(name) is not None:
-                await self._withdraw(name)
-            elif await self._is_here(name):
+            if await self._size(name) is None and await self._is_here(name):
                 await self._send(name)
         elif await asyncio.to_thread(files.is_placeholder, self._instance.data_dir, number) and not await self._has_status(name, "done"):
-            await self._send(name)
-
-    async def _check_segments(self, history: tuple[tuple[int, int], ...]) -> None:
-        """Walk back from each timeline switch. The segment in which it falls is archived under the new timeline."""
-        for _, switch_lsn in reversed(history[-MAX_TIMELINES:]):
-            last = switch_lsn // self._segment_bytes - 1
-            is_newest = switch_lsn == history[-1][1]
-            if not is_newest and not await self._is_here(self._segment(last, history)):
-                return  # left to the primary of that time
-            await self._check_segments_from(last, history)
-
-    async def _check_segments_from(self, last: int, history: tuple[tuple[int, int], ...]) -> None:
-        """The archiver works in order, so the first segment that is found ends the gap."""
-        for number in range(last, 0, -1):
-            name = self._segment(number, history)
-            if name in self.gaps.pending:
-                return
-            size = await self._size(name)
-            if size == self._segment_bytes:
+            if name == self._failed:
                 await self._withdraw(name)
-                return
-            if size is None and last - number < MAX_SEGMENTS and await self._is_here(name):
-                await self._send(name)
-                continue
-            if size is not None or await self._has_older(number, history):
                 self.gaps.lost = name
-            return
+            else:
+                await self._send(name)
+
+    async def _check_segments_before(self, switch: int, history: tuple[tuple[int, int], ...]) -> None:
+        """Walk back from the segment in which a timeline began. Segments are archived in order, so the first one found ends the gap."""
+        missing = []
+        for number in range(switch - 1, 0, -1):
+            name = self._segment(number, history)
+            size = await self._size(name)
+            if size is None and len(missing) < MAX_SEGMENTS and await self._is_here(name):
+                missing.append(name)
+                continue
+            if size != self._segment_bytes and (size is not None or await self._has_older(number, history)):
+                self.gaps.lost = name
+            break
+        for name in reversed(missing):
+            await self._send(name)
 
     async def _has_older(self, number: int, history: tuple[tuple[int, int], ...]) -> bool:
         """Whether the archive begins before this segment; if not, no backup needs it. Samples at growing distances."""
@@ -134,7 +140,9 @@ class _Audit:
         return f"{timeline:08X}{files.segment_place(number, self._segment_bytes)}"
 
     async def _size(self, name: str) -> int | None:
-        return await archived_size(self._instance, self._restore_command, name)
+        if self._restore_command and name not in self._sizes:
+            self._sizes[name] = await archived_size(self._instance, self._restore_command, name)
+        return self._sizes.get(name)
 
     async def _is_here(self, name: str) -> bool:
         return await asyncio.to_thread((self._wal / name).is_file)
@@ -146,24 +154,25 @@ class _Audit:
         return await asyncio.to_thread(self._status(name, status).exists)
 
     async def _send(self, name: str) -> None:
-        if not await self._has_status(name, "ready"):
+        """A file that has been archived since the archive was asked is withdrawn by the next pass."""
+        if name not in self.gaps.pending:
             await asyncio.to_thread(self._mark_ready, name)
-            self.has_queued = True
-        elif name == self._failed and not self._restore_command:
-            await self._withdraw(name)
-            self.gaps.lost = name
-            return
-        self.gaps.pending.append(name)
+            self.gaps.pending.append(name)
 
     def _mark_ready(self, name: str) -> None:
         with created(self._status(name, "ready"), self._instance.data_dir.stat(), anew=False):
             self._status(name, "done").unlink(missing_ok=True)
 
     async def _withdraw(self, name: str) -> None:
-        """Keep the archiver from staying stuck on a file that the archive has, or may have."""
-        if name == self._failed:
-            with contextlib.suppress(FileNotFoundError):
-                await asyncio.to_thread(self._status(name, "ready").rename, self._status(name, "done"))
+        with contextlib.suppress(FileNotFoundError):
+            await asyncio.to_thread(self._status(name, "ready").rename, self._status(name, "done"))
+
+
+def _wake_archiver(data_dir: Path) -> None:
+    """It would notice the changed status files only after a minute."""
+    for pid in processes_of(data_dir):
+        if "archiver" in title_of(pid):
+            signal_member(pid, data_dir, signal.SIGHUP)
 
 
 def _remember(data_dir: Path, timeline: int, lost: str) -> str:

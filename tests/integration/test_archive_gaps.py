@@ -53,7 +53,6 @@ class Cluster:
 
         async def is_settled() -> bool:
             found[0] = await close_gaps(self.new.instance, self.new.session, timeline)
-            await self.new.session.rows("SELECT pg_reload_conf()")
             return not found[0].pending
 
         await eventually_async(is_settled, 120, "no file is pending")
@@ -96,12 +95,14 @@ async def stop_archiving(cluster: Cluster) -> None:
 
 async def test_unused_timelines_and_unarchived_wal_are_sent_by_the_new_primary():
     async with archiving() as cluster:
-        await cluster.write(cluster.old, 1)
+        archived = await cluster.write(cluster.old, 1)
         await stop_archiving(cluster)
         for row in (2, 3):
             await cluster.write(cluster.old, row)
         cluster.old.server.psql("INSERT INTO t VALUES (4)")
         assert await cluster.fail_over(highest_timeline=3) == 4
+        status = cluster.new.server.data_dir / "pg_wal" / "archive_status"
+        (status / f"{archived}.done").rename(status / f"{archived}.ready")  # as if left from an earlier term as the primary
         assert await cluster.audit(4) == Gaps()
         await cluster.write(cluster.new, 5)
         assert await cluster.restored_rows() == "1,2,3,4,5"

@@ -41,7 +41,8 @@ steps:
   - {after: whole, fault: kill_agent_during, host: standby, during: PromoteService/set_sync_names}
   - at: 1s
     host: leader
-    shell: old=$(sh $LAB/holder); kill -KILL $(head -1 $DATA/postmaster.pid); while test $(sh $LAB/holder) = $old; do sleep 0.05; done
+    shell: |
+      old=$(sh $LAB/holder); kill -KILL $(head -1 $DATA/postmaster.pid); while test $(sh $LAB/holder) = $old; do sleep 0.05; done; sleep 0.3
   - {at: 1s, fault: host_down, host: leader}
   - {after: takeover, fault: heal}
   - {after: whole, host: leader, shell: "sh $LAB/write"}

@@ -49,7 +49,7 @@ WORDS: Mapping[str, Word] = {
     "agent.killed": Word("the agent's process is gone; its service and its watchdog go on", Tone.BAD),
     "host.down": Word("the host lost its power", Tone.BAD),
     "host.up": Word("the host boots: clocks, kernel and watchdog begin anew"),
-    "disk.restored": "its data directory is put back to an earlier state",
+    "disk.restored": Word("its data directory is put back to an earlier state"),
     "consul.leader": Word("this server leads Consul now"),
     "vip.off": Word("the address is off this host, and by whose hand"),
     "BROKEN": Word("the invariant that does not hold any more: the run ends here", Tone.BAD),

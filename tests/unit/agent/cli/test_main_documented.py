@@ -37,6 +37,7 @@ STANDS_FOR: Mapping[str, str] = {
     **dict.fromkeys(("GROUP", "main", "redis-cache"), "pg-main"),
     **dict.fromkeys(("NAME", "runners-east", "west"), "answers"),
     "MEMBER": "pg2",
+    "NODE": "pg1",
     "RUN": "r1",
     "CHANNEL": "ops",
 }

@@ -148,15 +148,23 @@ def as_given_up(record: LeaseRecord, node: str, service: ServiceView) -> LeaseRe
 
     In `sync` the set names them. A holder that never led in this epoch has promised nobody anything: whoever had every write when it took
     the lease still has. That it never led is proven by its data: a promotion begins by using the number that is reserved for it.
+    Data that has gone back in time proves nothing.
     """
     if record.holder != node or record.sync_set is None or not record.had_all:
         return record
-    if service.position is None or service.state not in UNLED:
+    if service.position is None or service.state not in UNLED or _went_back(service, record):
         return record
     numbers = [p for p in record.promotions if (p.epoch, p.node) == (record.epoch, record.holder)]
     if not numbers or not all(p.is_reserved and p.timeline > service.position.timeline for p in numbers):
         return record
     return replace(record, sync_set=tuple(name for name in record.had_all if name != record.holder))
+
+
+def _went_back(service: ServiceView, record: LeaseRecord) -> bool:
+    """Whether a running standby is behind the acknowledged position. The position of a stopped server is only a lower bound."""
+    if service.state is not ServiceState.STANDBY or service.position is None or record.acknowledged is None:
+        return False
+    return service.position.lsn < record.acknowledged.lsn
 
 
 def has_gathered(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], since: Instant, now: Instant) -> bool:

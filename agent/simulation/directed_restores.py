@@ -8,7 +8,7 @@ from agent.decision.group import Durability, OnCrash
 from agent.decision.view import IntentKind
 from agent.simulation.host import Host
 from agent.simulation.postgres import DiskSnapshot
-from agent.simulation.schedule import Directed, usual
+from agent.simulation.schedule import WITH_WITNESS, Directed, usual
 from agent.simulation.stage import Moves, Stage
 
 
@@ -64,6 +64,24 @@ def restore_the_last_moment(stage: Stage) -> Moves:
     holder.database.log = list(snapshot.log)
 
 
+def restore_after_an_unrecorded_promotion(stage: Stage) -> Moves:
+    """A new leader acknowledges writes alone, before any renewal records its promotion. Its restored data shows no promotion either."""
+    yield from stage.led()
+    holder, heir, _ = stage.cast()
+    snapshot = _snapshot(heir)
+    yield 3.0
+    holder.power_off()
+    yield from stage.until(lambda: stage.record is not None and stage.record.holder == heir.name)
+    stage.part_from_consul(heir)
+    yield from stage.until(lambda: heir.database.serves)
+    yield 4.0
+    heir.restore(snapshot, with_state=stage.rng.random() < 0.5)
+    stage.join(heir.name, stage.world.consul.servers)
+    for host in (holder, heir):
+        host.power_on()
+    yield 20.0
+
+
 def restore_in_async(stage: Stage) -> Moves:
     """The leader comes back with old data a moment before its standbys, which are within max_lag."""
     yield from stage.led()
@@ -117,6 +135,13 @@ SCHEDULES: tuple[Directed, ...] = (
         "restore",
         restore_the_last_moment,
         usual(on_crash=OnCrash.RESTART),
+    ),
+    Directed(
+        "promotion-restored-away",
+        "A leader's data is restored before its promotion is recorded.",
+        "restore",
+        restore_after_an_unrecorded_promotion,
+        usual(45.0, members=WITH_WITNESS.members, witnesses=WITH_WITNESS.witnesses),
     ),
     Directed(
         "restored-in-async",

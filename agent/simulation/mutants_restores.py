@@ -35,6 +35,10 @@ def nobody_is_waited_for() -> AbstractContextManager[None]:
     return everywhere(real, loss)
 
 
+def restored_data_is_proof() -> AbstractContextManager[None]:
+    return everywhere(candidate._went_back, lambda _service, _record: False)
+
+
 def always_resumes() -> AbstractContextManager[None]:
     return everywhere(safeguards.resume_refusal, lambda _: "")
 
@@ -63,6 +67,14 @@ MUTANTS: tuple[Mutant, ...] = (
         "no-acknowledged-loss",
         standbys_are_ignored,
         "last-moment-restored",
+    ),
+    Mutant(
+        "restored-holder-never-led",
+        "Restored data without a promotion is taken as proof that its holder never acknowledged a write.",
+        "restore",
+        "no-acknowledged-loss",
+        restored_data_is_proof,
+        "promotion-restored-away",
     ),
     Mutant(
         "restored-leader-does-not-wait",

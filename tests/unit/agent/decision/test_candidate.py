@@ -192,6 +192,10 @@ NEVER_LED: Mapping[str, Any] = {
         ({"service": {"position": "none"}}, ()),
         # it led before, and has reserved another number since
         ({"service": {"position": [4, 5000]}, "lease": {"promotions": [[8, "pg2", 4, 3, 0], [8, "pg2", 5, 4, 0]]}}, ()),
+        # restored data may have lost a promotion too; the position of a stopped server is only a lower bound
+        ({"lease": {"acknowledged": ["pg1", 3, 5000]}}, ("pg1",)),
+        ({"lease": {"acknowledged": ["pg1", 3, 5001]}}, ()),
+        ({"lease": {"acknowledged": ["pg1", 3, 5001]}, "service": {"state": "down"}}, ("pg1",)),
         ({"lease": {"promotions": []}}, ()),
         ({"lease": {"had_all": []}}, ()),
         ({"node": "pg3"}, ()),

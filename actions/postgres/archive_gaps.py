@@ -112,7 +112,7 @@ class _Audit:
 
     async def _check_segments_before(self, switch: int, history: tuple[tuple[int, int], ...]) -> None:
         """Walk back from the segment in which a timeline began. Segments are archived in order, so the first one found ends the gap."""
-        missing = []
+        missing: list[str] = []
         for number in range(switch - 1, 0, -1):
             name = self._segment(number, history)
             size = await self._size(name)

@@ -25,7 +25,7 @@ def shown(configuration: Configuration) -> Shown:
 
 def _check(entry: CheckEntry, defaults: Defaults) -> Shown:
     own = {key: value for key, value in _dump(entry).items() if key not in entry.others}
-    options: Shown = cast("Shown", entry.others) if entry.options is None else _dump(entry.options)  # None if plugins were skipped
+    options: Shown = entry.others if entry.options is None else _dump(entry.options)  # None if plugins were skipped
     return {"type": entry.type, "level": entry.level.value, **_dump(defaults), **own, **options}
 
 

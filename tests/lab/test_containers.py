@@ -83,7 +83,7 @@ def test_the_stack_fails_over_and_loses_nothing(docker: DockerHost, compose: Cli
     assert "postgres" in docker.shell("docker top quorate-pg1-1 -o pid,comm").split(), "it runs in its own container"
     status = json.loads(docker.shell("docker compose exec -T quorate1 quorate status --output json"))
     assert status["groups"][0]["fences"]["standing"] == ["kernel", "seal", "watchdog"]
-    assert docker.shell("docker exec quorate-pg1-1 ps -o uid= -C quorate,python3").split() == ["999", "999"]
+    assert docker.shell("docker exec quorate-pg1-1 ps -o uid= -C quorate,python3").split() == ["999"] * 3, "agent, watchdog, check worker"
     docker.shell(script_of("See it fail over", "containers.md"))
     compose.write(not_on=first)
     compose.wait_until_whole("quorate-quorate1-1")

@@ -72,7 +72,8 @@ def _make_images(docker: DockerHost, archive: Path) -> None:
         for name in SERVERS:
             tar.add(require_part(name), f"usr/local/bin/{name.lower()}")
         tar.add("/usr/share/prometheus/alertmanager")  # Debian's has its templates there
-        for library in LIBRARY.findall(docker.shell(f"ldd {require_part('HAProxy')}")):
+        haproxy = require_part("HAProxy").resolve()  # ldd finds the libraries of an unpacked program only by its real path
+        for library in LIBRARY.findall(docker.shell(f"ldd {haproxy}")):
             if not (tree / library.lstrip("/")).exists():
                 tar.add(library, f"usr/lib/{Path(library).name}")
     docker.shell(f"docker import {archive} debian-tree; rm {archive}")

@@ -159,13 +159,17 @@ def _silence_all_but(stage: Stage, *those: Host) -> None:
 
 
 def restore_behind_a_cut(stage: Stage) -> Moves:
-    """Consul comes back with the former holder's lease, while the present one is cut off and goes on. The third says nothing."""
+    """Consul comes back with the former holder's lease, while the present one is cut off and goes on. The third says nothing.
+
+    The former holder cannot follow the present one, so its data does not reveal the later timeline.
+    """
     yield from stage.led()
-    former, _, _ = stage.cast()
+    former, heir, _ = stage.cast()
     image = stage.world.consul.store.image()
     former.kill_service("it crashed")
+    stage.part(former.name, [heir.name])
     yield from stage.until(lambda: stage.is_led_by_another(former))
-    yield from stage.led()
+    yield from stage.renewed()
     holder, _, _ = stage.cast()
     _silence_all_but(stage, holder, former)
     stage.part_from_consul(holder)

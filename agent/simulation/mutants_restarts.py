@@ -147,7 +147,7 @@ MUTANTS: tuple[Mutant, ...] = (
         "pause-covers-nobody",
         "A restarted agent fences a paused primary whose lease it cannot read.",
         "late",
-        "progress-after-heal",
+        "pause-disarms",
         a_pause_covers_nobody,
         "restarted-in-a-pause",
     ),

@@ -10,6 +10,7 @@ from agent.decision.lease import LeaseRecord
 from agent.decision.view import ServiceState, ServiceView
 from agent.simulation.bending import everywhere
 from agent.simulation.mutant import Mutant
+from agent.simulation.mutants_restores import without_acknowledged_position
 from agent.simulation.mutants_service import row
 
 
@@ -93,7 +94,7 @@ MUTANTS: tuple[Mutant, ...] = (
         "Who led for a moment hands the lease back to those that had everything before.",
         "late",
         "no-acknowledged-loss",
-        whoever_had_all_still_has,
+        without_acknowledged_position(whoever_had_all_still_has),
         "led-unrecorded",
     ),
 )

@@ -20,6 +20,7 @@ from agent.group.knowledge import Knowledge
 from agent.group.tools import GroupTools
 from agent.simulation.bending import everywhere, member
 from agent.simulation.mutant import Mutant
+from agent.simulation.mutants_restores import without_acknowledged_position
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant
 
@@ -221,7 +222,7 @@ MUTANTS = (
         "Only its host says how far the last leader wrote, also after a reboot.",
         "late",
         "no-acknowledged-loss",
-        heartbeats_know_all,
+        without_acknowledged_position(heartbeats_know_all),
         "rebooted-without-a-standby",
     ),
     Mutant(

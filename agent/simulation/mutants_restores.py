@@ -9,9 +9,14 @@ from agent.decision import acknowledged, candidate, safeguards
 from agent.decision.engine_contract import Engine, Loss
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import View
-from agent.simulation.bending import everywhere
+from agent.simulation.bending import Bend, everywhere, together
 from agent.simulation.mutant import Mutant
 from agent.toolkit.instant import Instant
+
+
+def without_acknowledged_position(bend: Bend) -> Bend:
+    """For a rule whose schedule the recorded position covers too. The rule alone protects later writes, and older agents record none."""
+    return lambda: together(bend(), everywhere(acknowledged.advanced, lambda *_: None))
 
 
 def position_is_ignored() -> AbstractContextManager[None]:

@@ -22,6 +22,7 @@ from agent.group.knowledge import Knowledge
 from agent.simulation.bending import everywhere, member, together
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_late import words_are_kept
+from agent.simulation.mutants_restores import without_acknowledged_position
 from agent.toolkit.instant import Instant
 
 
@@ -166,7 +167,7 @@ MUTANTS = (
         "A member is chosen that may lack acknowledged writes.",
         "B3",
         "no-acknowledged-loss",
-        outside_the_sync_set,
+        without_acknowledged_position(outside_the_sync_set),
         "promised-one-lost",
     ),
     Mutant(
@@ -190,7 +191,7 @@ MUTANTS = (
         "A standby is recorded as safe before it has everything that was acknowledged without it.",
         "B3",
         "no-acknowledged-loss",
-        recorded_before_it_flushed,
+        without_acknowledged_position(recorded_before_it_flushed),
         "back-but-behind",
     ),
     Mutant(
@@ -241,7 +242,7 @@ MUTANTS = (
         "A restarted agent does not know how far the lease had come.",
         "A1",
         "no-acknowledged-loss",
-        height_forgotten,
+        without_acknowledged_position(height_forgotten),
         "snapshot-restored-under-a-restart",
     ),
     Mutant(
@@ -249,7 +250,7 @@ MUTANTS = (
         "A node that was away believes a restored store, although others say that a later epoch has begun.",
         "A20",
         "epoch-monotonic",
-        others_are_not_believed,
+        without_acknowledged_position(others_are_not_believed),
         "snapshot-restored-to-what-a-holder-saw-last",
     ),
     Mutant(

@@ -47,7 +47,7 @@ bench: install  ## the simulator's speed; quorate beside its peers, some hours, 
 check: install  ## ruff, mypy, the configuration's schema, house numbers
 	@$(VENV)/ruff check .
 	@$(VENV)/ruff format --check .
-	@$(VENV)/mypy
+	@$(VENV)/mypy --no-incremental  # its cache has hidden errors that a clean checkout shows
 	@$(VENV)/quorate config schema | diff -u config/schema.json - || { echo "check: config/schema.json is old; renew it: $(VENV)/quorate config schema > config/schema.json" >&2; exit 1; }
 	@$(VENV)/python -m tests.tidy.numbers
 

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Mapping
-from typing import cast
 
-from agent.configuration.document import Path, Problem, Spot, Tree
+from agent.configuration.document import Path, Problem, Spot
 from agent.configuration.model import CheckEntry
 from agent.configuration.validation import Section, validate
 from agent.configuration.wording import nearest
@@ -47,7 +46,7 @@ def judge_options(name: str, entry: CheckEntry, spots: Mapping[Path, Spot]) -> t
         kind = loaded_kind(entry.type)
     except KindUnavailable as error:
         return None, [Problem((*base, "type"), " ".join(str(error).split()))]
-    judged = validate(kind.options_model, cast("dict[str, Tree]", entry.others), Section(spots, base, tuple(CheckEntry.model_fields)))
+    judged = validate(kind.options_model, entry.others, Section(spots, base, tuple(CheckEntry.model_fields)))
     problems = [*_level(base, entry, kind), *judged.problems]
     if judged.model is not None and not problems:
         entry.keep_options(judged.model)

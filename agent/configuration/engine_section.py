@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TypeVar, cast
+from typing import TypeVar
 
-from agent.configuration.document import Path, Spot, Tree
+from agent.configuration.document import Path, Spot
 from agent.configuration.instances import INSTANCES, Instance, Postgres, Redis, Sentinel, Service
 from agent.configuration.model import Configuration, Group, Member
 from agent.configuration.validation import Section, Validated, validate
@@ -57,8 +57,8 @@ def _of_kind(kind: type[InstanceT], group: Group, node: str) -> InstanceT:
 def merged_section(group: Group, node: str, name: str, spots: Mapping[Path, Spot]) -> Validated[Instance]:
     """The member's whole section, and its problems at the place where the key at fault was written: with the member or for the group."""
     section = group.section()
-    whole = cast("dict[str, Tree]", section.others if section else {})
-    own = cast("dict[str, Tree]", group.members[node].others)
+    whole = section.others if section else {}
+    own = group.members[node].others
     at_group, at_member = ("groups", name, group.engine), ("groups", name, "members", node)
     given = Section(spots, ("merged",), tuple(Member.model_fields), merged_from=(at_member, at_group))
     merged = validate(INSTANCES[group.engine], {**whole, **own}, given)

@@ -17,12 +17,12 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field,
-    JsonValue,
     PrivateAttr,
 )
 
 from actions.vip.options import Vip
 from agent.configuration.address import host_and_port
+from agent.configuration.document import Tree
 from agent.configuration.follower_kinds import Dns, with_proxies
 from agent.configuration.gates import Gate, Ha
 from agent.configuration.notifications import Channel
@@ -70,7 +70,7 @@ class OpenSection(Section):
     model_config = ConfigDict(extra="allow", frozen=True, defer_build=True)
 
     @property
-    def others(self) -> dict[str, JsonValue]:
+    def others(self) -> dict[str, Tree]:
         """The keys of the other model, as they were written."""
         return dict(self.model_extra or {})
 

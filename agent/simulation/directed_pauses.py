@@ -32,8 +32,8 @@ def stall_twice(stage: Stage) -> Moves:
 def stall_before_disarming(stage: Stage) -> Moves:
     """The pause is committed, and the coordinator stalls before the voters have confirmed it: the watchdog is still armed."""
     yield from stage.led()
-    holder, heir, third = stage.cast()
-    for host in (heir, third):
+    holder, standby, third = stage.cast()
+    for host in (standby, third):
         stage.part_from_consul(host)
     stage.ask(IntentKind.PAUSE)
     yield from stage.until(lambda: stage.record is not None and stage.record.paused)

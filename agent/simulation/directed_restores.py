@@ -20,12 +20,12 @@ def _snapshot(host: Host) -> DiskSnapshot:
 def restore_the_leader(stage: Stage, *, with_state: bool) -> Moves:
     """After a power cut the leader comes back with old data, long before its synchronous standby."""
     yield from stage.led()
-    holder, heir, third = stage.cast()
+    holder, standby, third = stage.cast()
     stage.part(holder.name, [third.name])
     yield 0.2
     snapshot = _snapshot(holder)
     yield 10.0
-    for host in (heir, third):
+    for host in (standby, third):
         host.power_off()
     holder.restore(snapshot, with_state=with_state)
     stage.join(holder.name, [third.name])
@@ -33,25 +33,25 @@ def restore_the_leader(stage: Stage, *, with_state: bool) -> Moves:
     for host in (holder, third):
         host.power_on()
     yield 20.0
-    heir.power_on()
+    standby.power_on()
     yield from stage.another_leads(holder, "the synchronous standby has every write and does not take over", 10.0)
 
 
 def restore_the_standby(stage: Stage) -> Moves:
     """The leader's host dies, and the synchronous standby comes back with old data."""
     yield from stage.led()
-    holder, heir, _ = stage.cast()
-    snapshot = _snapshot(heir)
+    holder, standby, _ = stage.cast()
+    snapshot = _snapshot(standby)
     yield 3.0
     holder.power_off()
-    heir.restore(snapshot, with_state=stage.rng.random() < 0.5)
+    standby.restore(snapshot, with_state=stage.rng.random() < 0.5)
     yield 1.0
-    heir.power_on()
+    standby.power_on()
     yield 20.0
-    if stage.record is not None and stage.record.holder == heir.name:
-        stage.world.invariants.broken("quorate-action", f"{heir.name} was elected without the acknowledged writes")
+    if stage.record is not None and stage.record.holder == standby.name:
+        stage.world.invariants.broken("quorate-action", f"{standby.name} was elected without the acknowledged writes")
     holder.power_on()
-    yield from stage.another_leads(heir, "the last leader has every write and does not lead again")
+    yield from stage.another_leads(standby, "the last leader has every write and does not lead again")
 
 
 def restore_the_last_moment(stage: Stage) -> Moves:
@@ -67,17 +67,17 @@ def restore_the_last_moment(stage: Stage) -> Moves:
 def restore_after_an_unrecorded_promotion(stage: Stage) -> Moves:
     """A new leader acknowledges writes alone, before any renewal records its promotion. Its restored data shows no promotion either."""
     yield from stage.led()
-    holder, heir, _ = stage.cast()
-    snapshot = _snapshot(heir)
+    holder, standby, _ = stage.cast()
+    snapshot = _snapshot(standby)
     yield 3.0
     holder.power_off()
-    yield from stage.until(lambda: stage.record is not None and stage.record.holder == heir.name)
-    stage.part_from_consul(heir)
-    yield from stage.until(lambda: heir.database.serves)
+    yield from stage.until(lambda: stage.record is not None and stage.record.holder == standby.name)
+    stage.part_from_consul(standby)
+    yield from stage.until(lambda: standby.database.serves)
     yield 4.0
-    heir.restore(snapshot, with_state=stage.rng.random() < 0.5)
-    stage.join(heir.name, stage.world.consul.servers)
-    for host in (holder, heir):
+    standby.restore(snapshot, with_state=stage.rng.random() < 0.5)
+    stage.join(standby.name, stage.world.consul.servers)
+    for host in (holder, standby):
         host.power_on()
     yield 20.0
 
@@ -85,13 +85,13 @@ def restore_after_an_unrecorded_promotion(stage: Stage) -> Moves:
 def restore_in_async(stage: Stage) -> Moves:
     """The leader comes back with old data a moment before its standbys, which are within max_lag."""
     yield from stage.led()
-    holder, heir, third = stage.cast()
+    holder, standby, third = stage.cast()
     snapshot = _snapshot(holder)
     yield 3.0
-    written = heir.database.lsn
+    written = standby.database.lsn
     holder.kill_service("it crashed")
     holder.database.log = list(snapshot.log)
-    for host in (heir, third):
+    for host in (standby, third):
         host.kill_agent(restart_s=5.0)
         host.kill_service("it crashed")
     yield from stage.somebody_leads("the standbys are back and nobody leads")

@@ -14,9 +14,9 @@ from agent.decision.situation import Situation
 from agent.decision.view import IntentKind
 from agent.groups import Groups
 from agent.reporting.events import EventLog
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationRefused
 from tests.unit.agent.reporting.samples import leading_view
+from tests.unit.agent.stage import ShiftedClock
 
 
 class Followed:
@@ -38,8 +38,8 @@ class Followed:
 
 def groups(store: object, situation: Situation = Situation.LEADING, **followed: Followed) -> Groups:
     loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation))
-    audit = EventLog(SystemClock(), structlog.get_logger())
-    return Groups(SystemClock(), store, audit, {"pg-main": loop}, followed)  # type: ignore[arg-type, dict-item]
+    audit = EventLog(ShiftedClock(), structlog.get_logger())
+    return Groups(ShiftedClock(), store, audit, {"pg-main": loop}, followed)  # type: ignore[arg-type, dict-item]
 
 
 def test_a_group_that_is_paused_or_changes_its_leader_is_left_alone() -> None:
@@ -60,7 +60,7 @@ async def test_a_group_of_sentinels_is_asked_in_the_same_way() -> None:
 
 
 async def test_all_that_a_node_leads_may_go_elsewhere(tmp_path: Path) -> None:
-    store, cache = await LocalCoordinator.open(tmp_path / "store.sqlite", SystemClock()), Followed()
+    store, cache = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock()), Followed()
     try:
         assert await groups(store, cache=cache).switch_over("all", "pg2") == "pg2 leads nothing"
         assert await groups(store, cache=cache).switch_over("all", "pg1") == "another node was asked to lead cache, pg-main"
@@ -70,7 +70,7 @@ async def test_all_that_a_node_leads_may_go_elsewhere(tmp_path: Path) -> None:
 
 
 async def test_only_the_leader_is_asked_to_leave_and_the_groups_rules_decide(tmp_path: Path) -> None:
-    store = await LocalCoordinator.open(tmp_path / "store.sqlite", SystemClock())
+    store = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
     try:
         assert await groups(store).switch_over("pg-main", "pg2") == "pg2 does not lead pg-main"
         assert not (await store.read(intent_key("pg-main", ""), 5)).entries

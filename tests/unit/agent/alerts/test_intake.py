@@ -15,10 +15,9 @@ from agent.coordination.remediation_runs import FOLDER, KeptRun, runs_in
 from agent.decision.alert_message import AlertMessage, parse_message
 from agent.decision.event_kind import EventKind
 from agent.reporting.events import EventLog
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError
 from tests.unit.agent.configuration.test_remediations import FILE
-from tests.unit.agent.stage import Wires
+from tests.unit.agent.stage import ShiftedClock, Wires
 
 NODES = 120
 
@@ -34,7 +33,7 @@ class Ear:
     """An agent that hears alerts."""
 
     def __init__(self, wires: Wires) -> None:
-        clock = SystemClock()
+        clock = ShiftedClock()
         self.audit = EventLog(clock, structlog.get_logger())
         self.intake = AlertIntake(clock, wires, self.audit)
         more = ", ".join(f"n{number}: {{api: '127.0.0.1:{9000 + number}'}}" for number in range(NODES))
@@ -46,7 +45,7 @@ class Ear:
 
 @pytest.fixture
 async def wires(tmp_path: Path) -> AsyncIterator[Wires]:
-    one = Wires(await LocalCoordinator.open(tmp_path / "store.sqlite", SystemClock()))
+    one = Wires(await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock()))
     yield one
     await one.close()
 

@@ -9,11 +9,10 @@ from agent.coordination.bulletin import Bulletin, ToldCheck
 from agent.coordination.bulletin_exchange import BulletinExchange
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError
 from checks.base import Status
 from tests.polling import eventually_async, holds_async
-from tests.unit.agent.stage import Wires
+from tests.unit.agent.stage import ShiftedClock, Wires
 
 
 class Speaker:
@@ -22,7 +21,7 @@ class Speaker:
     def __init__(self, node: str, coordinator: Coordinator) -> None:
         self.status = Status.HEALTHY
         self.news = 0
-        self.exchange = BulletinExchange(node, SystemClock(), coordinator, self._own, self._hear)
+        self.exchange = BulletinExchange(node, ShiftedClock(), coordinator, self._own, self._hear)
 
     def _own(self) -> Bulletin:
         return Bulletin(0, "", {"east": ToldCheck(self.status, 1.0)})
@@ -36,7 +35,7 @@ class Speaker:
 
 @pytest.fixture
 async def two(tmp_path: Path) -> AsyncIterator[tuple[Speaker, Speaker]]:
-    coordinators = [await LocalCoordinator.open(tmp_path / "store.sqlite", SystemClock()) for _ in range(2)]
+    coordinators = [await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock()) for _ in range(2)]
     speakers = Speaker("n1", coordinators[0]), Speaker("n2", coordinators[1])
     for speaker in speakers:
         speaker.exchange.start()
@@ -65,7 +64,7 @@ async def test_who_stops_forgets_what_it_heard(two: tuple[Speaker, Speaker]) -> 
 
 
 async def test_while_the_coordinator_is_away_nothing_fails(two: tuple[Speaker, Speaker], tmp_path: Path) -> None:
-    wires = Wires(await LocalCoordinator.open(tmp_path / "store.sqlite", SystemClock()), away=CoordinationError("nobody is there"))
+    wires = Wires(await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock()), away=CoordinationError("nobody is there"))
     third = Speaker("n3", wires)
     third.exchange.start()
     try:

@@ -19,14 +19,14 @@ from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode, encode
 from agent.decision.lease import history_key
 from agent.decision.transaction import Operation, Verb
-from agent.toolkit.clock import SystemClock
+from tests.unit.agent.stage import ShiftedClock
 
 ENTRY = HistoryEntry(2, "b", "a", HistoryReason.CRASHED, 1_700_000_000.0, 1_700_000_000.4, 0.4, 2, 0, "a crashed, b took over")
 
 
 @pytest.fixture
 async def coordinator(tmp_path: Path) -> AsyncIterator[LocalCoordinator]:
-    coordinator = await LocalCoordinator.open(tmp_path / "store.db", SystemClock())
+    coordinator = await LocalCoordinator.open(tmp_path / "store.db", ShiftedClock())
     yield coordinator
     await coordinator.close()
 

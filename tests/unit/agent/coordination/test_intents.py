@@ -14,13 +14,13 @@ from agent.decision.command import IntentOutcome
 from agent.decision.lease import LeaseRecord, LeaseState, Terms, encode_record, intent_key, lease_key
 from agent.decision.transaction import Entry, Operation, Verb
 from agent.decision.view import Intent, IntentKind
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.instant import Instant
+from tests.unit.agent.stage import ShiftedClock
 
 STORED = StoredIntent(IntentKind.SWITCHOVER, "b", 3, "ada", "maintenance of a", 1_700_000_000.5)
 SEEN = Instant(1, 2)
-CLOCK = SystemClock()
+CLOCK = ShiftedClock()
 
 
 @pytest.fixture
@@ -64,7 +64,7 @@ async def test_a_submitted_intent_is_stored_with_who_why_and_the_epoch_it_speaks
     stored = decode(StoredIntent, (await entries(coordinator))[intent_key("pg", identity)].value)
     assert stored is not None
     assert (stored.kind, stored.node, stored.epoch, stored.who, stored.why) == (IntentKind.SWITCHOVER, "b", 5, "ada", "x" * 500)
-    assert abs(stored.created_wall_s - CLOCK.wall_s()) < 60
+    assert stored.created_wall_s == CLOCK.wall_s()
     assert stored.outcome is None
 
 

@@ -8,9 +8,9 @@ from typing import ClassVar
 import pytest
 
 from agent.monitoring.scheduler import RECENT, CheckState, ScheduledCheck, Scheduler
-from agent.toolkit.clock import SystemClock
 from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
 from tests.polling import eventually_async
+from tests.unit.agent.stage import ShiftedClock
 
 WELL = Result(Status.HEALTHY, "well")
 BAD = Result(Status.UNHEALTHY, "bad")
@@ -69,8 +69,8 @@ def scheduled(
 
 
 @asynccontextmanager
-async def running(*catalogue: ScheduledCheck, parallel: int = 32) -> AsyncIterator[Scheduler]:
-    scheduler = Scheduler(SystemClock(), parallel=parallel)
+async def running(clock: ShiftedClock, *catalogue: ScheduledCheck, parallel: int = 32) -> AsyncIterator[Scheduler]:
+    scheduler = Scheduler(clock, parallel=parallel)
     await scheduler.reload(catalogue)
     scheduler.start()
     try:
@@ -81,8 +81,8 @@ async def running(*catalogue: ScheduledCheck, parallel: int = 32) -> AsyncIterat
 
 async def test_each_check_runs_again_and_again_and_its_last_run_is_kept() -> None:
     check = ScriptedCheck()
-    async with running(scheduled("a", check)) as scheduler:
-        await eventually_async(lambda: check.runs >= 5)
+    async with running(clock := ShiftedClock(), scheduled("a", check)) as scheduler:
+        await clock.advance_until(lambda: check.runs >= 5)
         state = scheduler.states()["a"]
     assert state.status is Status.HEALTHY
     assert state.last is not None
@@ -95,8 +95,8 @@ async def test_each_check_runs_again_and_again_and_its_last_run_is_kept() -> Non
 
 async def test_a_hung_check_holds_up_nobody_and_is_never_run_twice_at_once() -> None:
     hung, well = ScriptedCheck(hang), ScriptedCheck()
-    async with running(scheduled("hung", hung, timeout_s=0.01), scheduled("well", well)) as scheduler:
-        await eventually_async(lambda: scheduler.states()["hung"].runs >= 2)
+    async with running(clock := ShiftedClock(), scheduled("hung", hung, timeout_s=0.01), scheduled("well", well)) as scheduler:
+        await clock.advance_until(lambda: scheduler.states()["hung"].runs >= 2)
         state = scheduler.states()["hung"]
         assert scheduler.states()["well"].runs > state.runs
     assert state.status is Status.UNHEALTHY
@@ -120,15 +120,17 @@ async def test_a_check_that_ignores_its_cancellation_is_left_alone_and_counted(m
 
     stuck, well = ScriptedCheck(ignore), ScriptedCheck()
     try:
-        async with running(scheduled("stuck", stuck, timeout_s=0.01), scheduled("well", well), parallel=1) as scheduler:
-            await eventually_async(lambda: scheduler.states()["stuck"].runs >= 3)
+        async with running(
+            clock := ShiftedClock(), scheduled("stuck", stuck, timeout_s=0.01), scheduled("well", well), parallel=1
+        ) as scheduler:
+            await clock.advance_until(lambda: scheduler.states()["stuck"].runs >= 3)
             state = scheduler.states()["stuck"]
             assert (state.abandoned, stuck.runs) == (1, 1)
             assert state.last is not None
             assert (state.last.status, state.last.sentence) == (Status.UNKNOWN, "not asked: an earlier run ignores its end")
-            await eventually_async(lambda: scheduler.states()["well"].runs >= 3)
+            await clock.advance_until(lambda: scheduler.states()["well"].runs >= 3)
             released.set()
-            await eventually_async(lambda: scheduler.states()["stuck"].status is Status.HEALTHY)
+            await clock.advance_until(lambda: scheduler.states()["stuck"].status is Status.HEALTHY)
     finally:
         released.set()  # else it would outlive the test
 
@@ -146,12 +148,12 @@ async def test_only_so_many_run_at_once() -> None:
         return WELL
 
     names = [f"c{number}" for number in range(9)]
-    async with running(*(scheduled(name, ScriptedCheck(count)) for name in names), parallel=3) as scheduler:
-        await eventually_async(lambda: now == 3)
-        await eventually_async(lambda: all(entry.run is not None for entry in scheduler._entries.values()), what="all want to run")
+    async with running(clock := ShiftedClock(), *(scheduled(name, ScriptedCheck(count)) for name in names), parallel=3) as scheduler:
+        await clock.advance_until(lambda: now == 3)
+        await clock.advance_until(lambda: all(entry.run is not None for entry in scheduler._entries.values()), what="all want to run")
         assert now == 3
         gate.set()
-        await eventually_async(lambda: all(state.runs >= 3 for state in scheduler.states().values()))
+        await clock.advance_until(lambda: all(state.runs >= 3 for state in scheduler.states().values()))
     assert most == 3
 
 
@@ -159,8 +161,8 @@ async def test_a_check_that_raises_is_unknown_and_goes_on() -> None:
     async def stumble() -> Result:
         raise KeyError("secret")
 
-    async with running(scheduled("a", ScriptedCheck(stumble))) as scheduler:
-        await eventually_async(lambda: scheduler.states()["a"].runs >= 2)
+    async with running(clock := ShiftedClock(), scheduled("a", ScriptedCheck(stumble))) as scheduler:
+        await clock.advance_until(lambda: scheduler.states()["a"].runs >= 2)
         state = scheduler.states()["a"]
     assert state.last == Result(Status.UNKNOWN, "the check itself failed: KeyError", log=state.last.log if state.last else ())
     assert state.status is Status.UNKNOWN
@@ -169,7 +171,7 @@ async def test_a_check_that_raises_is_unknown_and_goes_on() -> None:
 
 async def test_it_takes_fall_answers_to_be_called_down_and_each_change_is_told_once() -> None:
     check, told = ScriptedCheck(), []
-    scheduler = Scheduler(SystemClock(), on_run=lambda state: told.append(("run", state.status)))
+    scheduler = Scheduler(ShiftedClock(), on_run=lambda state: told.append(("run", state.status)))
     end = scheduler.subscribe(lambda state: told.append(("change", state.status)))
     await scheduler.reload([scheduled("a", check, every_s=60, fall=2)])
     await run_now(scheduler, "a")
@@ -190,7 +192,7 @@ async def test_a_listener_that_fails_harms_nobody() -> None:
         raise RuntimeError
 
     told: list[str] = []
-    scheduler = Scheduler(SystemClock(), on_run=fail)
+    scheduler = Scheduler(ShiftedClock(), on_run=fail)
     scheduler.subscribe(fail)
     scheduler.subscribe(lambda state: told.append(state.name))
     await scheduler.reload([scheduled("a", ScriptedCheck(), every_s=60)])
@@ -202,7 +204,7 @@ async def test_a_listener_that_fails_harms_nobody() -> None:
 async def test_a_check_that_requires_an_unhealthy_one_is_unknown_and_never_down() -> None:
     gateway, target = ScriptedCheck(), ScriptedCheck()
     gateway.result = target.result = BAD
-    scheduler = Scheduler(SystemClock())
+    scheduler = Scheduler(ShiftedClock())
     await scheduler.reload(
         [scheduled("gateway", gateway, every_s=60), scheduled("target", target, every_s=60, requires=("gateway", "gone"))]
     )
@@ -217,7 +219,7 @@ async def test_a_check_that_requires_an_unhealthy_one_is_unknown_and_never_down(
 async def test_a_reload_keeps_what_stays_the_same_and_closes_the_rest() -> None:
     same, changed, removed = ScriptedCheck(), ScriptedCheck(), ScriptedCheck()
     same_again, changed_now, added = ScriptedCheck(), ScriptedCheck(target="b"), ScriptedCheck()
-    scheduler = Scheduler(SystemClock())
+    scheduler = Scheduler(ShiftedClock())
     await scheduler.reload(
         [scheduled(name, check, every_s=60) for name, check in (("same", same), ("changed", changed), ("removed", removed))]
     )
@@ -236,7 +238,7 @@ async def test_a_reload_keeps_what_stays_the_same_and_closes_the_rest() -> None:
 
 async def test_what_a_changed_check_had_said_counts_no_more() -> None:
     """(An operator told a check what it depends on; the service stayed unwell by the verdict of before.)"""
-    scheduler, heard = Scheduler(SystemClock()), list[tuple[str, Status]]()
+    scheduler, heard = Scheduler(ShiftedClock()), list[tuple[str, Status]]()
     red = {name: ScriptedCheck() for name in ("changed", "removed")}
     await scheduler.reload([scheduled(name, check, every_s=60, fall=1) for name, check in red.items()])
     for name, check in red.items():
@@ -250,7 +252,7 @@ async def test_what_a_changed_check_had_said_counts_no_more() -> None:
 
 async def test_a_run_whose_check_is_removed_ends_and_whoever_asked_is_told() -> None:
     check = ScriptedCheck(hang)
-    scheduler = Scheduler(SystemClock())
+    scheduler = Scheduler(ShiftedClock())
     await scheduler.reload([scheduled("a", check, every_s=60)])
     asking = asyncio.create_task(run_now(scheduler, "a"))
     await eventually_async(lambda: check.running)
@@ -271,14 +273,14 @@ async def test_a_check_that_cannot_be_closed_holds_nobody_up(monkeypatch: pytest
         async def close(self) -> None:
             raise RuntimeError
 
-    async with running(scheduled("a", Unwilling()), scheduled("b", Broken())):
+    async with running(ShiftedClock(), scheduled("a", Unwilling()), scheduled("b", Broken())):
         pass
 
 
 async def test_closing_ends_hanging_runs_and_may_be_repeated() -> None:
     check = ScriptedCheck(hang)
-    async with running(scheduled("a", check, timeout_s=60)) as scheduler:
-        await eventually_async(lambda: check.running)
+    async with running(clock := ShiftedClock(), scheduled("a", check, timeout_s=60)) as scheduler:
+        await clock.advance_until(lambda: check.running)
     await scheduler.close()
-    await eventually_async(lambda: not check.running)
+    await clock.advance_until(lambda: not check.running)
     assert not scheduler.states()

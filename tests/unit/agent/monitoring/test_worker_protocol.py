@@ -14,7 +14,6 @@ from agent.monitoring.probing import Outcome, Prober
 from agent.monitoring.worker.handle import WorkerCheck
 from agent.monitoring.worker.pool import WorkerPool
 from agent.monitoring.worker.protocol import MAX_REPLY_BYTES, MAX_SENTENCE, decode_reply, encode_reply, reply_of
-from agent.toolkit.clock import SystemClock
 from checks.base import CheckOptions, Facts, Level, Result, Status
 from checks.cloudspace.facts import CloudspaceFacts, Pool
 from checks.loading import known_kinds, load_kind
@@ -22,6 +21,7 @@ from checks.network import Progress, TargetCheck
 from tests.unit.agent.configuration.conftest import BASE
 from tests.unit.agent.monitoring.test_cloudspaces import RUNNERS
 from tests.unit.agent.monitoring.test_cloudspaces_status import SCALED, facts
+from tests.unit.agent.stage import ShiftedClock
 
 
 @dataclass(frozen=True)
@@ -55,7 +55,7 @@ def test_any_result_arrives_with_its_status_and_within_the_size_limit(value: obj
 def test_every_built_in_type_reaches_the_worker_with_its_options(kind: str) -> None:
     example = "".join(f"  {line}\n" for line in load_kind(kind).example.splitlines() if not line.lstrip().startswith(("on:", "requires:")))
     configuration = parse(f"{BASE}checks:\n{example}", "quorate.yaml", {})
-    catalogue = catalogue_of(configuration, "pg1", pool=WorkerPool(SystemClock()))
+    catalogue = catalogue_of(configuration, "pg1", pool=WorkerPool(ShiftedClock()))
     assert catalogue
     for scheduled in catalogue:
         assert isinstance(scheduled.check, WorkerCheck)

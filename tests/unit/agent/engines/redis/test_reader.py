@@ -15,12 +15,12 @@ from agent.decision.lease import Position
 from agent.decision.view import Branch, ServiceState
 from agent.engines.redis.dates import Dates
 from agent.engines.redis.reader import RedisReader
-from agent.toolkit.clock import SystemClock
 from checks.network import Failure, ProbeFailed, Reason
 from checks.redis.client import Refused
 from checks.redis.facts import RedisFacts
 from tests.polling import eventually_async
 from tests.unit.actions.examples import redis
+from tests.unit.agent.stage import ShiftedClock
 
 REPLICA = """\
 redis_version:7.0.15
@@ -74,7 +74,7 @@ class Server:
         self.reader._life = lambda: self.life
         self.reader._oldest_s = lambda: self.oldest_s
         self.reader._is_sealed = lambda: True
-        self.reader._dates = Dates(lambda *place: self.noted.append(place), lambda: self.date, SystemClock())
+        self.reader._dates = Dates(lambda *place: self.noted.append(place), lambda: self.date, ShiftedClock())
         self.reader._rights = SimpleNamespace(refusal=self._refusal)
 
     async def _info(self, timeout_s: float) -> str:

@@ -23,7 +23,6 @@ from agent.group.commands import lease as lease_writer
 from agent.group.commands.lease import hand_over
 from agent.group.fences import kernel_lease
 from agent.group.fences.kernel_lease import KernelLease, kernel_lease_of, port_of, take_away
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import Instant
 from tests.polling import eventually_async
 from tests.servers.own_network import own_network, ruleset
@@ -269,7 +268,7 @@ def written(fence: str, *, local: bool = True, peer: str = "192.0.2.2") -> Confi
 
 
 def wired(configuration: Configuration) -> tuple[KernelLease | None, str]:
-    return kernel_lease_of(configuration, group_spec_of(configuration, "main"), "pg1", SystemClock())
+    return kernel_lease_of(configuration, group_spec_of(configuration, "main"), "pg1", ShiftedClock())
 
 
 def test_a_list_is_exactly_what_it_says() -> None:

@@ -1,6 +1,7 @@
 """Measures the memory and CPU time of agents and their check workers: `python -m tests.bench.weight`.
 
-Three agents run a Postgres group on Consul. Each runs 50 checks every 5 s: equal numbers of postgres (deep), http and tcp checks.
+Three agents run a Postgres group on Consul. The primary's and one standby's run 50 checks every 5 s, in equal numbers of postgres (deep),
+http and tcp checks. The other standby's runs none, which shows the cost of the group alone.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ def configure(cluster: Cluster, urls: tuple[str, ...]) -> None:
     add_consul_and_checks(cluster, urls, 0)
     tree = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
     checks = {}
-    for name in MEMBERS:
+    for name in MEMBERS[:2]:
         http = {"type": "http", "url": f"{urls[0]}/v1/status/leader"}
         kinds = (tree["checks"][f"{name}-alive"], http, {"type": "tcp", "address": urls[0].removeprefix("http://")})
         checks |= {f"{name}-{number}": {**kinds[number % 3], "on": [name], "every": "5s"} for number in range(CHECKS)}

@@ -1,18 +1,19 @@
 about: >-
-  Agents and watchdogs of the first release lead a group under a write load. One host after the other gets this version, and then the
-  first one again. Between the steps the lead moves from each version to the other. It needs a clone with its history.
+  A group runs an earlier release under a write load. One host after the other is upgraded to this version, and then downgraded. Between
+  the steps the primary moves from each version to the other. It needs a clone with its history. The environment variable RELEASE names
+  the commit of the earlier release; the default is the latest one.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 10s}, vip: 192.0.2.100/24}
 before:
   - host: h1
     shell: |
-      mkdir $LAB/released; git -C $PYTHONPATH archive 8175b64 agent checks actions | tar -x -C $LAB/released
+      mkdir $LAB/released; git -C $PYTHONPATH archive ${RELEASE:-a0dbccb} agent checks actions | tar -x -C $LAB/released
       python -m compileall -qq $LAB/released
       for host in h1 h2 h3; do ln -s $LAB/released $LAB/$host/installed; done
       cat > $LAB/take <<'END'
       set -eu
-      knows_gates() { curl -s "http://192.0.2.1$(hostname | tr -d h):8480/api/v1/status" -H "Authorization: Bearer $(cat $QUORATE_TOKEN_FILE)" | grep -c '"gates"' || true; }
-      before=$(knows_gates)
+      is_this_version() { curl -s "http://192.0.2.1$(hostname | tr -d h):8480/api/v1/status" -H "Authorization: Bearer $(cat $QUORATE_TOKEN_FILE)" | grep -c '"replay_lag_bytes"' || true; }
+      before=$(is_this_version)
       quorate pause main --reason upgrade --yes
       rm -f $LAB/$QUORATE_NODE/installed
       test $1 = this || ln -s $LAB/released $LAB/$QUORATE_NODE/installed
@@ -20,7 +21,7 @@ before:
       kill $old
       for pid in $old; do while test -e /proc/$pid; do sleep 0.1; done; done
       until curl -sf -o /dev/null "http://192.0.2.1$(hostname | tr -d h):8480/readyz"; do sleep 0.2; done
-      test $(knows_gates) != $before  # another version answers
+      test $(is_this_version) != $before  # another version answers
       quorate resume main --reason upgraded
       END
 steps:

@@ -1,8 +1,9 @@
-"""The contract of every check: ask one system one question and answer within a deadline, in one sentence.
+"""The check contract: probe one system and return a status and a one-line message within a deadline.
 
-A check never raises for what its target does, never hangs, never logs: a hung target, a failed name lookup, a wrong password, a TLS
-error and garbage bytes each become a Result with a sentence of their own. Adding a system is one file beside this one: its options
-model, its facts and its probe; it is found by its file name (= `type` in the catalogue), or by the entry point `quorate.checks`.
+A check never raises because of its target, never hangs and never logs. A hung target, a failed name lookup, a wrong password, a TLS error
+and an invalid response each become a Result with a distinct message. To add a check type, add one file to this directory with its options
+model, its facts and its probe. It is found by its file name (the `type` in the configuration), or through the entry point group
+`quorate.checks`.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from pydantic import BaseModel, ConfigDict
 
 
 class Status(StrEnum):
-    """What a check says. UNKNOWN = the check itself could not ask; it is never counted as down."""
+    """The status that a check reports. UNKNOWN means that the probe could not be made; it never counts as down."""
 
     HEALTHY = "healthy"
     DEGRADED = "degraded"
@@ -26,7 +27,7 @@ class Status(StrEnum):
 
 
 class Level(StrEnum):
-    """How deep a check asks: is it alive, does it serve, is it well."""
+    """The depth of a check: the target is running (liveness), can serve requests (readiness), or is fully healthy (deep)."""
 
     LIVENESS = "liveness"
     READINESS = "readiness"
@@ -35,17 +36,17 @@ class Level(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Base of the typed facts that a kind reads (frozen dataclasses of plain values; units last in names)."""
+    """Base class for the typed measurements of a check type: frozen dataclasses of plain values, with the unit last in each name."""
 
     @property
     def parts(self) -> Mapping[str, Status]:
-        """What may be asked about by itself, by name, such as the node pools of a cluster. None, if a kind has no parts."""
+        """The status of each component that can be queried by name, such as the node pools of a cluster. Empty if there are none."""
         return {}
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """One answer. `latency_s` is how long the question took; `sentence` is for a person; `log` the steps of this very run."""
+    """The result of one probe. `latency_s` is its duration, `sentence` the message for the operator, and `log` the steps of this run."""
 
     status: Status
     sentence: str
@@ -56,7 +57,7 @@ class Result:
 
 @dataclass(slots=True)
 class RunLog:
-    """The steps of one run, kept for whoever asks why. Bounded; never holds a secret."""
+    """The steps of one run, kept for troubleshooting. The log is bounded and never contains a secret."""
 
     limit: int = 50
     lines: list[str] = field(default_factory=list)
@@ -69,7 +70,7 @@ class RunLog:
 
 
 class CheckOptions(BaseModel):
-    """Base of a kind's options; each kind adds its own fields. Unknown keys are errors."""
+    """Base class for the options of a check type; each type adds its own fields. Unknown keys are errors."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
@@ -78,18 +79,18 @@ OptionsT = TypeVar("OptionsT", bound=CheckOptions)
 
 
 class Check(abc.ABC, Generic[OptionsT]):
-    """One configured check of one kind."""
+    """A configured check. Each check type is a subclass."""
 
     kind: ClassVar[str]
-    """Its name in the catalogue: the name of its file."""
+    """The `type` in the configuration, which is also the name of the module."""
     options_model: ClassVar[type[CheckOptions]]
     levels: ClassVar[frozenset[Level]]
     part: ClassVar[str] = ""
-    """The page /health/PART that speaks of it, beside /health."""
+    """The component under which the check is listed at /health/PART, in addition to /health."""
     asks: ClassVar[str] = ""
-    """What it asks, in some words for the manual."""
+    """A short description of what the check probes, for the manual."""
     example: ClassVar[str] = ""
-    """An entry of the catalogue, as YAML, with every option and a word on each. config/quorate.yaml has it from here."""
+    """A YAML example with a comment on every option. It is copied into config/quorate.yaml."""
 
     def __init__(self, level: Level, options: OptionsT) -> None:
         self.level = level
@@ -97,7 +98,7 @@ class Check(abc.ABC, Generic[OptionsT]):
 
     @abc.abstractmethod
     async def probe(self, timeout_s: float, log: RunLog) -> Result:
-        """Ask once. Returns within about `timeout_s` whatever the target does; a late answer is UNHEALTHY, not an error."""
+        """Probe once. Returns within about `timeout_s` whatever the target does; a timeout is UNHEALTHY, not an error."""
 
     async def close(self) -> None:
         """Free connections kept between probes."""

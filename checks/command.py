@@ -1,7 +1,8 @@
-"""Runs a command of the user's and takes what it prints: credentials, a provider's words, a monitoring plugin's answer. All is bounded.
+"""Run a user's command and capture its output (credentials, provider state or a plugin's result), with bounded time and size.
 
-Never a shell, unless the command names one. It gets a small environment, with no secret of the agent's, and a session of its own, which is
-ended whole when the caller's time is over. What it prints may be a secret: no sentence repeats it. Of its errors the last line is told.
+No shell is used unless the command names one. The command gets a minimal environment without the agent's secrets, and its own session,
+which is killed when the caller's deadline passes. Standard output may contain a secret, so this module never quotes it; the last line of
+standard error is reported.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ Command = Annotated[tuple[str, ...], Field(min_length=1, max_length=256)]
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """How a command ended. `code`: below 0 it was killed by that signal."""
+    """The outcome of a command. A negative `code` is the signal that killed it."""
 
     code: int
     output: bytes
@@ -57,7 +58,7 @@ async def output_of(
     ended = await run_command(known_as, command, environment, progress, fault=fault)
     if ended.code != 0:
         last = ended.last_words
-        raise ProbeFailed(fault, f"{known_as} ended with {ended.code}{f': {last}' if last else ''}")
+        raise ProbeFailed(fault, f"{known_as} exited with code {ended.code}{f': {last}' if last else ''}")
     return ended.output
 
 
@@ -79,8 +80,8 @@ async def run_command(
             start_new_session=True,
         )
     except (OSError, ValueError) as error:
-        why = getattr(error, "strerror", None) or "it is not well written"
-        raise ProbeFailed(Reason.LOCAL, f"{known_as} cannot be run: {why}") from None
+        why = getattr(error, "strerror", None) or "invalid command"
+        raise ProbeFailed(Reason.LOCAL, f"cannot run {known_as}: {why}") from None
     try:
         await collector.done.wait()
     finally:
@@ -93,7 +94,7 @@ async def run_command(
             async with asyncio.timeout(ENDS_S):
                 await collector.ended.wait()
     if collector.excess:
-        raise ProbeFailed(Reason.LOCAL, f"{known_as} prints more than {collector.excess}")
+        raise ProbeFailed(Reason.LOCAL, f"{known_as} printed more than {collector.excess}")
     code = transport.get_returncode()
     assert code is not None
     return Ended(code, bytes(collector.output), bytes(collector.errors))

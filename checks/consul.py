@@ -1,8 +1,8 @@
-"""Whether a Consul server is alive, sees a leader, and is well.
+"""Check a Consul server.
 
-liveness: /v1/status/leader answers, with or without a leader. readiness: there is a leader, and as many servers as `peers`. deep: that,
-autopilot's view of all servers, the read of a key through the leader, and whether Consul's own election is as slow as by default.
-One check asks one server, so that one that is cut off shows.
+liveness: /v1/status/leader responds, with or without a leader. readiness: there is a leader, and the number of servers equals `peers`.
+deep: in addition, autopilot's view of all servers, a consistent read of a key, and whether raft_multiplier is still the slow default. Each
+check probes one server, so that a partitioned server is detected.
 """
 
 from __future__ import annotations
@@ -36,33 +36,33 @@ class ConsulOptions(CheckOptions):
     """Options of `type: consul`."""
 
     url: BaseUrl
-    """One server (or agent), such as http://127.0.0.1:8500."""
+    """The URL of one server (or agent), such as http://127.0.0.1:8500."""
     token: SecretStr | None = None
-    """Better: token_file. deep needs operator:read, and key:read for `read_key`; with agent:read it also sees raft_multiplier."""
+    """The ACL token. Prefer token_file. deep needs operator:read, key:read for `read_key`, and agent:read to see raft_multiplier."""
     token_file: Path | None = None
-    """File whose first line is the token; read at each run, so that it may change."""
+    """A file whose first line is the ACL token. It is read on every run, so the token can be rotated."""
     peers: int | None = Field(default=None, ge=1)
-    """How many servers there should be."""
+    """The expected number of servers."""
     read_key: str = Field(default="quorate/check", min_length=1)
-    """deep: a key that is read through the leader; it need not exist."""
+    """deep: the key for the consistent read. It does not have to exist."""
     slow_after: Duration = 0.5
-    """deep: a read that takes longer is degraded."""
+    """deep: report degraded if the read takes longer than this."""
     slow_raft: bool = False
-    """Whether raft_multiplier may be as slow as Consul's default without being degraded."""
+    """Accept a raft_multiplier of 5 (Consul's default) or more without reporting degraded."""
     ca: Path | None = None
-    """Certificates to trust instead of the system's."""
+    """The CA certificates to trust instead of the system's."""
     verify: bool = True
-    """Whether the certificate must be trusted."""
+    """Verify the server's certificate."""
     cert: Path | None = None
-    """Certificate to show, where the server asks for one."""
+    """The client certificate, if the server requires one."""
     key: Path | None = None
-    """Its private key, if it is not in the same file."""
+    """The private key of `cert`, if it is in a separate file."""
 
     @model_validator(mode="after")
     def _fits_together(self) -> ConsulOptions:
         at_most_one("token", self.token, self.token_file)
         if self.key is not None and self.cert is None:
-            raise ValueError("expected cert with key")
+            raise ValueError("key requires cert")
         return self
 
 
@@ -103,7 +103,7 @@ class _Self:
 
 @dataclass(frozen=True, slots=True)
 class ConsulFacts(Facts):
-    """One reading of one server. What was not asked for, or may not be seen, is None."""
+    """The measurements of one server. Values that were not requested or may not be read are None."""
 
     leader: str
     """Its address; empty: none is seen."""
@@ -120,27 +120,27 @@ _SELF = TypeAdapter(_Self)
 
 
 class ConsulCheck(TargetCheck[ConsulOptions]):
-    """One Consul server, asked at one level."""
+    """Probes one Consul server."""
 
     kind: ClassVar[str] = "consul"
     options_model: ClassVar[type[CheckOptions]] = ConsulOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "leadership"
-    asks: ClassVar[str] = "one server: does it have a leader, does it read in time"
+    asks: ClassVar[str] = "a Consul server: leader election, peers and read latency"
     example: ClassVar[str] = """\
 consul:
   type: consul
   level: deep
-  url: http://127.0.0.1:8500         # one server; a check for each, so that the one that is cut off shows
-  #token: secret                     # better: token_file; deep needs operator:read, agent:read and key:read for read_key
+  url: http://127.0.0.1:8500         # define one check for each server, so that a partitioned server is detected
+  #token: secret                     # prefer token_file; deep needs operator:read, agent:read and key:read for read_key
   #token_file: /etc/quorate/consul-check.token
-  #peers: 3                          # readiness: how many servers there should be
-  read_key: quorate/check            # deep: read through the leader; it need not exist
-  slow_after: 500ms                  # deep: a read that takes longer is degraded
-  slow_raft: false                   # deep: whether raft_multiplier may be as slow as Consul's default (5)
+  #peers: 3                          # readiness: the expected number of servers
+  read_key: quorate/check            # deep: the key for a consistent read; it does not have to exist
+  slow_after: 500ms                  # deep: degraded if the read takes longer
+  slow_raft: false                   # deep: true accepts a raft_multiplier of 5 (Consul's default) or more
   #ca: /etc/quorate/tls/ca.pem       # as for http
   verify: true
-  #cert: /etc/quorate/tls/client.pem # certificate to show, where the server asks for one
+  #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
   #key: /etc/quorate/tls/client.key
 """
 
@@ -156,9 +156,9 @@ consul:
             leader = await _leader(session)
             facts = ConsulFacts(leader)
             if self.level is Level.LIVENESS:
-                return Result(Status.HEALTHY, f"{session.name} answers{'' if leader else ', but sees no leader'}", facts=facts)
+                return Result(Status.HEALTHY, f"{session.name} is responding{'' if leader else ', but has no leader'}", facts=facts)
             if not leader:
-                return Result(Status.UNHEALTHY, f"{session.name} sees no leader: nothing can be written", facts=facts)
+                return Result(Status.UNHEALTHY, f"{session.name} has no leader and cannot accept writes", facts=facts)
             peers = _parse(_TEXTS, await session.get("/v1/status/peers"), session.name)
             if self.level is Level.READINESS:
                 return self._judge(ConsulFacts(leader, peers))
@@ -175,23 +175,23 @@ consul:
     def _judge(self, facts: ConsulFacts) -> Result:
         complaints = tuple(self._complaints(facts))
         status = Status.DEGRADED if complaints else Status.HEALTHY
-        seen = f"{self._client.name} sees the leader {clean(facts.leader, 80)} and {len(facts.peers)} server(s)"
+        seen = f"{self._client.name} reports leader {clean(facts.leader, 80)} and {len(facts.peers)} server(s)"
         return Result(status, "; ".join((seen, *complaints)), facts=facts)
 
     def _complaints(self, facts: ConsulFacts) -> Iterator[str]:
         options = self.options
         if options.peers is not None and len(facts.peers) != options.peers:
-            yield f"there should be {options.peers}"
+            yield f"the number of servers differs from the expected one (peers: {options.peers})"
         if facts.autopilot is not None:
             for server in facts.autopilot.servers:
                 if not server.is_healthy:
                     yield f"server {clean(server.name, 80)} is not healthy ({clean(server.serf_status, 40)})"
             if facts.autopilot.failure_tolerance < 1 and (options.peers or len(facts.peers)) > 2:
-                yield "not one more server may fail"
+                yield "failure tolerance is 0, so Consul loses its quorum if another server fails"
         if facts.read_latency_s is not None and facts.read_latency_s > options.slow_after:
-            yield f"a consistent read took {facts.read_latency_s * 1000:.0f} ms, longer than {options.slow_after * 1000:g} ms"
+            yield f"a consistent read took {facts.read_latency_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)"
         if facts.raft_multiplier is not None and facts.raft_multiplier >= SLOW_RAFT_MULTIPLIER and not options.slow_raft:
-            yield f"raft_multiplier is {facts.raft_multiplier:g}: set performance.raft_multiplier to 1, or every election takes seconds"
+            yield f"raft_multiplier is {facts.raft_multiplier:g}, so leader elections take seconds. Set performance.raft_multiplier to 1"
 
 
 async def _leader(session: HttpSession) -> str:
@@ -227,5 +227,5 @@ def _judge_code(answer: Answer, name: str, also: int = 200) -> None:
         return
     words = clean(answer.text, 120)
     if answer.code in {401, 403}:
-        raise ProbeFailed(Reason.LOGIN, f"{name} does not let this token ask: {words}")
-    raise ProbeFailed(Reason.FAILED, f"{name} answered {answer.code}: {words}")
+        raise ProbeFailed(Reason.LOGIN, f"{name} denied access to this token: {words}")
+    raise ProbeFailed(Reason.FAILED, f"{name} returned HTTP {answer.code}: {words}")

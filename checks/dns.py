@@ -1,7 +1,7 @@
-"""Whether a name has the addresses that it should have, asked of one name server or of those that this host uses.
+"""Check that a DNS name resolves to the expected addresses, using one name server or those of this host.
 
-That there is no such name, that a server cannot tell, and that it says nothing are different troubles, and are told apart. Of this host's
-own servers the first one that answers counts; whoever stands before it and is silent holds up every look-up, so that is degraded.
+NXDOMAIN, a server failure and a timeout are reported separately. Of this host's name servers, the first that responds counts. An
+unresponsive server before it delays every lookup, so the status is then degraded.
 """
 
 from __future__ import annotations
@@ -59,37 +59,37 @@ class DnsOptions(CheckOptions):
     """Options of `type: dns`."""
 
     name: Annotated[str, AfterValidator(_name)]
-    """What is asked for."""
+    """The name to resolve."""
     expect: tuple[Annotated[str, AfterValidator(_address)], ...] = ()
-    """The addresses that it should have. Without them any will do."""
+    """The expected addresses. By default, any address is accepted."""
     server: Annotated[str, as_written(_place)] | None = None
-    """The name server's address, with a port if that is not 53. Without it: those of this host's resolv.conf."""
+    """The IP address of the name server, with a port if it is not 53. Defaults to the servers in resolv.conf."""
     slow_after: Duration = 0.5
-    """An answer that takes longer is degraded."""
+    """Report degraded if the response takes longer than this."""
 
 
 @dataclass(frozen=True, slots=True)
 class DnsFacts(Facts):
-    """What the name has, by whom."""
+    """The resolved addresses and the name server that returned them."""
 
     server: str
     addresses: tuple[str, ...]
 
 
 class DnsCheck(TargetCheck[DnsOptions]):
-    """One name."""
+    """Resolves one name."""
 
     kind: ClassVar[str] = "dns"
     options_model: ClassVar[type[CheckOptions]] = DnsOptions
     levels: ClassVar[frozenset[Level]] = frozenset({Level.LIVENESS, Level.READINESS})
-    asks: ClassVar[str] = "a name: does it have the right addresses, and how fast is the answer"
+    asks: ClassVar[str] = "a DNS name: its addresses and the response time"
     example: ClassVar[str] = """\
 db-name:
   type: dns                            # needs the Python package dnspython: pip install 'quorate[dns]'
   name: db.example.test
-  expect: [192.0.2.10]                 # the addresses that it should have; without them any will do
-  #server: 192.0.2.53                  # without it: the name servers that this host uses
-  slow_after: 500ms                    # an answer that takes longer is degraded
+  expect: [192.0.2.10]                 # the expected addresses; by default, any address is accepted
+  #server: 192.0.2.53                  # default: the name servers in resolv.conf
+  slow_after: 500ms                    # degraded if the response takes longer
 """
 
     def __init__(self, level: Level, options: DnsOptions) -> None:
@@ -107,7 +107,9 @@ db-name:
             else:
                 status, sentence = judge(self.options, found, silent, progress.elapsed_s - began_s)
                 return Result(status, sentence, facts=DnsFacts(host, found))
-        raise ProbeFailed(Reason.TIMEOUT, f"{' and '.join(silent)} gave no answer for {self.options.name} within {timeout_s:g} s")
+        raise ProbeFailed(
+            Reason.TIMEOUT, f"{' and '.join(silent)} did not respond to the query for {self.options.name} within {timeout_s:g} s"
+        )
 
     async def _servers(self) -> tuple[tuple[str, int], ...]:
         if self.options.server is not None:
@@ -123,14 +125,14 @@ db-name:
         kinds = {dns.rdatatype.AAAA if ":" in address else dns.rdatatype.A for address in self.options.expect}
         found: list[str] = []
         for kind in sorted(kinds or {dns.rdatatype.A, dns.rdatatype.AAAA}):
-            progress.enter(f"asking {host} port {port} for {kind.name}")
+            progress.enter(f"querying {host} port {port} for {kind.name} records")
             query = dns.message.make_query(self.options.name, kind)
             try:
                 answer, _ = await dns.asyncquery.udp_with_fallback(query, host, timeout=timeout_s, port=port)
             except dns.exception.Timeout:
                 raise
             except dns.exception.DNSException as error:
-                raise ProbeFailed(Reason.GARBAGE, f"{host} does not answer as a name server: {clean(str(error))}") from None
+                raise ProbeFailed(Reason.GARBAGE, f"{host} sent an invalid DNS response: {clean(str(error))}") from None
             _refuse(host, self.options.name, answer.rcode())
             found += [record.to_text() for records in answer.answer if records.rdtype == kind for record in records]
         return tuple(sorted(found))
@@ -139,23 +141,27 @@ db-name:
 def _refuse(host: str, name: str, code: dns.rcode.Rcode) -> None:
     """Raise ProbeFailed for an answer that is none."""
     if code == dns.rcode.NXDOMAIN:
-        raise ProbeFailed(Reason.FAILED, f"there is no name {name}, says {host} (NXDOMAIN)")
+        raise ProbeFailed(Reason.FAILED, f"{name} does not exist according to {host} (NXDOMAIN)")
     if code == dns.rcode.REFUSED:
-        raise ProbeFailed(Reason.LOGIN, f"{host} refuses to answer this host (REFUSED)")
+        raise ProbeFailed(Reason.LOGIN, f"{host} refuses queries from this host (REFUSED)")
     if code != dns.rcode.NOERROR:
-        raise ProbeFailed(Reason.FAILED, f"{host} cannot tell what {name} is ({dns.rcode.to_text(code)})")
+        raise ProbeFailed(Reason.FAILED, f"{host} could not resolve {name} ({dns.rcode.to_text(code)})")
 
 
 def judge(options: DnsOptions, found: tuple[str, ...], silent: Iterable[str], took_s: float) -> tuple[Status, str]:
     """What the answer means. Pure."""
-    has = f"{options.name} is {', '.join(found) or 'without an address'}"
+    has = f"{options.name} resolves to {', '.join(found) or 'no address'}"
     lacking = [address for address in options.expect if address not in found]
     if not found or lacking:
-        return Status.UNHEALTHY, f"{has}{f', not {chr(44).join(lacking)}' if found else ''}"
+        return Status.UNHEALTHY, f"{has}, but not to {', '.join(lacking)}" if found else has
     surplus = [address for address in found if options.expect and address not in options.expect]
     troubles = (
-        *([f"{', '.join(surplus)} should not be there"] if surplus else []),
-        *(f"{server} does not answer, so every look-up waits for it first" for server in silent),
-        *([f"the answer took {took_s:.1f} s"] if took_s > options.slow_after else []),
+        *([f"unexpected address {', '.join(surplus)}"] if surplus else []),
+        *(f"name server {server} is not responding, which delays every lookup" for server in silent),
+        *(
+            [f"the lookup took {took_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)"]
+            if took_s > options.slow_after
+            else []
+        ),
     )
     return (Status.DEGRADED, f"{has}; {'; '.join(troubles)}") if troubles else (Status.HEALTHY, has)

@@ -1,7 +1,7 @@
-"""Whether a container serves, as the Docker Engine on this host says.
+"""Check a container through the Docker Engine of this host.
 
-liveness: it runs. readiness: its own health check passes, too, where it has one. deep: it was not started anew since the last look, and is
-made of the image that is wanted. One that somebody paused, or an engine that does not answer, is unknown: neither says that it is down.
+liveness: the container is running. readiness: its own health check passes too, if it has one. deep: it has not restarted since the last run
+and uses the expected image. A paused container or an unreachable engine is unknown, because neither shows that the service is down.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ class DockerOptions(CheckOptions):
     """Options of `type: docker`."""
 
     container: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
-    """Its name."""
+    """The name of the container."""
     host: Annotated[str, AfterValidator(_engine)] = "unix:///var/run/docker.sock"
-    """Where the engine is asked."""
+    """The address of the Docker Engine."""
     image: str | None = None
-    """deep: the image that it should be made of, as `docker ps` shows it."""
+    """deep: the expected image, as `docker ps` shows it."""
 
 
 @dataclass(frozen=True, slots=True)
 class DockerFacts(Facts):
-    """What the engine says."""
+    """The state of the container, as the Docker Engine reports it."""
 
     state: str
     health: str
@@ -47,18 +47,18 @@ class DockerFacts(Facts):
 
 
 class DockerCheck(TargetCheck[DockerOptions]):
-    """One container."""
+    """Probes one container."""
 
     kind: ClassVar[str] = "docker"
     options_model: ClassVar[type[CheckOptions]] = DockerOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
-    asks: ClassVar[str] = "a container of this host"
+    asks: ClassVar[str] = "a Docker container on this host"
     example: ClassVar[str] = """\
 shop-container:
-  type: docker                       # a container: it runs; readiness: its own health check passes; deep: no restarts, the right image
+  type: docker                       # liveness: running; readiness: its health check passes; deep: no restarts, expected image
   container: shop
   host: unix:///var/run/docker.sock  # or tcp://HOST:PORT
-  #image: shop:2                     # deep: what it should be made of, as `docker ps` shows it
+  #image: shop:2                     # deep: the expected image, as `docker ps` shows it
 """
 
     def __init__(self, level: Level, options: DockerOptions) -> None:
@@ -66,7 +66,7 @@ shop-container:
         self._restarts: int | None = None
 
     async def _ask(self, progress: Progress) -> Result:
-        progress.enter(f"asking {self.options.host}", ours=Reason.LOCAL)
+        progress.enter(f"querying {self.options.host}", ours=Reason.LOCAL)
         try:
             found = await DockerEngine(self.options.host, progress.timeout_s).look(self.options.container)
         except ActionError as error:
@@ -82,26 +82,26 @@ def judge(options: DockerOptions, level: Level, found: Container, restarted: int
     """What its state means. `restarted`: how often it was since the last look. Pure."""
     name = options.container
     if found.state is ContainerState.PAUSED:
-        return Status.UNKNOWN, f"{name} is paused: docker unpause {name}"
+        return Status.UNKNOWN, f"{name} is paused. To resume it, run: docker unpause {name}"
     if found.state is ContainerState.MISSING:
-        return Status.UNHEALTHY, f"there is no container {name}"
+        return Status.UNHEALTHY, f"container {name} does not exist"
     if found.state is not ContainerState.RUNNING:
         return Status.UNHEALTHY, f"{name} is {found.state.value}{_how_it_ended(found)}"
     if level is not Level.LIVENESS and found.health == "unhealthy":
-        return Status.UNHEALTHY, f"{name} runs, and its own health check fails"
+        return Status.UNHEALTHY, f"{name} is running, but its Docker health check is failing"
     if level is not Level.LIVENESS and found.health == "starting":
-        return Status.DEGRADED, f"{name} runs, and its own health check has not passed yet"
+        return Status.DEGRADED, f"{name} is running, but its Docker health check has not passed yet"
     found_there = tuple(_deep(options, found, restarted)) if level is Level.DEEP else ()
-    return (Status.DEGRADED, "; ".join(found_there)) if found_there else (Status.HEALTHY, f"{name} runs")
+    return (Status.DEGRADED, "; ".join(found_there)) if found_there else (Status.HEALTHY, f"{name} is running")
 
 
 def _how_it_ended(found: Container) -> str:
-    return ": it was killed for want of memory" if found.is_out_of_memory else f" with {found.exit_code}" if found.exit_code else ""
+    return " (killed, out of memory)" if found.is_out_of_memory else f" (exit code {found.exit_code})" if found.exit_code else ""
 
 
 def _deep(options: DockerOptions, found: Container, restarted: int) -> Iterator[str]:
     if restarted > 0:
         often = "once" if restarted == 1 else f"{restarted} times"
-        yield f"{options.container} was started anew {often} since the last look{_how_it_ended(found)}"
+        yield f"{options.container} restarted {often} since the last check{_how_it_ended(found)}"
     if options.image is not None and found.image != options.image:
-        yield f"{options.container} is made of {found.image}, and {options.image} is wanted"
+        yield f"{options.container} uses image {found.image} (expected: {options.image})"

@@ -1,10 +1,9 @@
-"""A command of your own, as monitoring systems run plugins: its exit code is the answer, its first line the sentence.
+"""Run a custom command as a Nagios plugin: the exit code is the status, and the first line of output is the message.
 
-0 healthy, 1 degraded, 2 unhealthy, 3 unknown; any other end is unknown, too: who could not ask never counts as down. One that does not end
-in time is killed whole and is unhealthy, as any target that gives no answer. It is the same at every level.
-
-Behind a `|` plugins print measures: `'label'=value[unit];[warn];[crit];[min];[max]`. They write them in many ways; what makes no sense is
-passed over, and never an error.
+0 is healthy, 1 degraded, 2 unhealthy and 3 unknown. Any other outcome is unknown too, because a probe that could not be made never counts
+as down. A command that times out is killed with its process group and is unhealthy, like any unresponsive target. All levels behave alike.
+Performance data follows a `|` as `'label'=value[unit];[warn];[crit];[min];[max]`. Plugins format it in many ways; invalid items are ignored
+and are never an error.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ _MEASURE = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """One of them. The limits stand as the plugin wrote them: they may be ranges."""
+    """One item of performance data. The thresholds are kept as text, because they may be ranges."""
 
     label: str
     value: float
@@ -64,31 +63,31 @@ class ExecOptions(CheckOptions):
     """Options of `type: exec`."""
 
     command: Command
-    """The program and its arguments, as a list. No shell expands them; `[sh, -c, "..."]` is one."""
+    """The program and its arguments, as a list. No shell is used; write `[sh, -c, "..."]` if you need one."""
     env: Mapping[str, str] = {}
-    """What it gets beside PATH, HOME, the language and the time zone. No place for secrets: name a file."""
+    """Environment variables in addition to PATH, HOME, the locale and the time zone. Pass secrets in files, not here."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExecFacts(Facts):
-    """What it said beside the sentence."""
+    """The exit code and the performance data."""
 
     exit_code: int
     measures: tuple[Measure, ...] = ()
 
 
 class ExecCheck(TargetCheck[ExecOptions]):
-    """One command."""
+    """Runs one command."""
 
     kind: ClassVar[str] = "exec"
     options_model: ClassVar[type[CheckOptions]] = ExecOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
-    asks: ClassVar[str] = "whatever a command of yours asks"
+    asks: ClassVar[str] = "a custom command, such as a Nagios plugin"
     example: ClassVar[str] = """\
 disk:
-  type: exec                         # a command of yours, such as a monitoring plugin: 0 healthy, 1 degraded, 2 unhealthy, 3 unknown
+  type: exec                         # a custom command, such as a Nagios plugin: exit code 0 healthy, 1 degraded, 2 unhealthy, 3 unknown
   command: [/usr/lib/nagios/plugins/check_disk, -w, 15%, -c, 5%, -p, /var/lib/postgresql]
-  #env: {LC_MESSAGES: C}             # beside PATH, HOME, the language and the time zone
+  #env: {LC_MESSAGES: C}             # in addition to PATH, HOME, the locale and the time zone
   every: 1m
 """
 
@@ -104,11 +103,11 @@ disk:
         if ended.code not in STATUSES:
             return Result(Status.UNKNOWN, f"{_strange(name, ended)}{f': {sentence}' if sentence else ''}", facts=facts)
         status = STATUSES[ended.code]
-        return Result(status, sentence or f"{name} said nothing and ended with {ended.code}", facts=facts)
+        return Result(status, sentence or f"{name} exited with code {ended.code} and no output", facts=facts)
 
 
 def _strange(name: str, ended: Ended) -> str:
     """What it means that it ended as no plugin does."""
     if ended.code < 0:
         return f"{name} was killed by {signal.Signals(-ended.code).name}"
-    return f"{name} ended with {ended.code}, expected 0, 1, 2 or 3"
+    return f"{name} exited with code {ended.code}, expected 0, 1, 2 or 3"

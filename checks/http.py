@@ -1,6 +1,6 @@
-"""Whether something answers HTTP as expected: one request, no redirects followed, no proxy from the environment, a bounded body.
+"""Check an HTTP endpoint with one request. Redirects are not followed, proxy variables are ignored, and the body is bounded.
 
-Both levels ask the same; what they mean is the path that is asked.
+Both levels send the same request; the URL determines what is tested.
 """
 
 from __future__ import annotations
@@ -32,23 +32,23 @@ class HttpOptions(CheckOptions):
     """Options of `type: http`."""
 
     url: HttpUrl
-    """What is asked."""
+    """The URL to request."""
     method: Literal["GET", "HEAD", "OPTIONS", "POST"] = "GET"
     expect_status: StatusCodes = ("2xx",)
-    """Codes or classes that are well."""
+    """The HTTP status codes or classes that count as healthy."""
     expect_text: str | None = None
-    """Must be somewhere in the first MiB of the body."""
+    """Text that must occur in the first MiB of the body."""
     headers: Annotated[dict[str, SecretStr], AfterValidator(_header_names)] = Field(default_factory=dict)
-    """Sent with the request; taken for secrets."""
+    """Request headers. Their values are treated as secrets."""
     ca: Path | None = None
-    """Certificates to trust instead of the system's."""
+    """The CA certificates to trust instead of the system's."""
     verify: bool = True
-    """Whether the certificate must be trusted."""
+    """Verify the server's certificate."""
 
 
 @dataclass(frozen=True, slots=True)
 class HttpFacts(Facts):
-    """What came back."""
+    """The status code and size of the response."""
 
     status_code: int
     body_bytes: int
@@ -56,22 +56,22 @@ class HttpFacts(Facts):
 
 
 class HttpCheck(TargetCheck[HttpOptions]):
-    """One request and what came back."""
+    """Probes one URL."""
 
     kind: ClassVar[str] = "http"
     options_model: ClassVar[type[CheckOptions]] = HttpOptions
     levels: ClassVar[frozenset[Level]] = frozenset({Level.LIVENESS, Level.READINESS})
-    asks: ClassVar[str] = "an address, for a status and a text"
+    asks: ClassVar[str] = "an HTTP endpoint: status code and body text"
     example: ClassVar[str] = """\
 web:
   type: http
-  url: http://127.0.0.1:8080/health  # what is asked; no login in it
+  url: http://127.0.0.1:8080/health  # the URL to request, without credentials
   method: GET                        # GET, HEAD, OPTIONS or POST
-  expect_status: [2xx]               # codes or classes that are well
-  #expect_text: ok                   # must be somewhere in the first MiB of the body
-  #headers: {Authorization: "Bearer secret"}   # sent with the request; taken for secrets
-  #ca: /etc/quorate/tls/ca.pem       # certificates to trust instead of the system's
-  verify: true                       # whether the certificate must be trusted
+  expect_status: [2xx]               # status codes or classes that count as healthy
+  #expect_text: ok                   # must occur in the first MiB of the body
+  #headers: {Authorization: "Bearer secret"}   # request headers; their values are treated as secrets
+  #ca: /etc/quorate/tls/ca.pem       # CA certificates to trust instead of the system's
+  verify: true                       # verify the server's certificate
 """
 
     def __init__(self, level: Level, options: HttpOptions) -> None:
@@ -86,9 +86,9 @@ web:
         async with self._client.open(progress, headers) as session:
             answer = await session.ask(options.method, options.url, limit_bytes=limit_bytes)
         facts = HttpFacts(answer.code, len(answer.body))
-        answered = f"{options.url} answered {answer.code}"
+        answered = f"{options.url} returned HTTP {answer.code}"
         if not answer.is_one_of(options.expect_status):
             return Result(Status.UNHEALTHY, f"{answered}, expected {' or '.join(options.expect_status)}", facts=facts)
         if options.expect_text is not None and options.expect_text.encode() not in answer.body:
-            return Result(Status.UNHEALTHY, f"{answered}, but without the expected text", facts=facts)
+            return Result(Status.UNHEALTHY, f"{answered}, but the body does not contain expect_text", facts=facts)
         return Result(Status.HEALTHY, answered, facts=facts)

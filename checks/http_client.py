@@ -1,6 +1,6 @@
-"""HTTP asked with care, for every check that speaks it: no redirects, no proxy from the environment, bounded bodies, failures by name.
+"""The HTTP client of all checks: no redirects, no proxy from the environment, bounded bodies and classified failures.
 
-Nothing is kept between two runs but whom to trust (slow to load). The caller keeps the deadline and may cancel at any moment.
+Only the TLS context, which is slow to load, is kept between runs. The caller enforces the deadline and may cancel at any time.
 """
 
 from __future__ import annotations
@@ -35,16 +35,16 @@ T = TypeVar("T")
 def _url(value: str) -> str:
     url = URL(value)
     if url.scheme not in {"http", "https"} or not url.host:
-        raise ValueError("expected an address such as http://127.0.0.1:8080/health")
+        raise ValueError("expected a URL such as http://127.0.0.1:8080/health")
     if url.user or url.password:
-        raise ValueError("expected an address without a login: it has options of its own")
+        raise ValueError("expected a URL without credentials; set them in their own options")
     return value
 
 
 def _base_url(value: str) -> str:
     url = URL(_url(value))
     if url.query_string or url.fragment:
-        raise ValueError("expected the address alone, such as http://127.0.0.1:8080")
+        raise ValueError("expected a URL without a query or fragment, such as http://127.0.0.1:8080")
     return value.rstrip("/")
 
 
@@ -70,7 +70,7 @@ HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """One answer, whole."""
+    """A complete HTTP response."""
 
     code: int
     body: bytes
@@ -88,7 +88,7 @@ class Answer:
 
 
 class HttpClient:
-    """Opens sessions to one server. `name` is what sentences call it; `at`: the host that is asked, whatever host a url names."""
+    """Opens sessions to one server. `name` identifies it in messages; `at` is the host to connect to, whatever host a URL names."""
 
     def __init__(self, name: str, url: str, trust: Trust, at: str | None = None) -> None:
         self.name = name
@@ -126,7 +126,7 @@ class HttpClient:
 
 @dataclass(frozen=True, slots=True)
 class HttpSession:
-    """The questions of one run."""
+    """The requests of one run."""
 
     name: str
     url: str
@@ -147,12 +147,12 @@ class HttpSession:
 
     async def get(self, path: str) -> Answer:
         """A part of the server's API."""
-        self.progress.enter(f"asking {path}")
+        self.progress.enter(f"requesting {path}")
         return await self.ask("GET", f"{self.url}{path}")
 
     async def get_lines(self, path: str, *beginnings: bytes) -> Answer:
         """A long page of which only the lines that begin so are kept. Raises ProbeFailed(LOCAL) when it is longer than PAGE_LIMIT_BYTES."""
-        self.progress.enter(f"asking {path or self.url}")
+        self.progress.enter(f"requesting {path or self.url}")
         began_s = self.progress.elapsed_s
         kept, rest, read_bytes = bytearray(), b"", 0
         async with self.session.get(f"{self.url}{path}", allow_redirects=False) as response:
@@ -163,7 +163,7 @@ class HttpSession:
                 kept += b"".join(line + b"\n" for line in lines if line.startswith(beginnings))
                 if len(rest) > _LINE_LIMIT_BYTES or len(kept) > BODY_LIMIT_BYTES or read_bytes > PAGE_LIMIT_BYTES:
                     response.close()
-                    raise ProbeFailed(Reason.LOCAL, f"{self.name} is a page too long to read")
+                    raise ProbeFailed(Reason.LOCAL, f"the response of {self.name} is too large to read")
         kept += rest if rest.startswith(beginnings) else b""
         return Answer(response.status, bytes(kept), dict(response.headers), self.progress.elapsed_s - began_s)
 
@@ -172,7 +172,7 @@ def _tells_when_connected(progress: Progress) -> aiohttp.TraceConfig:
     async def connected(*_: object) -> None:
         progress.awaits = "HTTP"
         if progress.step == CONNECTING:
-            progress.enter("waiting for its answer")
+            progress.enter("waiting for the response")
 
     trace = aiohttp.TraceConfig()
     trace.on_connection_create_end.append(connected)
@@ -184,16 +184,16 @@ def parse_json(adapter: TypeAdapter[T], answer: Answer, name: str) -> T:
     try:
         return adapter.validate_json(answer.body)
     except ValidationError:
-        cut = ": it is too long" if len(answer.body) >= BODY_LIMIT_BYTES else ""
-        raise ProbeFailed(Reason.GARBAGE, f"{name} answered with something that makes no sense{cut}") from None
+        cut = f" (it exceeds the limit of {BODY_LIMIT_BYTES >> 20} MiB)" if len(answer.body) >= BODY_LIMIT_BYTES else ""
+        raise ProbeFailed(Reason.GARBAGE, f"{name} sent an invalid response{cut}") from None
 
 
 def time_of(answer: Answer, name: str) -> float:
-    """When it was given, by the server's own clock, in seconds since 1970: checks read none."""
+    """The time of the response by the server's own clock, in seconds since 1970."""
     try:
         return parsedate_to_datetime(answer.headers["Date"]).timestamp()
     except (KeyError, ValueError):
-        raise ProbeFailed(Reason.GARBAGE, f"{name} does not say the time (header Date)") from None
+        raise ProbeFailed(Reason.GARBAGE, f"{name} sent no valid Date header") from None
 
 
 async def _read_bounded(response: aiohttp.ClientResponse, limit_bytes: int) -> bytes:
@@ -211,20 +211,20 @@ def _explain(error: aiohttp.ClientError, name: str) -> ProbeFailed:
         case aiohttp.ClientSSLError():
             failure = explain_handshake(getattr(error.os_error, "reason", None), name)
         case aiohttp.ClientPayloadError() | aiohttp.ServerDisconnectedError():
-            return ProbeFailed(Reason.CLOSED, f"{name} closed the connection in the middle of its answer")
+            return ProbeFailed(Reason.CLOSED, f"{name} closed the connection before the response was complete")
         case aiohttp.ClientResponseError():
-            return ProbeFailed(Reason.GARBAGE, f"{name} does not answer as HTTP")
+            return ProbeFailed(Reason.GARBAGE, f"{name} did not send a valid HTTP response")
         case aiohttp.ClientConnectorError():
             failure = explain_os_error(error.os_error, name)
         case aiohttp.ClientOSError():
             failure = explain_os_error(OSError(error.errno, error.strerror), name)
         case _:
-            return ProbeFailed(Reason.LOCAL, f"{name} cannot be asked: {type(error).__name__}")
+            return ProbeFailed(Reason.LOCAL, f"the request to {name} failed ({type(error).__name__})")
     return failure.error
 
 
 class NameResolver(AbstractResolver):
-    """Names by a resolver of ours, so that a hung name service is named and costs no thread pool. `at`: as HttpClient's."""
+    """Resolves names with quorate's resolver, so that a hung lookup is reported and blocks no thread pool. `at` is as in HttpClient."""
 
     def __init__(self, progress: Progress, at: str | None = None, resolver: Resolver | Look = RESOLVER) -> None:
         self._progress = progress
@@ -232,7 +232,7 @@ class NameResolver(AbstractResolver):
         self._resolver = resolver
 
     async def resolve(self, host: str, port: int = 0, family: int = 0) -> list[ResolveResult]:
-        self._progress.enter("looking the name up", ours=Reason.UNRESOLVED)
+        self._progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
         addresses = await self._resolver.resolve(self._at or host)
         self._progress.enter(CONNECTING)
         return [

@@ -1,7 +1,7 @@
-"""Finds the kinds of checks by name, and imports a kind only when it is asked for: nobody pays for a client library that is not used.
+"""Find check types by name and import each only on demand, so that unused client libraries cost nothing.
 
-Kinds are the files of this folder, and the `check.py` of each folder in it, that define a Check of their own name. Others come by the entry
-points of the group `quorate.checks`.
+A built-in type is a module of this directory, or the `check.py` of a subdirectory, that defines a Check of the same name. Plugins are found
+through the entry point group `quorate.checks`.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ _NAMES_ITSELF = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILIN
 
 
 class UnknownKind(LookupError):
-    """There is no check of this name. Its text is one sentence with the nearest known name."""
+    """The check type does not exist. The message suggests the closest known name."""
 
 
 class KindUnavailable(LookupError):
-    """The kind exists but cannot be imported here. Its text is one sentence that names what is missing."""
+    """The check type exists but cannot be imported here. The message names what is missing."""
 
 
 @functools.cache
@@ -55,7 +55,7 @@ def load_kind(kind: str) -> type[AnyCheck]:
     if kind not in known_kinds():
         near = difflib.get_close_matches(kind, known_kinds(), n=1)
         hint = f"; did you mean {near[0]}?" if near else ""
-        raise UnknownKind(f"there is no check of type {kind!r}; known: {', '.join(known_kinds())}{hint}")
+        raise UnknownKind(f"unknown check type {kind!r} (known types: {', '.join(known_kinds())}){hint}")
     points = [point for point in entry_points(group=ENTRY_POINTS) if point.name == kind]
     return _load_plugin(points[0]) if points else _load_own(kind)
 
@@ -68,7 +68,7 @@ def _load_own(kind: str) -> type[AnyCheck]:
     for value in vars(module).values():
         if isinstance(value, type) and issubclass(value, Check) and value.__module__ == module.__name__:
             return value
-    raise KindUnavailable(f"checks of type {kind!r} cannot be used: its file defines no check")
+    raise KindUnavailable(f"checks of type {kind!r} cannot be used: the module defines no Check class")
 
 
 def _load_plugin(point: EntryPoint) -> type[AnyCheck]:
@@ -77,9 +77,9 @@ def _load_plugin(point: EntryPoint) -> type[AnyCheck]:
     except ImportError as error:
         raise _unavailable(point.name, error) from error
     except Exception as error:
-        raise KindUnavailable(f"checks of type {point.name!r} cannot be used: the plugin {point.value} fails: {error}") from error
+        raise KindUnavailable(f"checks of type {point.name!r} cannot be used: the plugin {point.value} failed to load ({error})") from error
     if not (isinstance(value, type) and issubclass(value, Check)):
-        raise KindUnavailable(f"checks of type {point.name!r} cannot be used: the plugin {point.value} is no check")
+        raise KindUnavailable(f"checks of type {point.name!r} cannot be used: the plugin {point.value} is not a subclass of Check")
     return value
 
 

@@ -1,7 +1,7 @@
-"""What every check over a network needs: names looked up without blocking, failures named, one deadline around all of it.
+"""Shared code for network checks: non-blocking name resolution, failure classification and one overall deadline.
 
-A failure is either the target's (it refuses, hangs, talks nonsense: UNHEALTHY) or ours (a wrong password, an unknown name, no trust in
-its certificate: UNKNOWN), because a check that could not ask must never count as down. Sentences never hold a secret.
+A failure is either the target's (refused, timed out, invalid response: UNHEALTHY) or local (wrong password, unknown name, untrusted
+certificate: UNKNOWN), because a probe that could not be made must never count as down. Messages never contain a secret.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 
 class Reason(StrEnum):
-    """Why a target could not be asked or did not answer well. Those of OURS say nothing of the target."""
+    """The cause of a failed probe. The causes in OURS are local and say nothing about the target."""
 
     REFUSED = "refused"
     TIMEOUT = "timeout"
@@ -64,7 +64,7 @@ Without a route it does not answer: were that this host's own fault, its vote wo
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Why there is no good answer, in one sentence."""
+    """A failed probe: its cause and a one-line message."""
 
     reason: Reason
     sentence: str
@@ -95,21 +95,21 @@ class ProbeFailed(Exception):
 
 _BY_ERRNO = {
     errno.ECONNREFUSED: (Reason.REFUSED, "{target} refuses connections"),
-    errno.ENOENT: (Reason.REFUSED, "{target} does not exist: nothing listens there"),
-    errno.ETIMEDOUT: (Reason.TIMEOUT, "{target} does not answer: the connection timed out"),
-    errno.EAGAIN: (Reason.TIMEOUT, "{target} takes no more connections: its queue is full"),
-    errno.EHOSTUNREACH: (Reason.UNREACHABLE, "{target} cannot be reached: no route to the host"),
-    errno.EHOSTDOWN: (Reason.UNREACHABLE, "{target} cannot be reached: its host is down"),
-    errno.ECONNRESET: (Reason.CLOSED, "{target} closed the connection in the middle"),
-    errno.ECONNABORTED: (Reason.CLOSED, "{target} closed the connection in the middle"),
-    errno.EPIPE: (Reason.CLOSED, "{target} closed the connection in the middle"),
+    errno.ENOENT: (Reason.REFUSED, "{target} is not listening: the socket does not exist"),
+    errno.ETIMEDOUT: (Reason.TIMEOUT, "the connection to {target} timed out"),
+    errno.EAGAIN: (Reason.TIMEOUT, "{target} is not accepting connections: its listen queue is full"),
+    errno.EHOSTUNREACH: (Reason.UNREACHABLE, "{target} is unreachable: no route to host"),
+    errno.EHOSTDOWN: (Reason.UNREACHABLE, "{target} is unreachable: the host is down"),
+    errno.ECONNRESET: (Reason.CLOSED, "{target} closed the connection unexpectedly"),
+    errno.ECONNABORTED: (Reason.CLOSED, "{target} closed the connection unexpectedly"),
+    errno.EPIPE: (Reason.CLOSED, "{target} closed the connection unexpectedly"),
     errno.ENETUNREACH: (Reason.NO_ROUTE, "this host has no route to {target}"),
     errno.ENETDOWN: (Reason.NO_ROUTE, "this host's network is down"),
-    errno.EMFILE: (Reason.LOCAL, "this process has no file descriptors left to ask {target}"),
-    errno.ENFILE: (Reason.LOCAL, "this host has no file descriptors left to ask {target}"),
-    errno.EADDRNOTAVAIL: (Reason.LOCAL, "this host has no free local address or port to ask {target}"),
-    errno.EACCES: (Reason.LOCAL, "this host does not permit to connect to {target}"),
-    errno.EPERM: (Reason.LOCAL, "this host does not permit to connect to {target}"),
+    errno.EMFILE: (Reason.LOCAL, "cannot connect to {target}: this process has run out of file descriptors"),
+    errno.ENFILE: (Reason.LOCAL, "cannot connect to {target}: this host has run out of file descriptors"),
+    errno.EADDRNOTAVAIL: (Reason.LOCAL, "cannot connect to {target}: this host has no free local address or port"),
+    errno.EACCES: (Reason.LOCAL, "cannot connect to {target}: permission denied on this host"),
+    errno.EPERM: (Reason.LOCAL, "cannot connect to {target}: permission denied on this host"),
 }
 
 
@@ -128,7 +128,7 @@ def explain_os_error(error: OSError, target: str) -> Failure:
 
 @dataclass(slots=True)
 class Progress:
-    """Where a probe is: what its deadline cuts short decides whose fault that is."""
+    """The current step of a probe. The step in which the deadline passes determines whether the failure is local or the target's."""
 
     log: RunLog
     step: str = "start"
@@ -177,11 +177,11 @@ async def attempt(target: str, timeout_s: float, progress: Progress, question: A
         return _wordless(failure, target, progress)
     except Exception as error:  # noqa: BLE001 (a check never raises: what nobody foresaw is our own fault, and says so)
         progress.log.error = error
-        return Failure(Reason.LOCAL, f"the check of {target} itself failed: {type(error).__name__}")
+        return Failure(Reason.LOCAL, f"the check of {target} failed with an internal error ({type(error).__name__})")
 
 
 class TargetCheck(Check[OptionsT]):
-    """One that asks one target over and over, which sentences call `target`. Subclasses say in `_ask` what."""
+    """A check that repeatedly probes one target, named `target` in messages. Subclasses implement `_ask`."""
 
     def __init__(self, level: Level, options: OptionsT, target: str) -> None:
         super().__init__(level, options)
@@ -200,16 +200,18 @@ def _wordless(failure: Failure, target: str, progress: Progress) -> Failure:
     """Who hangs up before the first word was never in the middle of anything."""
     if failure.reason is not Reason.CLOSED or not progress.awaits:
         return failure
-    return Failure(Reason.CLOSED, f"{target} does not answer as {progress.awaits}: it closed the connection without a word")
+    return Failure(Reason.CLOSED, f"{target} closed the connection without sending any {progress.awaits} response")
 
 
 def late(target: str, timeout_s: float, progress: Progress) -> Failure:
     """The failure of a deadline that passed in the step that `progress` is in."""
     if progress.ours is Reason.UNRESOLVED:
-        return Failure(Reason.UNRESOLVED, f"the name of {target} was not resolved within {timeout_s:g} s: the name service does not answer")
+        return Failure(
+            Reason.UNRESOLVED, f"the name of {target} was not resolved within {timeout_s:g} s: the name service is not responding"
+        )
     if progress.ours is Reason.LOCAL:
-        return Failure(Reason.LOCAL, f"{target} was not asked: {progress.step} took longer than {timeout_s:g} s")
-    silence = "took the connection but sent nothing: no answer" if progress.awaits else "gave no answer"
+        return Failure(Reason.LOCAL, f"{target} could not be probed: {progress.step} took longer than {timeout_s:g} s")
+    silence = "accepted the connection but did not respond" if progress.awaits else "did not respond"
     return Failure(progress.ours or Reason.TIMEOUT, f"{target} {silence} within {timeout_s:g} s ({progress.step})")
 
 
@@ -252,9 +254,9 @@ def host_alone(written: str) -> str:
     if is_address(host):
         return host
     if re.fullmatch(r"[^\s:/@?#\[\]]+", host) is None:
-        raise ValueError("expected a host alone, such as 192.0.2.1 or db.example.test: a port stands under a key of its own")
+        raise ValueError("expected a host without a port, such as 192.0.2.1 or db.example.test; the port has its own key")
     if re.fullmatch(r"[0-9]+(\.[0-9]+){3}", host, re.ASCII):
-        raise ValueError("expected four numbers of at most 255 each, or a name")
+        raise ValueError("expected an IPv4 address (four numbers from 0 to 255) or a host name")
     return host
 
 
@@ -264,7 +266,7 @@ LOOKUP_PATIENCE_S = 0.1
 
 
 class Resolver:
-    """Looks names up in threads of its own: a name service that hangs costs one thread a name, and never the loop or its executor."""
+    """Resolves names in dedicated threads. A hung name service costs one thread per name and never blocks the loop or its executor."""
 
     def __init__(self, lookup: Lookup = look_up) -> None:
         self._lookup = lookup
@@ -284,7 +286,7 @@ class Resolver:
         except OSError as error:
             raise ProbeFailed(Reason.UNRESOLVED, f"the host name {host} cannot be resolved: {error.strerror or error}") from None
         except UnicodeError:
-            raise ProbeFailed(Reason.UNRESOLVED, f"{clean(host)} is not a host name") from None
+            raise ProbeFailed(Reason.UNRESOLVED, f"{clean(host)} is not a valid host name") from None
 
     def _forget(self, key: tuple[int, str], answer: asyncio.Future[list[str]]) -> None:
         self._pending.pop(key, None)
@@ -293,7 +295,7 @@ class Resolver:
 
 
 class LastKnown(Resolver):
-    """Remembers where each name led last: a host may take its name along when it dies."""
+    """A resolver that remembers the last addresses of each name, because a host's name may disappear when the host fails."""
 
     def __init__(self, lookup: Lookup = look_up) -> None:
         super().__init__(self._learn)
@@ -339,7 +341,7 @@ LAST_KNOWN = LastKnown()
 
 
 class Look:
-    """One look at a leader: where its name is gone, it is asked where it was last."""
+    """The resolver for one probe of a primary. If the name no longer resolves, it returns the last known addresses."""
 
     def __init__(self) -> None:
         self._is_sure = True
@@ -353,4 +355,4 @@ class Look:
         """What it is worth that somebody takes writes there: True, or None where that may be a stranger who has the address by now."""
         if self._is_sure:
             return True, sentence
-        return None, f"{sentence}, but its name cannot be resolved: another server may have its last address by now"
+        return None, f"{sentence}, but its name no longer resolves, so its last known address may now belong to another server"

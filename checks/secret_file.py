@@ -1,4 +1,4 @@
-"""Secrets that the options of a check name by a file. Looked at by each run, so that they may change. Never in a sentence or a log."""
+"""Secrets that check options name by file. Each run checks the file, so they can be rotated. They never appear in messages or logs."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Whether a file system is there, takes writes in time, and has room: a data disk, or a share of another host.
+"""Check that a file system, such as a data disk or a network share, is mounted, accepts writes in time and has free space.
 
-A share whose server is gone holds up whoever touches it, for as long as it likes, and no signal ends that. So a process of its own
-touches it. While one still hangs no other is begun, and nobody waits for it.
+A share whose server is gone can block any process that accesses it indefinitely, and no signal interrupts that. A separate process
+therefore makes the access. While one still hangs, no other is started, and the check does not wait for it.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field
 
-from agent.toolkit.words import clean
+from agent.toolkit.words import clean, size_text
 from checks.base import CheckOptions, Facts, Level, Result, Status
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 
@@ -59,20 +59,20 @@ class StorageOptions(CheckOptions):
     """Options of `type: storage`."""
 
     path: Annotated[Path, AfterValidator(_absolute)]
-    """Where the file system is mounted, or a folder on it."""
+    """The mount point, or a directory on the file system."""
     mounted: bool = True
-    """Whether a file system of its own must be mounted right there."""
+    """Require `path` to be a mount point."""
     writes: bool = True
-    """readiness: whether it must take a write, of a small file that is removed at once."""
+    """readiness: test a write, with a small file that is removed at once."""
     degraded_below_percent: Percent = 10.0
-    """deep: with less room or fewer inodes left it is degraded."""
+    """deep: report degraded if less than this percentage of space or inodes is free."""
     unhealthy_below_percent: Percent = 3.0
-    """deep: with less than that it is unhealthy."""
+    """deep: report unhealthy if less than this percentage of space or inodes is free."""
 
 
 @dataclass(frozen=True, slots=True)
 class StorageFacts(Facts):
-    """What is left."""
+    """Free space and free inodes."""
 
     free_bytes: int
     room_percent: float
@@ -80,21 +80,21 @@ class StorageFacts(Facts):
 
 
 class StorageCheck(TargetCheck[StorageOptions]):
-    """One file system."""
+    """Probes one file system."""
 
     kind: ClassVar[str] = "storage"
     options_model: ClassVar[type[CheckOptions]] = StorageOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "storage"
-    asks: ClassVar[str] = "a file system: mounted, takes writes in time, has room and inodes"
+    asks: ClassVar[str] = "a file system: mount, write test, free space and free inodes"
     example: ClassVar[str] = """\
 shared-files:
-  type: storage                        # a data disk, or a share of another host
+  type: storage                        # a data disk or a network share
   level: deep
   path: /srv/shared
-  mounted: true                        # whether a file system of its own must be mounted right there
-  writes: true                         # readiness: whether it must take a write, of a small file that is removed at once
-  degraded_below_percent: 10           # deep: with less room or fewer inodes left it is degraded, and unhealthy
+  mounted: true                        # require path to be a mount point
+  writes: true                         # readiness: test a write, with a small file that is removed at once
+  degraded_below_percent: 10           # deep: degraded if less space or fewer inodes are free
   unhealthy_below_percent: 3
   every: 1m
 """
@@ -106,9 +106,9 @@ shared-files:
     async def _ask(self, progress: Progress) -> Result:
         options = self.options
         if self._hanging is not None and self._hanging.returncode is None:
-            raise ProbeFailed(Reason.TIMEOUT, f"{options.path} still holds up who touched it before: it hangs")
+            raise ProbeFailed(Reason.TIMEOUT, f"{options.path} is hung: the previous probe is still blocked on it")
         writes = "writes" if options.writes and self.level is not Level.LIVENESS else ""
-        progress.enter("touching it")
+        progress.enter("accessing the file system")
         process = self._hanging = await asyncio.create_subprocess_exec(
             *(sys.executable, "-I", "-S", "-c", PROGRAM, str(options.path), writes),
             stdin=asyncio.subprocess.DEVNULL,
@@ -129,15 +129,21 @@ shared-files:
     def _judge(self, said: dict[str, object]) -> tuple[Status, str]:
         options, facts = self.options, _facts(said)
         if facts is None:
-            return Status.UNHEALTHY, f"{options.path} cannot be used: {clean(str(said.get('error', 'no answer')))}"
+            return Status.UNHEALTHY, f"cannot access {options.path}: {clean(str(said.get('error', 'no response')))}"
         if options.mounted and not said["mounted"]:
             return Status.UNHEALTHY, f"nothing is mounted at {options.path}"
         least = min(facts.room_percent, facts.inodes_percent)
-        what = "room" if facts.room_percent <= facts.inodes_percent else "inodes"
-        sentence = f"{options.path} has {least:.0f} % of its {what} left"
+        if facts.inodes_percent < facts.room_percent:
+            sentence = f"{options.path} has {least:.0f}% of its inodes free"
+        elif facts.free_bytes == 0:
+            sentence = f"{options.path} is full, with 0 B free"
+        else:
+            sentence = f"{options.path} has {size_text(facts.free_bytes)} free, {least:.0f}% of its space"
         if self.level is not Level.DEEP or least >= options.degraded_below_percent:
             return Status.HEALTHY, sentence
-        return (Status.UNHEALTHY if least < options.unhealthy_below_percent else Status.DEGRADED), sentence
+        if least < options.unhealthy_below_percent:
+            return Status.UNHEALTHY, f"{sentence} (unhealthy_below_percent: {options.unhealthy_below_percent:g})"
+        return Status.DEGRADED, f"{sentence} (degraded_below_percent: {options.degraded_below_percent:g})"
 
 
 def _facts(said: dict[str, object]) -> StorageFacts | None:

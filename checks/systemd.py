@@ -1,7 +1,7 @@
-"""Whether a unit of systemd runs, or, without one, whether any unit of this host has failed.
+"""Check that a systemd unit is active or, if no unit is named, that no unit on this host has failed.
 
-It is asked alike at every level; deep also tells that it was started anew since the last look. One that was stopped on purpose is
-unhealthy, as it does not serve; one that is masked or not there, or a systemd that does not answer, is unknown.
+All levels make the same query; deep also reports a restart since the last run. A unit that was stopped on purpose is unhealthy, because it
+does not serve. A masked or missing unit, or an unresponsive systemd, is unknown.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ class SystemdOptions(CheckOptions):
     """Options of `type: systemd`."""
 
     unit: Annotated[str, Field(pattern=r"^[A-Za-z0-9:_.@\\-]+\.[a-z]+$")] | None = None
-    """Its whole name, such as nginx.service. Without it: no unit of this host may have failed."""
+    """The full unit name, such as nginx.service. Without it, the check fails if any unit on this host has failed."""
 
 
 @dataclass(frozen=True, slots=True)
 class SystemdFacts(Facts):
-    """What systemd says of the unit."""
+    """The state of the unit, as systemd reports it."""
 
     active: str
     sub: str
@@ -37,16 +37,16 @@ class SystemdFacts(Facts):
 
 
 class SystemdCheck(TargetCheck[SystemdOptions]):
-    """One unit, or all."""
+    """Probes one unit, or all units."""
 
     kind: ClassVar[str] = "systemd"
     options_model: ClassVar[type[CheckOptions]] = SystemdOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
-    asks: ClassVar[str] = "a unit of this host, or all"
+    asks: ClassVar[str] = "a systemd unit, or all units on this host"
     example: ClassVar[str] = """\
 exporter:
-  type: systemd                      # a unit of systemd
-  unit: node-exporter.service        # without it: no unit of this host may have failed
+  type: systemd                      # a systemd unit
+  unit: node-exporter.service        # without it, the check fails if any unit on this host has failed
 """
 
     def __init__(self, level: Level, options: SystemdOptions) -> None:
@@ -74,9 +74,9 @@ def judge(unit: str, level: Level, found: Mapping[str, str], restarted: int) -> 
     """What its state means. `restarted`: how often it was since the last look. Pure."""
     load, active, sub = (found.get(key, "") for key in ("LoadState", "ActiveState", "SubState"))
     if load != "loaded":
-        return Status.UNKNOWN, f"there is no unit {unit} on this host" if load == "not-found" else f"{unit} is {load or 'not known'}"
+        return Status.UNKNOWN, f"unit {unit} does not exist on this host" if load == "not-found" else f"{unit} is {load or 'not known'}"
     if sub == "auto-restart":
-        return Status.UNHEALTHY, f"{unit} ended ({found.get('Result')}), and systemd is about to start it again"
+        return Status.UNHEALTHY, f"{unit} exited ({found.get('Result')}), and systemd is about to restart it"
     if active in {"activating", "reloading"}:
         return (Status.HEALTHY if active == "reloading" else Status.DEGRADED), f"{unit} is {active}"
     if active != "active":
@@ -84,11 +84,11 @@ def judge(unit: str, level: Level, found: Mapping[str, str], restarted: int) -> 
         return Status.UNHEALTHY, f"{unit} is {active or 'not active'}{f': {why}' if why not in {'', 'success'} else ''}"
     if level is Level.DEEP and restarted > 0:
         often = "once" if restarted == 1 else f"{restarted} times"
-        return Status.DEGRADED, f"{unit} runs, and was started anew {often} since the last look"
+        return Status.DEGRADED, f"{unit} is active, but restarted {often} since the last check"
     return Status.HEALTHY, f"{unit} is active ({sub})"
 
 
 def _of_all(failed: tuple[str, ...]) -> Result:
     if not failed:
-        return Result(Status.HEALTHY, "no unit of this host has failed")
-    return Result(Status.UNHEALTHY, f"failed: {some(failed, most=SAID_AT_MOST)}")
+        return Result(Status.HEALTHY, "no unit on this host has failed")
+    return Result(Status.UNHEALTHY, f"failed units: {some(failed, most=SAID_AT_MOST)}")

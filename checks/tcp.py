@@ -1,4 +1,4 @@
-"""Whether somebody takes TCP connections. Connects and hangs up; sends nothing. Both levels ask the same."""
+"""Check that a TCP port accepts connections. The check connects and disconnects without sending data, at both levels."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ class TcpOptions(CheckOptions):
 
 @dataclass(frozen=True, slots=True)
 class TcpFacts(Facts):
-    """Which of the name's addresses took the connection."""
+    """The resolved address that accepted the connection."""
 
     address: str
 
 
 class TcpCheck(TargetCheck[TcpOptions]):
-    """One connection, taken or not."""
+    """Probes one TCP port."""
 
     kind: ClassVar[str] = "tcp"
     options_model: ClassVar[type[CheckOptions]] = TcpOptions
     levels: ClassVar[frozenset[Level]] = frozenset({Level.LIVENESS, Level.READINESS})
-    asks: ClassVar[str] = "an address that must take a connection"
+    asks: ClassVar[str] = "a TCP port: whether it accepts connections"
 
     def __init__(self, level: Level, options: TcpOptions) -> None:
         super().__init__(level, options, options.address)
@@ -38,7 +38,7 @@ class TcpCheck(TargetCheck[TcpOptions]):
     async def _ask(self, progress: Progress) -> Result:
         """Connect once; of several addresses one that answers is enough."""
         address = await reach(*split_address(self.options.address), progress.timeout_s, progress)
-        return Result(Status.HEALTHY, f"{self.options.address} takes connections", facts=TcpFacts(address=address))
+        return Result(Status.HEALTHY, f"{self.options.address} accepts connections", facts=TcpFacts(address=address))
 
 
 async def reach(host: str, port: int, timeout_s: float, progress: Progress, resolver: Resolver | Look = RESOLVER) -> str:
@@ -46,7 +46,7 @@ async def reach(host: str, port: int, timeout_s: float, progress: Progress, reso
 
     Raises ProbeFailed for a name that cannot be resolved, and the last address's OSError; the caller keeps the deadline.
     """
-    progress.enter("looking the name up", ours=Reason.UNRESOLVED)
+    progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
     *others, last = await resolver.resolve(host)
     for position, address in enumerate(others):
         progress.enter(f"connecting to {address} port {port}")
@@ -54,7 +54,7 @@ async def reach(host: str, port: int, timeout_s: float, progress: Progress, reso
         try:
             await _connect(address, port, share_s)
         except OSError as error:
-            progress.log.add(f"{address}: {error.strerror or 'no answer'}")
+            progress.log.add(f"{address}: {error.strerror or 'no response'}")
         else:
             return address
     progress.enter(f"connecting to {last} port {port}")

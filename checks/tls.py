@@ -1,6 +1,7 @@
-"""The certificate that a server shows: until when it is good, for which names, and whether clients accept who signed it.
+"""Check a server's TLS certificate: its expiry, its names and its chain of trust.
 
-Each name is asked for by itself, as clients do: a server may have a certificate for each. A server of Postgres is asked to speak TLS first.
+Each name gets its own handshake, as with real clients, because a server may have a certificate for each. PostgreSQL is sent an SSLRequest
+first.
 """
 
 from __future__ import annotations
@@ -31,41 +32,41 @@ class TlsOptions(CheckOptions):
     address: HostPort
     """HOST:PORT."""
     names: tuple[str, ...] = ()
-    """For whom it must have a certificate; without them for the host of the address."""
+    """The names for which the server must have a valid certificate. Defaults to the host in `address`."""
     protocol: Literal["tls", "postgres"] = "tls"
-    """What is spoken before the handshake: nothing, or Postgres."""
+    """`tls` for a direct handshake, or `postgres` to negotiate TLS as a PostgreSQL client does."""
     ca: Path | None = None
-    """Certificates to trust instead of the system's."""
+    """The CA certificates to trust instead of the system's."""
     degraded_before_expiry: Duration = 14 * DAY_S
-    """How long before its end a certificate is degraded."""
+    """Report degraded this long before a certificate expires."""
     unhealthy_before_expiry: Duration = 3 * DAY_S
-    """How long before its end it is unhealthy."""
+    """Report unhealthy this long before a certificate expires."""
 
 
 @dataclass(frozen=True, slots=True)
 class TlsFacts(Facts):
-    """The one that ends first."""
+    """The certificate that expires first."""
 
     name: str
     expires_wall_s: float
 
 
 class TlsCheck(TargetCheck[TlsOptions]):
-    """One server's certificates."""
+    """Probes the certificates of one server."""
 
     kind: ClassVar[str] = "tls"
     options_model: ClassVar[type[CheckOptions]] = TlsOptions
     levels: ClassVar[frozenset[Level]] = frozenset({Level.READINESS, Level.DEEP})
-    asks: ClassVar[str] = "the certificate that a server shows, Postgres' port too: its end, its names, who signed it"
+    asks: ClassVar[str] = "a server's TLS certificate, also on a PostgreSQL port: expiry, names and chain of trust"
     example: ClassVar[str] = """\
 certificate:
-  type: tls                            # the certificate that a server shows
+  type: tls                            # a server's TLS certificate
   level: readiness
   address: db.example.test:5432
-  #names: [db.example.test]            # for whom it must have one; without them for the host of the address
-  protocol: postgres                   # what is spoken before the handshake: postgres, or tls for nothing
-  #ca: /etc/quorate/tls/ca.pem         # certificates to trust instead of the system's
-  degraded_before_expiry: 336h         # how long before its end it is degraded, and unhealthy
+  #names: [db.example.test]            # the names that need a valid certificate; default: the host in address
+  protocol: postgres                   # postgres negotiates TLS as a PostgreSQL client does; tls is a direct handshake
+  #ca: /etc/quorate/tls/ca.pem         # CA certificates to trust instead of the system's
+  degraded_before_expiry: 336h         # degraded this long before the certificate expires
   unhealthy_before_expiry: 72h
 """
 
@@ -77,9 +78,9 @@ certificate:
     async def _ask(self, progress: Progress) -> Result:
         """One handshake for each name."""
         if self._context is None:
-            progress.enter("reading whom to trust", ours=Reason.LOCAL)
+            progress.enter("loading the CA certificates", ours=Reason.LOCAL)
             self._context = await asyncio.to_thread(Trust(ca=self.options.ca).lasting_context)
-        progress.enter("looking the name up", ours=Reason.UNRESOLVED)
+        progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
         address = (await RESOLVER.resolve(self._host))[0]
         ends = {name: await self._end_of(name, address, self._context, progress) for name in self.options.names or (self._host,)}
         name = min(ends, key=lambda each: ends[each])
@@ -92,12 +93,12 @@ certificate:
             async with self._shown(name, address, context) as found:
                 return float(ssl.cert_time_to_seconds(str(found["notAfter"])))
         except ssl.SSLCertVerificationError as error:
-            known = {OTHER_NAMES: "is for other names", EXPIRED: "has expired"}
+            known = {OTHER_NAMES: "is not valid for this name", EXPIRED: "has expired"}
             words = known.get(error.verify_code, f"is not trusted: {clean(error.verify_message)}")
             raise ProbeFailed(Reason.FAILED, f"the certificate of {name} {words}") from None
         except ssl.SSLError as error:
             said = clean((error.reason or "").replace("_", " ").lower())
-            raise ProbeFailed(Reason.GARBAGE, f"{self.options.address} does not answer as TLS: {said}") from None
+            raise ProbeFailed(Reason.GARBAGE, f"{self.options.address} did not send a valid TLS response: {said}") from None
 
     @asynccontextmanager
     async def _shown(self, name: str, address: str, context: ssl.SSLContext) -> AsyncIterator[dict[str, object]]:
@@ -107,7 +108,7 @@ certificate:
                 writer.write(WANTS_TLS)
                 said = await reader.read(1)
                 if said != b"S":
-                    what = "speaks no TLS (ssl = off)" if said == b"N" else "does not answer as Postgres"
+                    what = "does not support TLS (ssl = off)" if said == b"N" else "did not send a valid Postgres response"
                     raise ProbeFailed(Reason.FAILED, f"{self.options.address} {what}")
             await writer.start_tls(context, server_hostname=name)
             yield dict(writer.get_extra_info("ssl_object").getpeercert() or {})
@@ -117,7 +118,9 @@ certificate:
 
 def judge(options: TlsOptions, name: str, left_s: float) -> tuple[Status, str]:
     """What is left of it. Pure."""
-    sentence = f"the certificate of {name} is good for {time_left(left_s)}"
+    sentence = f"the certificate of {name} expires in {time_left(left_s)}"
     if left_s < options.unhealthy_before_expiry:
-        return Status.UNHEALTHY, sentence
-    return (Status.DEGRADED if left_s < options.degraded_before_expiry else Status.HEALTHY), sentence
+        return Status.UNHEALTHY, f"{sentence} (unhealthy_before_expiry: {time_left(options.unhealthy_before_expiry)})"
+    if left_s < options.degraded_before_expiry:
+        return Status.DEGRADED, f"{sentence} (degraded_before_expiry: {time_left(options.degraded_before_expiry)})"
+    return Status.HEALTHY, sentence

@@ -1,4 +1,4 @@
-"""Whom a check trusts over TLS, and what a failed handshake means: an expired certificate is the target's fault, the rest is ours."""
+"""TLS trust settings and handshake failures. An expired certificate is the target's failure; every other cause is local."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Trust:
             _require_regular(self.ca)
             context = ssl.create_default_context(cafile=self.ca)
         except (OSError, ssl.SSLError) as error:
-            raise ProbeFailed(Reason.TLS, f"the certificates of ca: {self.ca} cannot be read: {error.strerror or error}") from None
+            raise ProbeFailed(Reason.TLS, f"cannot read the CA certificates in {self.ca} (option ca): {error.strerror or error}") from None
         if not self.verify:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
@@ -48,7 +48,7 @@ class Trust:
                 context.load_cert_chain(self.cert, self.key)
             except (OSError, ssl.SSLError) as error:
                 words = clean(error.strerror or str(error))
-                raise ProbeFailed(Reason.TLS, f"the own certificate of cert: {self.cert} cannot be used: {words}") from None
+                raise ProbeFailed(Reason.TLS, f"cannot load the client certificate from {self.cert} (option cert): {words}") from None
         return context
 
 
@@ -69,9 +69,9 @@ def explain_certificate(error: Exception, name: str) -> Failure:
     words = clean(getattr(error, "verify_message", "") or "it is not trusted")
     if getattr(error, "verify_code", None) == EXPIRED:
         return Failure(Reason.FAILED, f"the certificate of {name} has expired")
-    return Failure(Reason.TLS, f"the certificate of {name} is not accepted: {words}")
+    return Failure(Reason.TLS, f"the certificate of {name} failed verification: {words}")
 
 
 def explain_handshake(reason: str | None, name: str) -> Failure:
     """What a handshake that broke off means; `reason`: the library's words."""
-    return Failure(Reason.TLS, f"{name} does not speak TLS as expected: {clean((reason or '').replace('_', ' ').lower())}")
+    return Failure(Reason.TLS, f"the TLS handshake with {name} failed: {clean((reason or '').replace('_', ' ').lower())}")

@@ -1,1 +1,1 @@
-"""Asks a Kubernetes cluster with its node pools."""
+"""The check for a Kubernetes cluster and its node pools."""

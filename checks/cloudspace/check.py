@@ -1,8 +1,8 @@
-"""Whether a cloudspace serves: a Kubernetes cluster with its node pools in one region, whoever runs it.
+"""Check a cloudspace: a Kubernetes cluster and its node pools in one region, at any provider.
 
-liveness: its API server answers. readiness: as many nodes are ready as should be, new pods are placed, the service behind it answers, and
-its provider, if one is configured, says nothing against it. deep: also no node under pressure, room for every pod, credentials that last.
-All are asked at the same time, so that one that hangs takes nothing from the others. Nothing is ever written to the cluster.
+liveness: the API server responds. readiness: the expected number of nodes is ready, new pods are scheduled, the service responds, and the
+provider, if configured, reports no problem. deep: in addition, no node is under pressure, every pod can be scheduled, and the credentials
+are not about to expire. All requests run concurrently, so one that hangs does not delay the others. The check never writes to the cluster.
 """
 
 from __future__ import annotations
@@ -39,35 +39,37 @@ class CloudspaceOptions(CheckOptions):
     """Options of `type: cloudspace`."""
 
     cloudspace: Annotated[str, Field(pattern=r"^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?$")]
-    """Its name, as its provider knows it."""
+    """The name of the cluster at its provider."""
     region: str = ""
-    """Where it is; if not given, as the provider or a label of its nodes says. A provider that names another one is believed."""
+    """The expected region. Defaults to the region that the provider or the node labels report. If the provider reports a different one, the
+    status is unknown.
+    """
     kubeconfig: Path | None = None
-    """How the cluster is reached. Without it and `url`: by the service account of the pod that the agent runs in."""
+    """The kubeconfig file. Without it and `url`, the check uses the service account of the agent's pod."""
     context: str | None = None
-    """Of the kubeconfig; the current one if not given."""
+    """The kubeconfig context. Defaults to the current context."""
     url: BaseUrl | None = None
-    """In place of a kubeconfig: the API server, such as https://192.0.2.1:6443, with token or token_file."""
+    """The URL of the API server, such as https://192.0.2.1:6443, instead of a kubeconfig. Use it with token or token_file."""
     token: SecretStr | None = None
-    """Better: token_file."""
+    """The service account token. Prefer token_file."""
     token_file: Path | None = None
-    """File whose first line is the token of a service account; read at each run, so that it may change."""
+    """A file whose first line is the service account token. It is read on every run, so the token can be rotated."""
     ca: Path | None = None
-    """With `url`: certificates to trust instead of the system's."""
+    """With `url`: the CA certificates to trust instead of the system's."""
     verify: bool = True
-    """With `url`: whether the certificate must be trusted."""
+    """With `url`: verify the server's certificate."""
     provider: AnyProvider | None = None
-    """Who runs it, and what its pools should have. Without it the nodes that are there are those that are wanted."""
+    """The cluster's provider and the expected pool sizes. Without it, the expected size is the number of registered nodes."""
     service_url: HttpUrl | None = None
-    """What clients ask in this cloudspace. While it answers, a cluster API that does not is no reason to leave."""
+    """A URL that clients use in this cluster. While it responds, an unreachable cluster API is only degraded."""
     service_status: StatusCodes = ("2xx", "3xx")
-    """Codes or classes by which it is well."""
+    """The HTTP status codes or classes of `service_url` that count as healthy."""
     pods_wait: Duration = 300.0
-    """How long a pod may be without a node."""
+    """How long a pod may remain unscheduled."""
     building_takes: Duration = 1800.0
-    """How long a new cloudspace, or a new server, may take until it is there."""
+    """How long provisioning a new cluster or server may take."""
     warn_before_expiry: Duration = 43200.0
-    """deep: how long before their end credentials are degraded that nobody renews."""
+    """deep: report degraded this long before credentials expire, unless they are renewed automatically."""
 
     @model_validator(mode="after")
     def _fits_together(self) -> Self:
@@ -75,62 +77,62 @@ class CloudspaceOptions(CheckOptions):
         if self.url is not None and self.kubeconfig is not None:
             raise ValueError("expected kubeconfig or url, not both")
         if self.url is None and (self.token is not None or self.token_file is not None or self.ca is not None or not self.verify):
-            raise ValueError("expected url with token, token_file, ca or verify: a kubeconfig has its own")
+            raise ValueError("token, token_file, ca and verify require url; a kubeconfig contains its own credentials")
         if self.url is not None and self.url.endswith(("/api", "/api/v1")):
-            raise ValueError("expected url without /api/v1, which is asked below it")
+            raise ValueError("expected url without /api/v1, which the check appends itself")
         if self.kubeconfig is not None and not self.kubeconfig.is_absolute():
-            raise ValueError("expected the whole path of kubeconfig, such as /etc/quorate/runners.kubeconfig")
+            raise ValueError("expected an absolute path for kubeconfig, such as /etc/quorate/runners.kubeconfig")
         if self.context is not None and self.kubeconfig is None:
-            raise ValueError("expected kubeconfig with context")
+            raise ValueError("context requires kubeconfig")
         return self
 
 
 class CloudspaceCheck(Check[CloudspaceOptions]):
-    """One cloudspace, asked at one level."""
+    """Probes one Kubernetes cluster."""
 
     kind: ClassVar[str] = "cloudspace"
     options_model: ClassVar[type[CheckOptions]] = CloudspaceOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "cloudspaces"
-    asks: ClassVar[str] = "a Kubernetes cluster with its node pools ([more](cloudspaces.md))"
+    asks: ClassVar[str] = "a Kubernetes cluster and its node pools ([details](cloudspaces.md))"
     example: ClassVar[str] = """\
 runners:
   type: cloudspace                   # a Kubernetes cluster with its node pools in one region (docs/cloudspaces.md)
   level: readiness
-  cloudspace: runners-east           # its name, as its provider knows it
-  region: us-east-1                  # a provider that names another region is believed
+  cloudspace: runners-east           # the name of the cluster at its provider
+  region: us-east-1                  # the status is unknown if the provider reports another region
   kubeconfig: /etc/quorate/runners-east.kubeconfig   # without it and url: the service account of the agent's own pod
-  #context: runners-east             # without it: the current one
-  #url: https://192.0.2.50:6443      # in place of a kubeconfig, with these
-  #token: secret                     # better: token_file
+  #context: runners-east             # default: the current context
+  #url: https://192.0.2.50:6443      # instead of a kubeconfig, with the next four keys
+  #token: secret                     # prefer token_file
   #token_file: /etc/quorate/runners-east.token
   #ca: /etc/quorate/runners-east.ca.pem   # as for http
   verify: true                       # false only with url
-  provider:                          # who runs it, and what its pools should have
-    type: kubernetes                 # nobody to ask; or spot or exec
-    #pool_label: example.test/pool   # the label of a node that names its pool; without it those that the big providers use
+  provider:                          # the cluster's provider and the expected pool sizes
+    type: kubernetes                 # queries only the cluster; the other types are spot and exec
+    #pool_label: example.test/pool   # the node label that names the pool; default: the labels of the major providers
     pools:
-      runners: {min: 4, max: 25}     # or {nodes: 4}; of other pools as many nodes are wanted as there are
+      runners: {min: 4, max: 25}     # or {nodes: 4}; for other pools, the number of registered nodes is expected
   #provider:                         # Rackspace Spot
     #type: spot
-    #ask_every: 30s                  # how often it is asked at most
+    #ask_every: 30s                  # the minimum interval between queries
     #organisation: example-org
-    #token_file: /etc/quorate/spot.token   # the refresh token of its console
-    #pools: {runners: 3f6d1c1e-0b52-4c39-9a57-6c1f0e5a7b01}   # names of your own for its pools
+    #token_file: /etc/quorate/spot.token   # the refresh token from the Spot console
+    #pools: {runners: 3f6d1c1e-0b52-4c39-9a57-6c1f0e5a7b01}   # your own names for the pools
     #api_url: https://spot.rackspace.com
-    #login_url: https://login.spot.rackspace.com   # where the refresh token is exchanged, as this public client:
+    #login_url: https://login.spot.rackspace.com   # where the refresh token is exchanged, using the public client_id
     #client_id: mwG3lUMV8KyeMqHe4fJ5Bb3nM1vBvRNa
-    #notices_file: /var/lib/spot/notices   # where your webhook puts what it sends before it takes a server back
-  #provider:                         # a command of your own, which prints JSON
+    #notices_file: /var/lib/spot/notices   # the file to which your webhook appends preemption notices
+  #provider:                         # a custom command that prints JSON
     #type: exec
     #command: [/usr/local/bin/runners-facts, --region, us-east]
-    #env: {PROFILE: ops}             # beside PATH, HOME, the language and the time zone
+    #env: {PROFILE: ops}             # in addition to PATH, HOME, the locale and the time zone
     #pool_label: example.test/pool
-  #service_url: https://east.runners.example.test/healthz   # what clients ask there: while it answers, a silent cluster API is degraded
-  service_status: [2xx, 3xx]         # by which it is well
-  pods_wait: 5m                      # how long a pod may be without a node before new pods count as not started
-  building_takes: 30m                # how long a new cloudspace, server or node may take
-  warn_before_expiry: 12h            # deep: how long before their end credentials are degraded that nobody renews
+  #service_url: https://east.runners.example.test/healthz   # while this URL responds, an unreachable cluster API is only degraded
+  service_status: [2xx, 3xx]         # status codes of service_url that count as healthy
+  pods_wait: 5m                      # how long a pod may remain unscheduled
+  building_takes: 30m                # how long provisioning a cluster, server or node may take
+  warn_before_expiry: 12h            # deep: degraded this long before credentials expire, unless they renew automatically
   every: 15s
   timeout: 5s
 """
@@ -177,7 +179,7 @@ runners:
         async with self._service.open(progress) as session:
             answer = await session.ask("GET", url, limit_bytes=0)
         if not answer.is_one_of(self.options.service_status):
-            raise ProbeFailed(Reason.FAILED, f"{url} answered {answer.code}, expected {' or '.join(self.options.service_status)}")
+            raise ProbeFailed(Reason.FAILED, f"{url} returned HTTP {answer.code}, expected {' or '.join(self.options.service_status)}")
 
     async def _ask_provider(self, timeout_s: float, progress: Progress) -> Known:
         return Known() if self.level is Level.LIVENESS else await self._provider.look(timeout_s, progress)

@@ -1,7 +1,7 @@
-"""The few questions to a cluster's own API: its nodes, and the pods that have none. They only read, and need no more than get and list.
+"""Read-only requests to the Kubernetes API for nodes and unscheduled pods. They need only the get and list permissions.
 
-Answers come in pages, so that a big cluster costs no more memory than a small one. There is no client library: all files of this check take
-2 MB on top of an agent, lightkube alone takes 5 MB, kr8s 23 MB, and the official client 37 MB and a second and a half to start.
+Lists are paginated, so a large cluster needs no more memory than a small one. No client library is used: all modules of this check add 2 MB
+to an agent, whereas lightkube alone adds 5 MB, kr8s 23 MB, and the official client 37 MB and 1.5 s of start-up time.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ _PODS = TypeAdapter(Listed[_Pod])
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What a look found, how long the first answer took, and when the credentials end that nobody renews."""
+    """The result of one poll: the cluster state, the latency of the first response, and the expiry of credentials that are not renewed."""
 
     cluster: Cluster
     latency_s: float
@@ -97,7 +97,7 @@ class Seen:
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """What a look is about."""
+    """The parameters of one poll."""
 
     pool_labels: tuple[str, ...] = ()
     """Labels of a node that name its pool; the first that it has counts."""
@@ -109,7 +109,7 @@ class Question:
 
 
 class ClusterClient:
-    """Asks one cluster. `name`: what sentences call the cloudspace."""
+    """Polls one cluster. `name` identifies the cloudspace in messages."""
 
     def __init__(self, name: str, entrance: Entrance) -> None:
         self._name = name
@@ -128,7 +128,7 @@ class ClusterClient:
     async def _look(self, progress: Progress, question: Question) -> Seen:
         async with self._entrance.open(progress, self._now_wall_s) as (session, key):
             if question.only_alive:
-                answer = self._well(await session.get("/livez"), session, key, "see whether it is alive")
+                answer = self._well(await session.get("/livez"), session, key, "read /livez")
                 found: tuple[Cluster, float] = Cluster(time_of(answer, session.name)), answer.took_s
             else:
                 found = await self._all(session, key, question)
@@ -172,22 +172,23 @@ class ClusterClient:
         if answer.code == 200:
             return answer
         if answer.code in {401, 403} and key.is_anonymous:
-            raise ProbeFailed(
-                Reason.LOGIN, f"nothing says as whom {self._name}'s cluster is asked: {key.source} has no token and no certificate"
-            )
+            raise ProbeFailed(Reason.LOGIN, f"no credentials for cluster {self._name}: {key.source} has no token and no certificate")
         if answer.code == 401:
             if key.ends_wall_s is not None and key.ends_wall_s <= time_of(answer, session.name):
-                words = f"the access to {self._name}'s cluster has expired; renew {key.source} to see its nodes again"
+                words = f"the credentials for cluster {self._name} have expired; renew {key.source}"
             else:
-                words = f"{self._name}'s cluster refuses the credentials: they are wrong or revoked; renew {key.source}"
+                words = f"cluster {self._name} rejected the credentials as invalid or revoked; renew {key.source}"
             raise _RefusedError(Reason.LOGIN, words)
         if answer.code == 403:
-            raise ProbeFailed(Reason.LOGIN, f"{self._name}'s cluster does not let these credentials {right}: give them a role that may")
+            raise ProbeFailed(
+                Reason.LOGIN,
+                f"the credentials for cluster {self._name} are not permitted to {right}; bind them to a role with that permission",
+            )
         if answer.code == 400 and session.url.startswith("http:"):
-            raise ProbeFailed(Reason.LOCAL, f"{session.name} speaks TLS: write https:// in its address")
+            raise ProbeFailed(Reason.LOCAL, f"{session.name} requires TLS; use https:// in its URL")
         if answer.code == 404 or answer.code < 400:
-            raise ProbeFailed(Reason.LOCAL, f"{session.name} is no Kubernetes API: it answered {answer.code}")
-        raise ProbeFailed(Reason.FAILED, f"{session.name} answered {answer.code}")
+            raise ProbeFailed(Reason.LOCAL, f"{session.name} is not a Kubernetes API server: it returned HTTP {answer.code}")
+        raise ProbeFailed(Reason.FAILED, f"{session.name} returned HTTP {answer.code}")
 
 
 class _RefusedError(ProbeFailed):

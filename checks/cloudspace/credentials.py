@@ -1,8 +1,8 @@
-"""The way into a cluster, kept between two runs: a client with its certificate, a token, a command that is run when it has to be.
+"""Cluster credentials, cached between runs: a client certificate, a token, or an exec plugin that is run when needed.
 
-A command's credentials are kept until they end by the cluster's clock, or the cluster refuses them. When that is, `exp` of a token and the
-last day of a certificate tell, read from their own bytes; nothing is verified. Whatever cannot be read has no end that is known: never an
-error.
+Credentials from an exec plugin are cached until they expire by the cluster's clock or the cluster rejects them. Expiry is read from a
+token's `exp` claim and a certificate's notAfter field, without verification. If it cannot be parsed, the expiry is unknown; that is never
+an error.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _EXEC_CREDENTIAL = TypeAdapter(_ExecCredential)
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """What opens the cluster now. `is_renewed`: somebody makes new ones before they end."""
+    """The current credentials. `is_renewed` is true if they are replaced automatically before they expire."""
 
     client: HttpClient
     token: SecretStr | None
@@ -66,7 +66,7 @@ class Key:
 
 
 class Entrance:
-    """The way into one cluster. `find`: says where it is and as whom it is asked; another answer begins anew."""
+    """Authenticates to one cluster. `find` returns its address and credentials; a different result discards the cached ones."""
 
     def __init__(self, name: str, find: Callable[[], Access]) -> None:
         self._name = name
@@ -97,7 +97,7 @@ class Entrance:
         key = self._made[1]
         if access.token_file is None:
             return key
-        token = secret_of("the token's file", None, access.token_file)
+        token = secret_of("token file", None, access.token_file)
         return replace(key, token=token, ends_wall_s=end_of_token(token.get_secret_value()) if token else None)
 
 
@@ -132,12 +132,12 @@ async def _printed_key(name: str, access: Access, command: CredentialCommand, pr
     try:
         status = _EXEC_CREDENTIAL.validate_json(await output_of(known_as, command.command, environment, progress)).status
     except ValidationError:
-        raise ProbeFailed(Reason.LOCAL, f"{known_as} prints no ExecCredential") from None
+        raise ProbeFailed(Reason.LOCAL, f"{known_as} did not print an ExecCredential") from None
     trust = access.trust
     if status.certificate:
         trust = replace(trust, cert=None, key=None, cert_data=status.certificate.encode(), key_data=status.key.encode())
     elif not status.token:
-        raise ProbeFailed(Reason.LOCAL, f"{known_as} prints neither a token nor a certificate")
+        raise ProbeFailed(Reason.LOCAL, f"{known_as} printed neither a token nor a certificate")
     ends_wall_s = None if status.ends is None else status.ends.timestamp()
     client = HttpClient(name, access.url, trust, access.at)
     return Key(client, SecretStr(status.token) if status.token else None, ends_wall_s, is_renewed=True)
@@ -200,7 +200,7 @@ def _not_after(der: bytes) -> float:
         _, _, signed = _element(signed)
     tag, validity, _ = _element(signed)
     if tag != _SEQUENCE:
-        raise ValueError("no validity where one should stand")
+        raise ValueError("the certificate has no validity field")
     _, _, rest = _element(validity)
     tag, written, _ = _element(rest)
     pattern = {_UTC_TIME: "%y%m%d%H%M%SZ", _GENERAL_TIME: "%Y%m%d%H%M%SZ"}.get(tag, "no time")
@@ -214,5 +214,5 @@ def _element(der: bytes) -> tuple[int, bytes, bytes]:
         start += length & 0x7F
         length = int.from_bytes(der[2:start], "big")
     if len(der) < start + length:
-        raise ValueError("cut off")
+        raise ValueError("truncated")
     return tag, der[start : start + length], der[start + length :]

@@ -1,6 +1,6 @@
-"""What is known of a cloudspace (a Kubernetes cluster with its node pools in one region), typed and neutral. Pure.
+"""The typed, provider-neutral state of a cloudspace (a Kubernetes cluster and its node pools in one region). Pure.
 
-Two speak of it: the cluster itself, which counts most, and whoever runs it, if a provider is configured. Times are those of their clocks.
+There are two sources: the cluster itself, which takes precedence, and its provider, if one is configured. Times use their clocks.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from checks.base import Facts, Status
 
 
 class Phase(StrEnum):
-    """What a provider's word for the state of a cloudspace means."""
+    """The normalised state that a provider reports for a cloudspace."""
 
     SILENT = "silent"
     """It says nothing: the cluster alone counts."""
@@ -87,7 +87,7 @@ class ProviderPool:
 
 @parsed(frozen=True)
 class Leaving:
-    """A node that the provider takes back, and when, if it says so."""
+    """A node that the provider is about to reclaim, with the time if known."""
 
     node: str
     at_wall_s: float | None = None
@@ -95,7 +95,7 @@ class Leaving:
 
 @parsed(frozen=True)
 class ProviderFacts:
-    """What a provider says of one cloudspace."""
+    """A provider's report on one cloudspace."""
 
     now_wall_s: float | None = None
     """The time by its own clock; None: that of the cluster counts."""
@@ -150,7 +150,7 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Waiting:
-    """Pods that have no node and waited longer than is usual."""
+    """Pods that have been unscheduled for longer than `pods_wait`."""
 
     count: int = 0
     longest_s: float = 0.0
@@ -160,7 +160,7 @@ class Waiting:
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """One look at the cluster's own API."""
+    """The result of one poll of the Kubernetes API."""
 
     now_wall_s: float
     nodes: tuple[Node, ...] = ()
@@ -177,7 +177,7 @@ class Cluster:
 
 @dataclass(frozen=True, slots=True)
 class Pool:
-    """A node pool: how many nodes it has and should have."""
+    """A node pool with its expected and ready node counts."""
 
     name: str
     wanted: int
@@ -200,7 +200,7 @@ class Pool:
 
 @dataclass(frozen=True, slots=True)
 class CloudspaceFacts(Facts):
-    """One reading."""
+    """The measurements of one run."""
 
     name: str
     region: str = ""

@@ -1,7 +1,7 @@
-"""What a reading of a cloudspace means: one status and one sentence. Pure.
+"""Derive the status and message of a cloudspace check from its measurements. Pure.
 
-The cluster counts most. A provider's word may explain why there is none, and a word that nobody knows is never taken for ready. Whoever
-could not be asked is unknown, not down.
+The cluster takes precedence. The provider's state may explain why there is no cluster, and an unrecognised state is never treated as ready.
+A source that could not be queried is unknown, not down.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _WORST_FIRST = (Status.UNHEALTHY, Status.UNKNOWN, Status.DEGRADED, Status.HEALTH
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """What one run found, and what earlier runs of the same check did."""
+    """The measurements of one run, and the state carried over from earlier runs of the same check."""
 
     facts: CloudspaceFacts
     level: Level = Level.READINESS
@@ -62,7 +62,7 @@ def judge(reading: Reading) -> Finding:
         return decided
     name = reading.facts.name
     if reading.level is Level.LIVENESS:
-        return Status.HEALTHY, f"{name}'s cluster API answers"
+        return Status.HEALTHY, f"{name}'s cluster API is responding"
     found = sorted(_findings(reading), key=lambda finding: _WORST_FIRST.index(finding[0]))
     if found:
         return found[0][0], "; ".join(words for _, words in found[:SAID_AT_MOST])
@@ -96,9 +96,11 @@ def _built(reading: Reading, provider: ProviderFacts) -> Finding:
     name, age_s = reading.facts.name, reading.age_s(provider.created_wall_s) or 0.0
     if age_s <= reading.build_s:
         usual = lasting(reading.build_s)
-        return Status.UNHEALTHY, f"{name} is still being built ({lasting(age_s)} so far; up to {usual} is normal)"
-    won = " although its bid is won" if any(pool.won for pool in provider.pools) else ""
-    return Status.UNHEALTHY, f"{name} has been building for {lasting(age_s)}{won}; it is probably stuck"
+        return Status.UNHEALTHY, f"{name} is still being provisioned after {lasting(age_s)} (building_takes: {usual})"
+    won = " although its bid was won" if any(pool.won for pool in provider.pools) else ""
+    return Status.UNHEALTHY, (
+        f"{name} is probably stuck: it has been provisioning for {lasting(age_s)}{won} (building_takes: {lasting(reading.build_s)})"
+    )
 
 
 def _lost(name: str, provider: ProviderFacts) -> Finding:
@@ -111,7 +113,7 @@ def _failed(reading: Reading, provider: ProviderFacts) -> Finding:
     if age_s is not None and age_s < PATIENCE_S:
         return Status.UNKNOWN, f"{name} reports an error right after creation; this often clears by itself"
     if known.errors < ERRORS:
-        return Status.UNKNOWN, f"{name} reports an error{_reason(provider)}; it counts when it stays"
+        return Status.UNKNOWN, f"{name} reports an error{_reason(provider)}; it will count as unhealthy if the error persists"
     lasts_s = known.failing_s if provider.was_ready or age_s is None else age_s
     return Status.UNHEALTHY, f"{name} has had no working cluster for {lasting(lasts_s)}{_reason(provider)}"
 
@@ -129,16 +131,16 @@ def _by_failure(reading: Reading) -> Finding | None:
         return failure.finding
     asked = reading.service_failure
     if asked is not None and asked.status is Status.UNKNOWN:
-        return Status.UNKNOWN, f"{failure.sentence}; nor could its service be asked: {asked.sentence}"
+        return Status.UNKNOWN, f"{failure.sentence}; the service could not be probed either: {asked.sentence}"
     if facts.service_answers:
-        return Status.DEGRADED, f"{facts.name}'s cluster API is not answering, but the service still is; traffic stays"
+        return Status.DEGRADED, f"{facts.name}'s cluster API is not responding, but the service is still available"
     if facts.service_answers is None:
         return failure.finding
     silent = reading.known.failure
     if silent is not None and silent.status is Status.UNHEALTHY:
         words = f"the provider itself may be down: {facts.name}, its service and the provider's API are unreachable"
-        return Status.UNHEALTHY, f"{words}, so moving to another region of it may not help"
-    return Status.UNHEALTHY, f"{facts.name} is down: neither its cluster API nor the service answers"
+        return Status.UNHEALTHY, f"{words}, so moving to another region of this provider may not help"
+    return Status.UNHEALTHY, f"{facts.name} is down: neither its cluster API nor the service responds"
 
 
 # ------------------------------------------------------------ what else is not well
@@ -158,7 +160,7 @@ def _findings(reading: Reading) -> Iterator[Finding]:
 def _of_nodes(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
     facts = reading.facts
     if not facts.pools:
-        yield Status.UNHEALTHY, f"{facts.name} has no nodes{f' yet: {cluster.joining} still join' if cluster.joining else ''}"
+        yield Status.UNHEALTHY, f"{facts.name} has no nodes{f' yet ({cluster.joining} still joining)' if cluster.joining else ''}"
     elif all(pool.status is Status.HEALTHY for pool in facts.pools):
         return
     elif facts.ready:
@@ -175,7 +177,7 @@ def _too_few(reading: Reading, cluster: Cluster) -> str:
     where = (
         f" ({', '.join(f'{pool.name}: {pool.ready} of {pool.wanted}' for pool in short[:SAID_AT_MOST])})" if len(facts.pools) > 1 else ""
     )
-    runs = f"{facts.name} runs on {facts.ready} of {facts.wanted} nodes{where}"
+    runs = f"{facts.name} has {facts.ready} of {facts.wanted} nodes ready{where}"
     if gone := _stopped(cluster):
         return f"{runs}; {gone}"
     bids = [pool for pool in _pools(reading) if pool.bid_status is not None and pool.won is not None]
@@ -193,7 +195,7 @@ def _astray(reading: Reading, cluster: Cluster) -> str:
     if not missing or not others:
         return ""
     words = f"no node of {reading.facts.name} belongs to the pool {missing[0]}; its nodes belong to {', '.join(others[:SAID_AT_MOST])}"
-    return f"{words}: is that its name, and the right cluster?"
+    return f"{words}. Check the pool name and that this is the right cluster"
 
 
 def _none_ready(reading: Reading, cluster: Cluster) -> Finding:
@@ -208,10 +210,12 @@ def _none_ready(reading: Reading, cluster: Cluster) -> Finding:
     none = f"none of the {facts.wanted} nodes has joined the cluster"
     if young_s:
         usual = lasting(reading.build_s)
-        return Status.UNHEALTHY, f"{facts.name} has no nodes yet ({lasting(max(young_s))} so far; up to {usual} is normal)"
+        return Status.UNHEALTHY, f"{facts.name} has no nodes yet after {lasting(max(young_s))} (building_takes: {usual})"
     if any(pool.won for pool in pools) and not reading.was_complete:
         is_bid = any(pool.bid_status is not None for pool in pools)
-        return Status.UNHEALTHY, f"{facts.name} says Ready and its {'bid is won' if is_bid else 'servers are there'}, but {none}"
+        return Status.UNHEALTHY, (
+            f"the provider reports {facts.name} as Ready and its {'bid is won' if is_bid else 'servers are allocated'}, but {none}"
+        )
     return Status.UNHEALTHY, f"{facts.name} has no nodes: {none}"
 
 
@@ -238,7 +242,7 @@ def _stopped(cluster: Cluster) -> str:
 def _of_pods(facts: CloudspaceFacts, cluster: Cluster) -> Iterator[Finding]:
     """Looks ready, and starts nothing: what people miss most."""
     ready = [node for node in cluster.nodes if node.is_ready]
-    looks = f"{facts.name} looks ready but starts no new pods"
+    looks = f"{facts.name} has ready nodes but cannot start new pods"
     if cluster.unseen.count:
         yield Status.UNHEALTHY, f"{looks}: {_waited(cluster.unseen)} without being scheduled"
     if ready and all(node.is_cordoned for node in ready):
@@ -256,7 +260,7 @@ def _waited(pods: Waiting) -> str:
 def _of_service(reading: Reading) -> Iterator[Finding]:
     failure = reading.service_failure
     if failure is not None:
-        yield failure.status, f"{reading.facts.name}'s cluster API answers, but not its service: {failure.sentence}"
+        yield failure.status, f"{reading.facts.name}'s cluster API responds, but its service check failed: {failure.sentence}"
 
 
 def _of_provider(reading: Reading) -> Iterator[Finding]:
@@ -265,18 +269,18 @@ def _of_provider(reading: Reading) -> Iterator[Finding]:
         yield known.failure.finding
     elif known.failure is not None and (known.facts is None or known.silent_s > PATIENCE_S):
         if known.facts is None:
-            yield Status.UNKNOWN, f"the provider does not answer properly: {known.failure.sentence}"
+            yield Status.UNKNOWN, f"cannot query the provider: {known.failure.sentence}"
         else:
             last = f"last known state: {known.facts.state}"
-            yield Status.UNKNOWN, f"the provider's API has not answered properly for {lasting(known.silent_s)}; {last}"
+            yield Status.UNKNOWN, f"the provider's API has been failing for {lasting(known.silent_s)}; {last}"
     elif provider is not None:
         yield from _said(reading, provider)
     for leaving in _still_leaving(reading):
         when = "soon" if leaving.at_wall_s is None else f"at about {datetime.fromtimestamp(leaving.at_wall_s, UTC):%H:%M} UTC"
-        yield Status.DEGRADED, f"{facts.name} loses node {leaving.node} {when} (the provider is taking the server back)"
+        yield Status.DEGRADED, f"{facts.name} will lose node {leaving.node} {when} (the provider is reclaiming the server)"
     for node in facts.cluster.nodes if facts.cluster is not None else ():
         if node.leaves:
-            yield Status.DEGRADED, f"{facts.name} loses node {node.name} soon (the provider is taking the server back)"
+            yield Status.DEGRADED, f"{facts.name} will lose node {node.name} soon (the provider is reclaiming the server)"
 
 
 def _still_leaving(reading: Reading) -> Iterator[Leaving]:
@@ -291,28 +295,37 @@ def _still_leaving(reading: Reading) -> Iterator[Leaving]:
 def _said(reading: Reading, provider: ProviderFacts) -> Iterator[Finding]:
     facts = reading.facts
     if reading.phase is Phase.UNFAMILIAR:
-        yield Status.UNKNOWN, f'{facts.name} reports the unfamiliar state "{provider.phase}"'
+        yield Status.UNKNOWN, f'{facts.name} reports the unrecognised state "{provider.phase}"'
     if facts.region and provider.region and facts.region != provider.region:
-        yield Status.UNKNOWN, f"{facts.name} is in the region {provider.region}, not in {facts.region}: correct `region`"
+        yield Status.UNKNOWN, f"{facts.name} is in region {provider.region}, not {facts.region}; correct `region`"
     if reading.phase is Phase.UPGRADING:
         nodes = f"all {facts.ready}" if facts.ready >= facts.wanted else f"{facts.ready} of {facts.wanted}"
-        yield Status.DEGRADED, f"{facts.name} is upgrading Kubernetes; {nodes} nodes still work"
+        yield Status.DEGRADED, f"{facts.name} is upgrading Kubernetes; {nodes} nodes are still ready"
     if reading.phase in {Phase.FAILED, Phase.WITHOUT_SERVERS}:
-        yield Status.DEGRADED, f"{facts.name}'s provider reports {provider.reason or provider.phase}, but {facts.ready} nodes still work"
+        yield (
+            Status.DEGRADED,
+            (f"{facts.name}'s provider reports {provider.reason or provider.phase}, but {facts.ready} nodes are still ready"),
+        )
 
 
 def _deep(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
     facts = reading.facts
     if cluster.unplaced.count:
         why = f" ({cluster.unplaced.why})" if cluster.unplaced.why else ""
-        yield Status.DEGRADED, f"{facts.name} has no place for some pods: {_waited(cluster.unplaced)}{why}"
+        yield Status.DEGRADED, f"{facts.name} has unschedulable pods: {_waited(cluster.unplaced)}{why}"
     for node in cluster.nodes:
         if node.is_ready and node.pressure:
             yield Status.DEGRADED, f"{node.name} reports {' and '.join(node.pressure)}"
     ends_wall_s = facts.access_ends_wall_s
     if ends_wall_s is not None and ends_wall_s - cluster.now_wall_s < reading.warn_before_expiry_s:
         left_s = max(0.0, ends_wall_s - cluster.now_wall_s)
-        yield Status.DEGRADED, f"the access to {facts.name}'s cluster ends in {lasting(left_s)}; renew {facts.access}"
+        yield (
+            Status.DEGRADED,
+            (
+                f"the credentials for cluster {facts.name} expire in {lasting(left_s)} (warn_before_expiry: "
+                f"{lasting(reading.warn_before_expiry_s)}); renew {facts.access}"
+            ),
+        )
 
 
 def lasting(duration_s: float) -> str:

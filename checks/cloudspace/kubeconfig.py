@@ -1,7 +1,7 @@
-"""Who is asked for a cluster, and as whom: out of a kubeconfig, or of the service account of the pod that the agent runs in.
+"""Read a cluster's address and credentials from a kubeconfig, or from the service account of the agent's pod.
 
-Takes what kubectl takes: certificates and tokens, inline or in files (named from the kubeconfig's own folder), and commands that print
-credentials. Whatever is wrong becomes one sentence with the file's name, and never with what it holds.
+Accepts what kubectl accepts: certificates and tokens, inline or in files (relative to the kubeconfig's directory), and exec plugins. Every
+problem becomes one message that names the file and never quotes its contents.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class CredentialCommand:
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """One cluster and one way in."""
+    """The address of one cluster and the credentials for it."""
 
     url: str
     trust: InlineTrust
@@ -184,7 +184,7 @@ def read_kubeconfig(path: Path, context: str | None = None) -> Access:
     except OSError as error:
         raise _wrong(path, f"cannot be read: {error.strerror}") from None
     if len(text) > SIZE_LIMIT_BYTES:
-        raise _wrong(path, "is too long for a kubeconfig")
+        raise _wrong(path, f"is too large (limit: {SIZE_LIMIT_BYTES >> 20} MiB)")
     return parse_kubeconfig(text, path, context)
 
 
@@ -197,38 +197,38 @@ def parse_kubeconfig(text: bytes, path: Path, context: str | None = None) -> Acc
         whole = _KUBECONFIG.validate_python(yaml.load(text, _Loader))  # noqa: S506 - a safe loader
     except ValidationError as error:
         place = ".".join(str(step) for step in error.errors(include_input=False)[0]["loc"])
-        raise _wrong(path, f"is no kubeconfig{f': look at {place}' if place else ''}") from None
+        raise _wrong(path, f"is invalid{f' at {place}' if place else ''}") from None
     except yaml.MarkedYAMLError as error:
-        line = "" if error.problem_mark is None else f"; look at line {error.problem_mark.line + 1}"
-        tab = ", where a tab stands: YAML wants spaces" if _has_tab(text, error.problem_mark) else ""
-        raise _wrong(path, f"is no kubeconfig: it cannot be read as YAML{line}{tab}") from None
+        line = "" if error.problem_mark is None else f" at line {error.problem_mark.line + 1}"
+        tab = "; replace the tab with spaces" if _has_tab(text, error.problem_mark) else ""
+        raise _wrong(path, f"is not valid YAML{line}{tab}") from None
     except (yaml.YAMLError, ValueError, RecursionError):
-        raise _wrong(path, "is no kubeconfig: it cannot be read as YAML") from None
+        raise _wrong(path, "is not valid YAML") from None
     name = context or whole.current_context
     if not name:
-        raise _wrong(path, "has no current-context: name one with `context`")
+        raise _wrong(path, "has no current-context; select one with `context`")
     contexts = {each.name: each.context for each in whole.contexts or ()}
     if name not in contexts:
         raise _wrong(path, f"has no context {name}; it has {_some(contexts)}")
     clusters = {each.name: each.cluster for each in whole.clusters or ()}
     cluster = clusters.get(contexts[name].cluster)
     if cluster is None:
-        raise _wrong(path, f"has no cluster {contexts[name].cluster}, which its context {name} names")
+        raise _wrong(path, f"has no cluster {contexts[name].cluster}, which context {name} refers to")
     users = {each.name: each.user or _User() for each in whole.users or ()}
     user = users.get(contexts[name].user)
     if user is None:
-        raise _wrong(path, f"has no user {contexts[name].user or 'at all'}, which its context {name} needs")
+        raise _wrong(path, f"has no user {contexts[name].user or 'entry'} for context {name}")
     return _access(path, cluster, user)
 
 
 def _access(path: Path, cluster: _Cluster, user: _User) -> Access:
     if cluster.proxy_url:
-        raise _wrong(path, "names a proxy-url, and proxies are not used: give an address that can be reached from here")
+        raise _wrong(path, "sets proxy-url, which is not supported; use an address that this host can reach directly")
     if user.auth_provider is not None:
-        raise _wrong(path, "has an auth-provider, which Kubernetes no longer knows: use exec, a certificate or a token")
+        raise _wrong(path, "uses auth-provider, which Kubernetes no longer supports; use exec, a certificate or a token")
     url = URL(cluster.server if "://" in cluster.server else f"https://{cluster.server}")
     if url.scheme not in {"http", "https"} or not url.host:
-        raise _wrong(path, "has a server that is no address such as https://192.0.2.1:6443")
+        raise _wrong(path, "has an invalid server; expected a URL such as https://192.0.2.1:6443")
     trust = InlineTrust(
         ca=_beside(path, "" if cluster.ca_data else cluster.ca_file),
         verify=not cluster.is_insecure,
@@ -267,7 +267,7 @@ def in_cluster() -> Access:
     folder = SERVICE_ACCOUNT
     host, port = os.environ.get("KUBERNETES_SERVICE_HOST"), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host or not (folder / "token").exists():
-        raise ProbeFailed(Reason.LOCAL, "the agent runs in no pod with a service account: say with `kubeconfig` how the cluster is reached")
+        raise ProbeFailed(Reason.LOCAL, "the agent is not running in a pod with a service account; set `kubeconfig` or `url`")
     return Access(f"https://{f'[{host}]' if ':' in host else host}:{port}", InlineTrust(ca=folder / "ca.crt"), token_file=folder / "token")
 
 
@@ -279,7 +279,7 @@ def _decoded(path: Path, key: str, text: str) -> bytes:
     try:
         return base64.b64decode("".join(text.split()), validate=True)
     except (ValueError, binascii.Error):
-        raise _wrong(path, f"has {key} that is not written in base64") from None
+        raise _wrong(path, f"has {key} that is not valid base64") from None
 
 
 def _some(names: Mapping[str, object]) -> str:
@@ -287,7 +287,7 @@ def _some(names: Mapping[str, object]) -> str:
 
 
 def _wrong(path: Path, what: str) -> ProbeFailed:
-    return ProbeFailed(Reason.LOCAL, f"kubeconfig: {path} {what}")
+    return ProbeFailed(Reason.LOCAL, f"kubeconfig {path} {what}")
 
 
 _IN_MEMORY = re.compile(r"/proc/self/fd/[0-9]+")
@@ -295,9 +295,9 @@ _IN_MEMORY = re.compile(r"/proc/self/fd/[0-9]+")
 
 @dataclass(frozen=True, slots=True)
 class InlineTrust(Trust):
-    """The same, where some of it stands inside a kubeconfig: OpenSSL reads keys from files only, so they get some in memory.
+    """TLS settings that may be inline in a kubeconfig. OpenSSL reads keys only from files, so they are passed as in-memory files.
 
-    Empty: it has a file, or is not given.
+    An empty field means that the value is in a file or is not set.
     """
 
     ca_data: bytes = field(default=b"", repr=False)
@@ -307,7 +307,7 @@ class InlineTrust(Trust):
     def context(self) -> ssl.SSLContext:
         """As Trust's."""
         if self.cert is None and not self.cert_data and (self.key is not None or self.key_data):
-            raise ProbeFailed(Reason.TLS, "there is a client-key without its client-certificate")
+            raise ProbeFailed(Reason.TLS, "the kubeconfig has a client-key but no client-certificate")
         with ExitStack() as held:
 
             def file_of(path: Path | None, data: bytes) -> Path | None:

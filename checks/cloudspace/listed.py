@@ -1,4 +1,4 @@
-"""What every object and every list of Kubernetes' API has, and of those that are made after it."""
+"""The fields common to all objects and lists of the Kubernetes API, and of APIs modelled on it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ItemT = TypeVar("ItemT")
 
 @parsed(frozen=True)
 class Metadata:
-    """Of one object."""
+    """The metadata of one object."""
 
     name: str = ""
     labels: dict[str, str] = field(default_factory=dict)
@@ -24,14 +24,14 @@ class Metadata:
 
 @parsed(frozen=True)
 class Page:
-    """`following`: what the next page is asked with; empty: there is none."""
+    """The metadata of a list. `following` is the continue token for the next page, or empty on the last page."""
 
     following: str = Field(default="", alias="continue")
 
 
 @parsed(frozen=True)
 class Listed(Generic[ItemT]):
-    """Its items."""
+    """One page of a list."""
 
     items: tuple[ItemT, ...]
     metadata: Page = field(default_factory=Page)

@@ -1,7 +1,7 @@
-"""The contract of every provider: ask whoever runs a cloudspace what it says of it, in neutral words.
+"""The provider contract: query the provider of a cloudspace and return its state in neutral terms.
 
-Another provider is one file beside this one, `provider_NAME.py`: its options, with `type: Literal["NAME"]`, and what they make. It is
-found by its file name. A provider fails by ProbeFailed, as every question of a check does.
+To add a provider, add `provider_NAME.py` to this directory, with options that have `type: Literal["NAME"]` and create the client. It is
+found by its file name. A provider reports failure by raising ProbeFailed, like every request of a check.
 """
 
 from __future__ import annotations
@@ -17,26 +17,26 @@ from checks.network import Failure, Progress, attempt
 
 
 class Provider(abc.ABC):
-    """Asks one provider about one cloudspace."""
+    """Queries one provider about one cloudspace."""
 
     target: str
-    """What sentences call its API."""
+    """The name of the provider's API in messages."""
 
     @abc.abstractmethod
     async def ask(self, progress: Progress) -> ProviderFacts:
-        """What it says now. Raises ProbeFailed; the caller keeps the deadline and may cancel at any moment."""
+        """Return the current state. Raises ProbeFailed; the caller enforces the deadline and may cancel at any time."""
 
 
 class ProviderOptions(CheckOptions):
-    """What every provider takes."""
+    """The options common to all providers."""
 
     pool_labels: ClassVar[tuple[str, ...]] = ()
     """Labels of a node that name its pool; the first that it has counts."""
 
     type: str
-    """Who runs the cloudspace."""
+    """The provider of the cluster."""
     ask_every: Duration = 30.0
-    """How often it is asked at most; the cluster is asked at each run."""
+    """The minimum interval between queries to the provider. The cluster itself is queried on every run."""
 
     @property
     def labels(self) -> tuple[str, ...]:
@@ -44,13 +44,13 @@ class ProviderOptions(CheckOptions):
         return self.pool_labels
 
     def connect(self, cloudspace: str) -> Provider:
-        """What asks it about the cloudspace of this name."""
+        """Create the client for the named cloudspace."""
         raise NotImplementedError
 
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """What is known of the provider's view after a run."""
+    """The last known provider state after a run."""
 
     facts: ProviderFacts | None = None
     """Its last answer; None: there never was one."""
@@ -65,9 +65,9 @@ class Known:
 
 
 class LastKnown:
-    """Asks one provider, at most every `every_s`. What it said last stays known while it is silent.
+    """Queries one provider at most every `every_s` and keeps the last response while the provider is unreachable.
 
-    Bounded: one answer. The only memory is this object's own, and the only clock that of a run's progress.
+    Only one response is kept, in this object. The only clock is that of the run's Progress.
     """
 
     def __init__(self, provider: Provider, every_s: float) -> None:

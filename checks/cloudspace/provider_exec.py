@@ -1,6 +1,6 @@
-"""A command of your own that says what a provider says, as JSON: for providers that have no file here.
+"""A provider implemented as a custom command that prints JSON, for providers without built-in support.
 
-It prints the fields of ProviderFacts (docs/cloudspaces.md lists them). Anything else is refused, so that a misspelt field is no silence.
+The command prints the fields of ProviderFacts (see docs/cloudspaces.md). Other fields are rejected, so that a misspelt one is noticed.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ _FACTS = TypeAdapter(ProviderFacts)
 
 
 class ExecOptions(ProviderOptions):
-    """A command of your own."""
+    """A custom command that reports the provider's state."""
 
     type: Literal["exec"]
     command: Command
-    """The program and its arguments, as a list. No shell expands them. It must end within the check's `timeout`."""
+    """The program and its arguments, as a list. No shell is used. It must exit within the check's `timeout`."""
     env: Mapping[str, str] = {}
-    """What it gets beside PATH, HOME, the language and the time zone. No place for secrets: name a file."""
+    """Environment variables in addition to PATH, HOME, the locale and the time zone. Pass secrets in files, not here."""
     pool_label: str = ""
-    """The label of a node that names its pool."""
+    """The node label that names the node's pool."""
 
     @property
     def labels(self) -> tuple[str, ...]:
@@ -50,11 +50,11 @@ class _Command(Provider):
     async def ask(self, progress: Progress) -> ProviderFacts:
         said = await output_of(self.target, self._options.command, self._environment, progress, fault=Reason.FAILED)
         if not said.strip():
-            raise ProbeFailed(Reason.LOCAL, f"{self.target} prints nothing")
+            raise ProbeFailed(Reason.LOCAL, f"{self.target} printed nothing")
         try:
             return _FACTS.validate_json(said, extra="forbid")
         except ValidationError as error:
             first = error.errors(include_input=False, include_url=False)[0]
             place = ".".join(str(step) for step in first["loc"])
             why = f"{place}: {first['msg']}" if place else first["msg"]
-            raise ProbeFailed(Reason.LOCAL, f"{self.target} prints no facts that make sense: {clean(why, 120)}") from None
+            raise ProbeFailed(Reason.LOCAL, f"{self.target} printed invalid output ({clean(why, 120)})") from None

@@ -1,4 +1,4 @@
-"""No provider to ask: the pools are what a label of the nodes says, and their sizes what the configuration says."""
+"""The default provider, which makes no requests: pools come from a node label, and their sizes from the configuration."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from checks.network import Progress
 
 
 class PoolOptions(CheckOptions):
-    """How many nodes a pool should have."""
+    """The expected size of a node pool."""
 
     nodes: int | None = Field(default=None, ge=0)
-    """For a pool of a fixed size."""
+    """The number of nodes in a fixed-size pool."""
     min: int | None = Field(default=None, ge=0)
-    """For one that is scaled: fewer are not enough."""
+    """The minimum number of nodes in an autoscaled pool."""
     max: int | None = Field(default=None, ge=0)
-    """And never more."""
+    """The maximum number of nodes in an autoscaled pool."""
 
     @model_validator(mode="after")
     def _fits_together(self) -> Self:
@@ -33,7 +33,7 @@ class PoolOptions(CheckOptions):
 
 
 class KubernetesOptions(ProviderOptions):
-    """Any cluster: only it is asked."""
+    """Any Kubernetes cluster. Only the cluster's own API is queried."""
 
     pool_labels: ClassVar[tuple[str, ...]] = (
         "cloud.google.com/gke-nodepool",
@@ -46,9 +46,9 @@ class KubernetesOptions(ProviderOptions):
 
     type: Literal["kubernetes"] = "kubernetes"
     pool_label: str | None = None
-    """The label of a node that names its pool. If not given, those that the big providers use."""
+    """The node label that names the node's pool. Defaults to the labels that the major providers use."""
     pools: Mapping[str, PoolOptions] = {}
-    """The pools by name. Of others, as many nodes are wanted as there are."""
+    """The expected pool sizes, by name. For other pools, the expected size is the number of registered nodes."""
 
     @property
     def labels(self) -> tuple[str, ...]:

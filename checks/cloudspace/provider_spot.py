@@ -1,6 +1,6 @@
-"""Rackspace Spot: servers that are bid for. Asks its API with a refresh token, which is exchanged for one that ends within days.
+"""The provider for Rackspace Spot, which auctions servers. A refresh token is exchanged for an ID token that expires within days.
 
-Words of its API that nobody documents are not trusted: counts decide, and "Fulfilled" alone does not mean that there is a server.
+Undocumented API states are not trusted: server counts decide, and "Fulfilled" alone does not mean that a server exists.
 """
 
 from __future__ import annotations
@@ -41,27 +41,27 @@ class SpotOptions(ProviderOptions):
 
     type: Literal["spot"]
     organisation: str = Field(min_length=1)
-    """The name or the id of the organisation that has the cloudspace."""
+    """The name or ID of the organisation that owns the cloudspace."""
     token: SecretStr | None = None
-    """Better: token_file."""
+    """The refresh token. Prefer token_file."""
     token_file: Path | None = None
-    """File whose first line is the refresh token of its console."""
+    """A file whose first line is the refresh token from the Spot console."""
     pools: Mapping[str, str] = {}
-    """Names of your own for its node pools, each with the pool's id, which is a UUID."""
+    """Your own names for the node pools, each mapped to the pool's ID (a UUID)."""
     notices_file: Path | None = None
-    """File to which your webhook appends what the provider sends before it takes a server back, a line each."""
+    """A file to which your webhook appends the provider's preemption notices, one per line."""
     api_url: BaseUrl = "https://spot.rackspace.com"
-    """Address of its API."""
+    """The URL of the Spot API."""
     login_url: BaseUrl = "https://login.spot.rackspace.com"
-    """Where tokens are exchanged."""
+    """The URL at which the refresh token is exchanged."""
     client_id: str = "mwG3lUMV8KyeMqHe4fJ5Bb3nM1vBvRNa"
-    """As whom; it is public."""
+    """The public OAuth client ID for that exchange."""
 
     @model_validator(mode="after")
     def _fits_together(self) -> Self:
         at_most_one("token", self.token, self.token_file)
         if self.token is None and self.token_file is None:
-            raise ValueError("expected token_file: the refresh token of its console")
+            raise ValueError("expected token_file, with the refresh token from the Spot console")
         return self
 
     def connect(self, cloudspace: str) -> Provider:
@@ -174,7 +174,7 @@ _CLOUDSPACE, _POOLS = TypeAdapter(_Cloudspace), TypeAdapter(Listed[_Pool])
 
 
 class Spot(Provider):
-    """Asks about one cloudspace. Keeps the token that it was given for the refresh token, and the organisation's namespace."""
+    """Queries one cloudspace. Caches the ID token and the organisation's namespace."""
 
     target = "the provider's API"
 
@@ -182,7 +182,7 @@ class Spot(Provider):
         self._cloudspace = cloudspace
         self._options = options
         self._api = HttpClient(self.target, options.api_url, Trust())
-        self._login = HttpClient("the provider's login", options.login_url, Trust())
+        self._login = HttpClient("the provider's login service", options.login_url, Trust())
         self._exchanged: tuple[str, str] | None = None
         """The refresh token, and what it was exchanged for."""
         self._namespace = ""
@@ -205,7 +205,7 @@ class Spot(Provider):
             if answer.code == 404:
                 self._namespace = ""
                 where = f"{self._cloudspace} in {self._options.organisation}"
-                raise ProbeFailed(Reason.LOCAL, f"there is no cloudspace {where}; check the name and the organisation")
+                raise ProbeFailed(Reason.LOCAL, f"cloudspace {where} does not exist; check the name and the organisation")
             cloudspace = parse_json(_CLOUDSPACE, self._well(answer), self.target)
             pools = [self._spot_pool(pool, cloudspace) for pool in await self._pools(session, "spotnodepools")]
             pools += [
@@ -224,8 +224,8 @@ class Spot(Provider):
             if answer.code in {400, 401, 403}:
                 raise ProbeFailed(Reason.LOGIN, "the provider rejects the Spot token; create a new one in its console")
             if answer.code != 200:
-                raise ProbeFailed(Reason.FAILED, f"the provider's login answered {answer.code}")
-            self._exchanged = refresh_token, parse_json(_TOKEN, answer, "the provider's login").id_token
+                raise ProbeFailed(Reason.FAILED, f"the provider's login service returned HTTP {answer.code}")
+            self._exchanged = refresh_token, parse_json(_TOKEN, answer, "the provider's login service").id_token
         return self._exchanged[1]
 
     async def _find_namespace(self, session: HttpSession) -> str:
@@ -258,8 +258,8 @@ class Spot(Provider):
             self._exchanged = None
             raise _EndedError(Reason.LOGIN, "the provider rejects the Spot token; create a new one in its console")
         if answer.code == 403:
-            raise ProbeFailed(Reason.LOGIN, f"the Spot token may not look into the organisation {self._options.organisation}")
-        raise ProbeFailed(Reason.FAILED, f"{self.target} answered {answer.code}")
+            raise ProbeFailed(Reason.LOGIN, f"the Spot token has no access to organisation {self._options.organisation}")
+        raise ProbeFailed(Reason.FAILED, f"{self.target} returned HTTP {answer.code}")
 
     # ------------------------------------------------------------ putting together
 
@@ -327,7 +327,7 @@ def read_notices(path: Path | None) -> tuple[_Notice, ...]:
     except FileNotFoundError:  # nothing was ever sent
         return ()
     except OSError as error:
-        raise ProbeFailed(Reason.LOCAL, f"notices_file: {path} cannot be read: {error.strerror}") from None
+        raise ProbeFailed(Reason.LOCAL, f"cannot read notices_file {path}: {error.strerror}") from None
     found: dict[str, _Notice] = {}
     for line in lines:
         try:

@@ -1,4 +1,4 @@
-"""Finds the providers of cloudspaces by their file names, so that another one is a file and no line elsewhere."""
+"""Discovers cloudspace providers by file name, so that adding one needs no change elsewhere."""
 
 from __future__ import annotations
 

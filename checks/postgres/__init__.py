@@ -1,1 +1,1 @@
-"""Asks a Postgres."""
+"""The PostgreSQL check."""

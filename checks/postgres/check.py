@@ -1,9 +1,9 @@
-"""Whether a Postgres is alive, serves in its role, and is well.
+"""Check a PostgreSQL server.
 
-liveness: takes a connection and answers `SELECT 1`. readiness: is what `role` says, and has connections left for ordinary roles. deep:
-what `role` says, the three facts of lag, no query older than `slow_after`, connections left, and what standing.py knows of an archive,
-slots and transaction ids. The connection is kept between runs (kept.py); because taking connections is what liveness asks, each of its
-runs also knocks as a newcomer would.
+liveness: the server accepts a connection and answers `SELECT 1`. readiness: it has the expected `role` and free non-reserved connections.
+deep: the role, the three measures of replication lag, no query older than `slow_after`, free connections, and the state of WAL archiving,
+replication slots and transaction IDs (standing.py). The connection is reused between runs (kept.py), so each liveness run also tests that a
+new connection would be accepted.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, SecretStr, model_validator
 
 from agent.toolkit.option_types import Duration, Size
+from agent.toolkit.words import size_text
 from checks.base import CheckOptions, Level, Result, Status
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 from checks.postgres.client import Connection, Target, ask, bounded_sql, parse_target
@@ -34,7 +35,7 @@ LINK_SILENT_AT = 0.75
 
 
 class Role(StrEnum):
-    """What the server should be."""
+    """The expected role of the server."""
 
     ANY = "any"
     PRIMARY = "primary"
@@ -43,7 +44,7 @@ class Role(StrEnum):
 
 def _dsn(value: str) -> str:
     if parse_target(value).password is not None:
-        raise ValueError("expected no password here, where it can be read: use password or password_file")
+        raise ValueError("expected a dsn without a password; use password or password_file")
     return value
 
 
@@ -51,17 +52,17 @@ class PostgresOptions(CheckOptions):
     """Options of `type: postgres`."""
 
     dsn: Annotated[str, AfterValidator(_dsn)]
-    """libpq connection string of one host, or of a socket's folder; without a password."""
+    """A libpq connection string for one host or socket directory, without a password."""
     password: SecretStr | None = None
-    """Password of the role. Better: password_file."""
+    """The password of the role. Prefer password_file."""
     password_file: Path | None = None
-    """File whose first line is the password; read at each run, so that it may change."""
+    """A file whose first line is the password. It is read on every run, so the password can be rotated."""
     role: Role = Role.ANY
-    """What it must be to be ready."""
+    """The role that the server must have to be ready."""
     max_lag: Size = 16 << 20
-    """Bytes that a standby may be behind."""
+    """deep: report degraded if a standby's replication lag exceeds this size."""
     slow_after: Duration = 5.0
-    """Age from which a running query counts as slow."""
+    """deep: report degraded if a query has been running for longer than this."""
 
     @model_validator(mode="after")
     def _one_password(self) -> PostgresOptions:
@@ -70,24 +71,24 @@ class PostgresOptions(CheckOptions):
 
 
 class PostgresCheck(TargetCheck[PostgresOptions]):
-    """One server, asked at one level."""
+    """Probes one PostgreSQL server."""
 
     kind: ClassVar[str] = "postgres"
     options_model: ClassVar[type[CheckOptions]] = PostgresOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "database"
-    asks: ClassVar[str] = "a server or a pooler: does it serve, how far is it behind, what runs out"
+    asks: ClassVar[str] = "a PostgreSQL server or pooler: availability, role, replication lag and resource limits"
     example: ClassVar[str] = """\
 pg-lag:
   type: postgres
   level: deep
   on: [pg1, pg2]
-  dsn: host=127.0.0.1 port=5432 user=quorate dbname=postgres   # a libpq string of one server; no password
-  #password: secret                  # better: password_file
+  dsn: host=127.0.0.1 port=5432 user=quorate dbname=postgres   # a libpq connection string for one server, without a password
+  #password: secret                  # prefer password_file
   #password_file: /etc/quorate/monitor.password
   role: any                          # readiness: primary, standby or any
-  max_lag: 16MiB                     # deep: a standby further behind is degraded
-  slow_after: 5s                     # deep: a query that runs longer is degraded
+  max_lag: 16MiB                     # deep: degraded if a standby's replication lag is larger
+  slow_after: 5s                     # deep: degraded if a query runs for longer
   requires: [gateway]
 """
 
@@ -105,7 +106,7 @@ pg-lag:
         return await self._kept.ask(target, progress, lambda connection: question(connection, target, progress.timeout_s, progress))
 
     async def _ready(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
-        progress.enter("asking for its role")
+        progress.enter("querying the role")
         in_recovery, read_only, is_full = await ask(connection, bounded_sql(_READY, timeout_s), target.name)
         role = self._judge_role(target.name, in_recovery=in_recovery, read_only=read_only)
         if not is_full or role.status is Status.UNHEALTHY:
@@ -114,20 +115,22 @@ pg-lag:
 
     def _judge_role(self, name: str, *, in_recovery: bool, read_only: bool) -> Result:
         role = self.options.role
-        found = "a standby" if in_recovery else "a primary that is set to read only" if read_only else "a primary"
+        found = "a standby" if in_recovery else "a read-only primary" if read_only else "a primary"
         fits = role is Role.ANY or (role is Role.STANDBY and in_recovery) or (role is Role.PRIMARY and not in_recovery and not read_only)
         if fits:
             return Result(Status.HEALTHY, f"{name} is {found}")
-        return Result(Status.UNHEALTHY, f"{name} is {found}, but should be a {role}")
+        return Result(Status.UNHEALTHY, f"{name} is {found} (expected role: {role})")
 
     async def _well(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
-        progress.enter("reading the facts")
+        progress.enter("reading the replication status")
         facts = await read_facts(connection, timeout_s, target.name, bounded=True)
         if not facts.sees_all:
-            raise ProbeFailed(Reason.LOGIN, f"{target.name} does not show this role its replication and activity: GRANT pg_monitor to it")
-        progress.enter("reading the activity")
+            raise ProbeFailed(
+                Reason.LOGIN, f"{target.name} hides replication and activity statistics from this role; grant pg_monitor to the role"
+            )
+        progress.enter("reading pg_stat_activity")
         activity = await read_activity(connection, timeout_s, target.name)
-        progress.enter("reading what changes slowly")
+        progress.enter("reading the status of archiving, slots and transaction IDs")
         standing = await read_standing_facts(connection, timeout_s, target.name)
         role = self._judge_role(target.name, in_recovery=facts.in_recovery, read_only=facts.default_read_only)
         complaints = (*self._complaints(facts, activity), *standing_complaints(standing))
@@ -140,28 +143,29 @@ pg-lag:
             yield from self._link_complaints(facts, activity)
         for replica in facts.replicas:
             if not replica.is_streaming:
-                yield f"standby {replica.application_name} does not stream yet (state {replica.state})"
+                yield f"standby {replica.application_name} is not streaming yet (state {replica.state})"
             elif replica.lag_bytes is None or replica.lag_bytes > self.options.max_lag:
-                yield f"standby {replica.application_name} is {replica.lag_bytes} bytes behind, more than {self.options.max_lag}"
+                lag = "unknown" if replica.lag_bytes is None else size_text(replica.lag_bytes)
+                yield f"replication lag of standby {replica.application_name} is {lag} (max_lag: {size_text(self.options.max_lag)})"
         if activity.longest_query_s > self.options.slow_after:
-            yield f"a query has been running for {activity.longest_query_s:.1f} s, longer than {self.options.slow_after:g} s"
+            yield f"a query has been running for {activity.longest_query_s:.1f} s (slow_after: {self.options.slow_after:g} s)"
 
     def _link_complaints(self, facts: PostgresFacts, activity: ActivityFacts) -> Iterator[str]:
         receiver = facts.receiver
         if receiver is None or not receiver.is_streaming:
-            yield f"it receives nothing from its upstream{_age(facts)}"
+            yield f"it is not streaming from its upstream{_age(facts)}"
             return
         if _is_silent(receiver, activity.receiver_timeout_s):
-            yield f"its upstream has not spoken for {receiver.last_message_age_s:.1f} s{_age(facts)}"
+            yield f"no message from the upstream for {receiver.last_message_age_s:.1f} s{_age(facts)}"
         if facts.behind_bytes is not None and facts.behind_bytes > self.options.max_lag:
-            yield f"it is {facts.behind_bytes} bytes behind its upstream, more than {self.options.max_lag}{_age(facts)}"
+            yield f"replication lag is {size_text(facts.behind_bytes)} (max_lag: {size_text(self.options.max_lag)}){_age(facts)}"
 
 
 async def _alive(connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
-    progress.enter("asking SELECT 1")
+    progress.enter("running SELECT 1")
     if await ask(connection, bounded_sql("SELECT 1", timeout_s), target.name) != 1:
-        raise ProbeFailed(Reason.GARBAGE, f"{target.name} answers SELECT 1 with something else")
-    return Result(Status.HEALTHY, f"{target.name} answers")
+        raise ProbeFailed(Reason.GARBAGE, f"{target.name} returned an unexpected result for SELECT 1")
+    return Result(Status.HEALTHY, f"{target.name} is responding")
 
 
 def _is_silent(receiver: ReceiverFacts, timeout_s: float) -> bool:
@@ -170,10 +174,10 @@ def _is_silent(receiver: ReceiverFacts, timeout_s: float) -> bool:
 
 
 def _age(facts: PostgresFacts) -> str:
-    return "" if facts.replay_age_s is None else f" (its last replayed commit is {facts.replay_age_s:.1f} s old)"
+    return "" if facts.replay_age_s is None else f", and the last replayed commit is {facts.replay_age_s:.1f} s old"
 
 
 def _praise(facts: PostgresFacts) -> str:
     if facts.in_recovery:
-        return "nothing to receive from" if not facts.primary_conninfo else f"{facts.behind_bytes or 0} bytes behind its upstream"
+        return "no upstream is configured" if not facts.primary_conninfo else f"replication lag is {size_text(facts.behind_bytes or 0)}"
     return f"{len(facts.replicas)} standby(s) streaming"

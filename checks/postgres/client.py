@@ -1,8 +1,8 @@
-"""A Postgres asked with care: every connection ends in time whatever the server does, and every failure has its own name.
+"""The PostgreSQL client of the checks. Every connection ends on time whatever the server does, and every failure is classified.
 
-psycopg, when cancelled, asks the server to cancel and waits for it: for ever with a stopped server in older versions, for seconds in newer.
-So a question that is cut short has its socket shut first. Failures while connecting come as text only; the server's language may be any,
-so what the text does not tell is asked once more in the plain protocol, which has codes. No password ever gets into a sentence.
+When cancelled, psycopg asks the server to cancel the query and waits: indefinitely with a stopped server in older versions, and for seconds
+in newer ones. The socket is therefore shut down first. Connection failures are reported only as text, in the server's language, so if the
+text is not recognised, a raw start-up packet is sent to obtain the SQLSTATE. Messages never contain a password.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _LET_IN = (0).to_bytes(4, "big")
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Where one server is asked and as whom. The conninfo holds no password."""
+    """The address of one server and the role to connect as. The conninfo contains no password."""
 
     conninfo: str
     name: str
@@ -78,14 +78,14 @@ def parse_target(dsn: str, password: SecretStr | None = None) -> Target:
     except psycopg.Error as error:
         strange = re.fullmatch(r'invalid connection option "(\w+)"\s*', str(error), re.ASCII)
         if strange is not None:
-            raise ValueError(f"libpq knows no option {strange[1]}") from None
-        raise ValueError("expected a libpq connection string: words such as host=… and user=…, or a URL") from None
+            raise ValueError(f"unknown libpq option {strange[1]}") from None
+        raise ValueError("expected a libpq connection string, such as host=… user=…, or a URL") from None
     if "service" in parameters and not parameters.keys() & {"host", "hostaddr"}:
-        raise ValueError("expected a host: what service= stands for is in a file of one user of one host; write here what it says there")
+        raise ValueError("expected a host: service= depends on a file of one user on one host. Copy the settings of the service here")
     host = parameters.get("host") or parameters.get("hostaddr") or os.environ.get("PGHOST") or "/var/run/postgresql"
     port = parameters.get("port") or os.environ.get("PGPORT") or "5432"
     if "," in host or "," in port:
-        raise ValueError("expected one host: a check asks one server; give each server a check of its own")
+        raise ValueError("expected one host; define a separate check for each server")
     if not port.isdigit() or not 1 <= int(port) <= 65535:
         raise ValueError("expected a port between 1 and 65535")
     inline = parameters.pop("password", None)
@@ -110,7 +110,7 @@ async def connect(target: Target, progress: Progress, resolver: Resolver | Look 
         return await _connect_once(target, None, progress)
     addresses = [target.host]
     if not is_address(target.host):
-        progress.enter("looking the name up", ours=Reason.UNRESOLVED)
+        progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
         addresses = await resolver.resolve(target.host)
     for address in addresses[:-1]:
         # A name with several addresses (localhost): the next one is worth a try only when nobody listens at this one.
@@ -164,7 +164,7 @@ async def ask(connection: Connection, sql: str, target_name: str) -> Any:
     except psycopg.Error as error:
         raise explain_query(error, target_name).error from None
     if row is None:
-        raise ProbeFailed(Reason.GARBAGE, f"{target_name} answered nothing")
+        raise ProbeFailed(Reason.GARBAGE, f"{target_name} returned no rows")
     return row[0]
 
 
@@ -178,44 +178,44 @@ async def _fetch(connection: Connection, sql: str) -> tuple[Any, ...] | None:
 
 # ------------------------------------------------------------------ what failures mean
 
-_GARBAGE = "does not answer as Postgres"
-_CLOSED = "closed the connection in the middle"
-_STARTING = "is starting up and takes no connections yet"
+_GARBAGE = "did not send a valid Postgres response"
+_CLOSED = "closed the connection unexpectedly"
+_STARTING = "is starting up and does not accept connections yet"
 _TEXTS: tuple[tuple[str, Reason, str], ...] = (
     (r"database system is (starting up|in recovery mode|not yet accepting)", Reason.STARTING, _STARTING),
-    (r"database system is not accepting", Reason.STARTING, "is in recovery and takes no connections"),
+    (r"database system is not accepting", Reason.STARTING, "is in recovery and does not accept connections"),
     (r"database system is shutting down|terminating connection due to", Reason.STOPPING, "is shutting down"),
-    (r"too many clients|remaining connection slots|too many connections", Reason.FULL, "has no connection left"),
-    (r"password authentication failed|no password supplied", Reason.LOGIN, "refuses the login: wrong or missing password"),
-    (r"authentication failed|no pg_hba.conf entry|pg_hba.conf rejects", Reason.LOGIN, "refuses the login: {words}"),
-    (r'role ".*" (does not exist|is not permitted)', Reason.LOGIN, "refuses the login: {words}"),
-    (r'database ".*" (does not exist|is not currently)|for database ".*"', Reason.NO_DATABASE, "does not give the database: {words}"),
+    (r"too many clients|remaining connection slots|too many connections", Reason.FULL, "has no free connection slots"),
+    (r"password authentication failed|no password supplied", Reason.LOGIN, "rejected the login: wrong or missing password"),
+    (r"authentication failed|no pg_hba.conf entry|pg_hba.conf rejects", Reason.LOGIN, "rejected the login: {words}"),
+    (r'role ".*" (does not exist|is not permitted)', Reason.LOGIN, "rejected the login: {words}"),
+    (r'database ".*" (does not exist|is not currently)|for database ".*"', Reason.NO_DATABASE, "denied access to the database: {words}"),
     (r"closed the connection|connection reset|broken pipe|\bEOF\b|could not (receive|send) data", Reason.CLOSED, _CLOSED),
     (r"invalid response to SSL|expected authentication request|error response during SSL", Reason.GARBAGE, _GARBAGE),
     (r"unexpected message|lost synchronization|invalid message|unexpected response|insufficient data", Reason.GARBAGE, _GARBAGE),
-    (r"does not support SSL", Reason.TLS, "offers no TLS, but the connection string demands it"),
-    (r"certificate|\bSSL\b|sslmode|private key", Reason.TLS, "is not trusted or does not speak TLS as expected: {words}"),
+    (r"does not support SSL", Reason.TLS, "does not support TLS, but the connection string requires it"),
+    (r"certificate|\bSSL\b|sslmode|private key", Reason.TLS, "failed the TLS handshake or certificate verification: {words}"),
     (r"connection refused", Reason.REFUSED, "refuses connections"),
-    (r"no such file or directory", Reason.REFUSED, "does not exist: nothing listens there"),
-    (r"no route to host|host is down", Reason.UNREACHABLE, "cannot be reached: no route to the host"),
-    (r"timeout expired|timed out", Reason.TIMEOUT, "does not answer: the connection timed out"),
-    (r"resource temporarily unavailable", Reason.TIMEOUT, "takes no more connections: its queue is full"),
-    (r"network is (unreachable|down)", Reason.NO_ROUTE, "cannot be reached: this host has no route to it"),
-    (r"permission denied|too many open files|cannot assign", Reason.LOCAL, "cannot be asked from here: {words}"),
+    (r"no such file or directory", Reason.REFUSED, "is not listening: the socket does not exist"),
+    (r"no route to host|host is down", Reason.UNREACHABLE, "is unreachable: no route to host"),
+    (r"timeout expired|timed out", Reason.TIMEOUT, "is not responding: the connection timed out"),
+    (r"resource temporarily unavailable", Reason.TIMEOUT, "is not accepting connections: its listen queue is full"),
+    (r"network is (unreachable|down)", Reason.NO_ROUTE, "is unreachable: this host has no route to it"),
+    (r"permission denied|too many open files|cannot assign", Reason.LOCAL, "cannot be probed from this host: {words}"),
 )
 """libpq's own words and the server's English ones, first match wins. `{words}`: what was said."""
 
 _CODES: dict[str, tuple[Reason, str]] = {
-    "57P03": (Reason.STARTING, "takes no connections now"),
+    "57P03": (Reason.STARTING, "is not accepting connections at present"),
     "57P01": (Reason.STOPPING, "is shutting down"),
-    "57P05": (Reason.CLOSED, "ended a connection that was idle for too long"),
-    "57P02": (Reason.STOPPING, "has crashed and begins anew"),
-    "57014": (Reason.TIMEOUT, "did not finish the question in time"),
-    "53300": (Reason.FULL, "has no connection left"),
+    "57P05": (Reason.CLOSED, "closed the connection after an idle timeout"),
+    "57P02": (Reason.STOPPING, "has crashed and is restarting"),
+    "57014": (Reason.TIMEOUT, "did not complete the query in time"),
+    "53300": (Reason.FULL, "has no free connection slots"),
     "3D000": (Reason.NO_DATABASE, "has no such database"),
-    "28P01": (Reason.LOGIN, "refuses the login: wrong or missing password"),
-    "28000": (Reason.LOGIN, "refuses the login"),
-    "42501": (Reason.LOGIN, "does not let this role ask (GRANT pg_monitor): {words}"),
+    "28P01": (Reason.LOGIN, "rejected the login: wrong or missing password"),
+    "28000": (Reason.LOGIN, "rejected the login"),
+    "42501": (Reason.LOGIN, "denied the query ({words}); grant pg_monitor to the role"),
 }
 
 
@@ -241,8 +241,8 @@ def explain_query(error: psycopg.Error, name: str) -> Failure:
     if known is not None:
         return Failure(known[0], f"{name} {known[1].format(words=words)}")
     if error.sqlstate is None:
-        return explain_text(str(error), name) or Failure(Reason.CLOSED, f"{name} broke off the connection: {words}")
-    return Failure(Reason.FAILED, f"{name} answered with an error: {words}")
+        return explain_text(str(error), name) or Failure(Reason.CLOSED, f"{name} closed the connection: {words}")
+    return Failure(Reason.FAILED, f"{name} returned an error: {words}")
 
 
 async def _explain_connect(error: psycopg.Error, target: Target, address: str | None) -> Failure:
@@ -257,12 +257,12 @@ async def _explain_connect(error: psycopg.Error, target: Target, address: str | 
     if state in _CODES and _CODES[state][0] not in OURS:
         reason, sentence = _CODES[state]
         return Failure(reason, f"{target.name} {sentence}")
-    return Failure(Reason.LOGIN, f"{target.name} does not let us in: {_said(text)}")
+    return Failure(Reason.LOGIN, f"{target.name} rejected the login: {_said(text)}")
 
 
 async def _plain_sqlstate(target: Target, address: str | None) -> str | Failure:
     """The code with which the server refuses a plain start-up, empty if it does not refuse, or how that question failed."""
-    garbage = Failure(Reason.GARBAGE, f"{target.name} does not answer as Postgres")
+    garbage = Failure(Reason.GARBAGE, f"{target.name} {_GARBAGE}")
     try:
         async with asyncio.timeout(_PLAIN_QUESTION_S):
             kind, body = await _plain_startup(target, address)
@@ -334,7 +334,7 @@ async def takes_newcomers(connection: Connection, target: Target) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Writable:
-    """Whether a server takes writes, as seen from here. None: cannot tell, because the fault is ours or it has no place for us."""
+    """The result of a write probe from this node. None means unknown: the failure is local, or the server has no free connection."""
 
     writable: bool | None
     reason: Reason | None
@@ -362,15 +362,15 @@ async def is_writable(target: Target, timeout_s: float) -> Writable:
     except TimeoutError:
         return _not_seen(late(target.name, timeout_s, progress), progress)
     if in_recovery:
-        return _not_seen(Failure(Reason.READ_ONLY, f"{target.name} is in recovery: it takes no writes"), progress)
-    writable, sentence = look.vouch(f"{target.name} takes writes")
+        return _not_seen(Failure(Reason.READ_ONLY, f"{target.name} is in recovery and does not accept writes"), progress)
+    writable, sentence = look.vouch(f"{target.name} accepts writes")
     return Writable(writable, None if writable else Reason.UNRESOLVED, sentence, progress.elapsed_s)
 
 
 async def _ask_recovery(target: Target, timeout_s: float, progress: Progress, look: Look) -> bool:
     connection = await connect(target, progress, look)
     try:
-        progress.enter("asking whether it is in recovery")
+        progress.enter("querying the recovery status")
         return bool(await ask(connection, bounded_sql(_IN_RECOVERY, timeout_s), target.name))
     finally:
         await connection.close()

@@ -1,8 +1,8 @@
-"""What a Postgres says of itself, typed, in one round trip. Postgres 13 and later; as superuser or as a member of pg_monitor.
+"""The typed status of a PostgreSQL server, read in one round trip. Needs PostgreSQL 13 or later, and a superuser or pg_monitor.
 
-LSNs are bytes since 0/0. Facts are read by one statement, so that they belong to one moment; what a role may not see is None.
-Lag is three facts, never one number: is the link alive and when did the last message come; how many bytes behind; how old is what was
-replayed last (which grows on an idle primary, and so proves nothing alone).
+LSNs are bytes since 0/0. One statement reads all values, so they are consistent; a value that the role may not see is None. Replication lag
+has three measures, never one: the state of the connection and the age of its last message; the lag in bytes; and the age of the last
+replayed commit, which grows on an idle primary and so proves nothing alone.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class ReplicaFacts:
 
 @dataclass(frozen=True, slots=True)
 class ActivityFacts:
-    """How busy it is. Read by the deep check only."""
+    """Connection and query activity. Only the deep check reads it."""
 
     longest_query_s: float
     """Age of the longest running active query of other clients; 0: none."""
@@ -83,7 +83,7 @@ class ActivityFacts:
 
 @dataclass(frozen=True, slots=True)
 class PostgresFacts(Facts):
-    """One moment of one server."""
+    """A snapshot of one server's status."""
 
     server_version: int
     system_identifier: str
@@ -249,14 +249,14 @@ async def _ask_in_time(connection: Connection, sql: str, timeout_s: float, name:
         async with asyncio.timeout(timeout_s):
             return str(await ask(connection, sql, name))
     except TimeoutError:
-        raise ProbeFailed(Reason.TIMEOUT, f"{name} gave no answer within {timeout_s:g} s") from None
+        raise ProbeFailed(Reason.TIMEOUT, f"{name} did not respond within {timeout_s:g} s") from None
 
 
 def _parse(adapter: TypeAdapter[F], answer: str, name: str) -> F:
     try:
         return adapter.validate_json(answer)
     except ValidationError:
-        raise ProbeFailed(Reason.GARBAGE, f"{name} answered with facts that make no sense") from None
+        raise ProbeFailed(Reason.GARBAGE, f"{name} returned invalid status data") from None
 
 
 @lru_cache(16)

@@ -1,11 +1,10 @@
-"""Connections kept between the runs of checks: a login (scram) costs many times a question, for both sides.
+"""The connection pool of the PostgreSQL checks. A SCRAM login costs both sides many times as much as a query.
 
-All checks that ask one server as one user share what is kept there, so that fifty checks hold two of its connections, not fifty. What must
-not be lost by it: a kept connection proves nothing about new ones. So (1) a run that reuses one may knock first: the server must take a
-new connection and begin to talk, only the login is left out; (2) each check logs in anew after RENEW_AFTER_RUNS runs, which also follows
-a name or an address that has moved to another server; (3) any failure, deadline or cancellation of a question closes its connection, and
-the check logs in anew until it succeeds; (4) a connection that broke between two runs (the server was restarted) is no failure: the same
-run connects anew and tells what it finds.
+All checks with the same server and user share a pool, so fifty checks hold two connections, not fifty. A pooled connection proves nothing
+about new ones, so: (1) a run that reuses one may first test that the server accepts a new connection up to the login; (2) each check logs
+in again after RENEW_AFTER_RUNS runs, which also follows a name or address that has moved; (3) any failure, timeout or cancellation closes
+the connection, and the check logs in again until it succeeds; (4) a connection that broke between runs (after a server restart) is not a
+failure: the same run reconnects and reports what it finds.
 """
 
 from __future__ import annotations
@@ -76,7 +75,7 @@ _SHELVES = _Shelves()
 
 
 class KeptConnection:
-    """One check's way to its server; used by one run at a time."""
+    """One check's handle on the connection pool. Only one run may use it at a time."""
 
     def __init__(self, *, knocks: bool) -> None:
         self._knocks = knocks
@@ -99,7 +98,7 @@ class KeptConnection:
             except ProbeFailed as failed:
                 if failed.failure.reason not in _BROKEN:
                     raise
-                progress.log.add("the kept connection is broken: connecting anew")
+                progress.log.add("the pooled connection is broken; reconnecting")
             else:
                 self._runs = runs + 1
                 return answer
@@ -117,7 +116,7 @@ class KeptConnection:
         kept = _SHELVES.take(target)
         if kept is None or not self._knocks:
             return kept
-        progress.enter("knocking")
+        progress.enter("testing a new connection")
         try:
             is_fit = await takes_newcomers(kept, target)
         except BaseException:

@@ -1,6 +1,6 @@
-"""What does not stop a Postgres today and may tomorrow: an archive that fails, WAL that a slot holds, transaction ids that run out.
+"""Maintenance problems that can stop PostgreSQL later: failing WAL archiving, WAL retained by slots, and transaction ID wraparound.
 
-Asked less often than the facts that a failover needs; as superuser or as a member of pg_monitor. Postgres 13 and later.
+These are read less often than the status that a failover needs. Needs PostgreSQL 13 or later, and a superuser or pg_monitor.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from pydantic import TypeAdapter
 
+from agent.toolkit.words import size_text
 from checks.postgres.client import Connection
 from checks.postgres.facts import PLACES, read_answer
 
@@ -25,7 +26,7 @@ FULL_AT = 0.9
 
 @dataclass(frozen=True, slots=True)
 class IdleSlot:
-    """A replication slot that nobody uses."""
+    """An inactive replication slot."""
 
     name: str
     held_bytes: int
@@ -34,7 +35,7 @@ class IdleSlot:
 
 @dataclass(frozen=True, slots=True)
 class StandingFacts:
-    """What changes slowly."""
+    """The status of archiving, replication slots, transaction IDs and connections."""
 
     archive_fails: bool
     archive_waits_s: float
@@ -76,15 +77,18 @@ async def read_standing_facts(connection: Connection, timeout_s: float, name: st
 def complaints(facts: StandingFacts) -> Iterator[str]:
     """What somebody should look at while all is well, each with what to do."""
     if facts.archive_fails:
-        yield "its archive_command fails: what is written stays here until it succeeds (the server's log says why)"
+        yield "archive_command is failing, so WAL accumulates on this server. See the server log for the cause"
     elif facts.archive_waits_s > ARCHIVE_LATE_S:
-        yield f"a WAL file has been waiting for the archive for {facts.archive_waits_s:.0f} s: look at archive_command"
+        yield f"a WAL file has been waiting to be archived for {facts.archive_waits_s:.0f} s. Check archive_command"
     for slot in facts.idle_slots:
         if slot.wal_status == "lost":
-            yield f"slot {slot.name} has lost the WAL that its user needs: drop it, and copy its user anew"
+            yield f"replication slot {slot.name} has lost WAL that its consumer needs. Drop the slot and reinitialise the consumer"
         elif slot.held_bytes >= HELD_BYTES:
-            yield f"slot {slot.name} is used by nobody and holds {slot.held_bytes >> 20} MiB of WAL: drop it if nobody needs it any more"
+            yield f"inactive replication slot {slot.name} retains {size_text(slot.held_bytes)} of WAL. Drop it if it is no longer needed"
     if facts.connections >= facts.places * FULL_AT:
-        yield f"{facts.connections} of {facts.places} connections are in use: raise max_connections, or have fewer clients stay"
+        yield f"{facts.connections} of {facts.places} non-reserved connections are in use. Raise max_connections or use a pooler"
     if (left := TRANSACTIONS - facts.oldest_transaction) < FEW_TRANSACTIONS:
-        yield f"after {max(0, left) // 1_000_000} million more transactions it takes no writes: VACUUM the oldest tables"
+        yield (
+            f"{max(0, left) // 1_000_000} million transaction IDs are left before wraparound protection blocks writes. VACUUM the "
+            "oldest tables"
+        )

@@ -1,1 +1,1 @@
-"""Asks a Redis or Valkey."""
+"""The check for Redis and Valkey."""

@@ -1,4 +1,4 @@
-"""What the checks of a Redis and of a Redis Sentinel share: how they log in, and one session for each run."""
+"""Shared code of the Redis and Sentinel checks: authentication options and one session per run."""
 
 from __future__ import annotations
 
@@ -17,30 +17,30 @@ from checks.tls_trust import Trust
 
 
 class AccessOptions(CheckOptions):
-    """Who asks, and whom it trusts."""
+    """Authentication and TLS options."""
 
     user: str | None = None
-    """Without it: the default user."""
+    """The ACL user. Defaults to the `default` user."""
     password: SecretStr | None = None
-    """Better: password_file."""
+    """The password. Prefer password_file."""
     password_file: Path | None = None
-    """File whose first line is the password; read at each run, so that it may change."""
+    """A file whose first line is the password. It is read on every run, so the password can be rotated."""
     ca: Path | None = None
-    """Certificates to trust instead of the system's."""
+    """The CA certificates to trust instead of the system's."""
     verify: bool = True
-    """Whether the certificate must be trusted."""
+    """Verify the server's certificate."""
     cert: Path | None = None
-    """Certificate to show, where the server asks for one."""
+    """The client certificate, if the server requires one."""
     key: Path | None = None
-    """Its private key, if it is not in the same file."""
+    """The private key of `cert`, if it is in a separate file."""
 
     @model_validator(mode="after")
     def _login_is_whole(self) -> AccessOptions:
         at_most_one("password", self.password, self.password_file)
         if self.user is not None and self.password is None and self.password_file is None:
-            raise ValueError("expected password or password_file with user")
+            raise ValueError("user requires password or password_file")
         if self.key is not None and self.cert is None:
-            raise ValueError("expected cert with key")
+            raise ValueError("key requires cert")
         return self
 
 
@@ -48,7 +48,7 @@ AccessT = TypeVar("AccessT", bound=AccessOptions)
 
 
 class AccessCheck(TargetCheck[AccessT]):
-    """One server, asked anew at each run. Subclasses say what in `_ask`."""
+    """A check that opens a new connection to one server on every run. Subclasses implement `_ask`."""
 
     def __init__(self, level: Level, options: AccessT, target: Target) -> None:
         super().__init__(level, options, target.name)

@@ -1,6 +1,7 @@
-"""One question to a Redis with a deadline: for whoever observes a member, not for a check of the catalogue.
+"""Single Redis commands with a deadline, used to observe group members rather than by configured checks.
 
-Whether it takes writes is asked by a write that changes nothing: Redis judges it as any other (replica, disk, memory, too few replicas).
+Writability is tested with a write that changes nothing. Redis rejects it like any other write: on a replica, after a disk error, when out
+of memory, or with too few replicas.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ PROBE_KEY = "quorate:probe"
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """Where and as whom; `context` for TLS."""
+    """The address and credentials of a server; `context` is for TLS."""
 
     target: Target
     login: Login
@@ -51,7 +52,7 @@ async def _in_time(server: Server, timeout_s: float) -> AsyncIterator[Progress]:
 
 
 class KeptConnection:
-    """Asks one server again and again over one connection: clients that use up `maxclients` cannot take its place."""
+    """A persistent connection to one server, so that clients that exhaust `maxclients` cannot lock the agent out."""
 
     def __init__(self, server: Callable[[], Server]) -> None:
         """`server`: asked for each new connection, for the password may be another one by then."""
@@ -95,7 +96,7 @@ async def is_writable(server: Server, timeout_s: float) -> tuple[bool | None, st
     A full memory is no reason to lead elsewhere: the others hold the same data. One whose name is gone is asked where it was last; who
     takes writes there may be a stranger, so that is None, too.
     """
-    look, sentence = Look(), f"{server.target.name} takes writes"
+    look, sentence = Look(), f"{server.target.name} accepts writes"
     try:
         await ask(server, timeout_s, "SETRANGE", PROBE_KEY, 0, "", resolver=look)
     except ProbeFailed as failed:

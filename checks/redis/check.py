@@ -1,8 +1,8 @@
-"""Whether a Redis is alive, serves in its role, and is well.
+"""Check a Redis server.
 
-liveness: takes a connection and answers PING. readiness: has loaded its data, is what `role` says, a replica's link to its master is up, a
-master has its replicas. deep: that, and lag, memory, persistence, latency, and (with `write_key`) a master that takes a write.
-Each run connects anew, because taking connections is what is asked, and a login costs Redis next to nothing.
+liveness: the server accepts a connection and answers PING. readiness: it has loaded its data and has the expected `role`, a replica's link
+is up, and a primary has enough replicas. deep: in addition, replication lag, memory, persistence, latency and (with `write_key`) a test
+write on a primary. Each run reconnects, because accepting connections is part of the test and a Redis login is very cheap.
 """
 
 from __future__ import annotations
@@ -13,11 +13,12 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field, model_validator
 
 from agent.toolkit.option_types import Duration, Size
+from agent.toolkit.words import size_text
 from checks.base import CheckOptions, Level, Result, Status
 from checks.network import ProbeFailed, Progress, Reason, as_written, host_alone
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.redis.client import DEFAULT_PORT, Refused, Session, Target, network_target, parse_url
-from checks.redis.facts import LinkFacts, RedisFacts, Role, parse_info
+from checks.redis.facts import LinkFacts, MemoryFacts, RedisFacts, Role, parse_info
 
 FULL_AT = 0.9
 """Share of maxmemory in use that counts as degraded, where keys are not thrown out to make room."""
@@ -30,41 +31,41 @@ class RedisOptions(AccessOptions):
     """Options of `type: redis`."""
 
     url: Annotated[str, as_written(parse_url)] | None = None
-    """redis://HOST:PORT/DB, rediss:// for TLS, unix:///PATH; without a login. Or host and the keys below."""
+    """redis://HOST:PORT/DB, rediss:// for TLS, or unix:///PATH, without credentials. Alternatively, set host, port, db and tls."""
     host: Annotated[str, AfterValidator(host_alone)] | None = None
     port: int = Field(default=DEFAULT_PORT, ge=1, le=65535)
     db: int = Field(default=0, ge=0)
     tls: bool = False
     role: Role = Role.ANY
-    """What it must be to be ready."""
+    """The role that the server must have to be ready."""
     min_replicas: int = Field(default=0, ge=0)
-    """A master with fewer replicas online is degraded."""
+    """Report degraded if a primary has fewer replicas online."""
     max_lag: Size = 16 << 20
-    """Bytes that a replica may be behind."""
+    """deep: report degraded if a replica's replication lag exceeds this size."""
     silent_after: Duration = 15.0
-    """How long the other end of replication may say nothing (a master speaks each 10 s, a replica each second)."""
+    """deep: the longest allowed silence on a replication link. A primary sends a ping every 10 s, and a replica every second."""
     slow_after: Duration = 0.5
-    """A PING that takes longer is degraded."""
+    """deep: report degraded if PING takes longer than this."""
     write_key: str | None = Field(default=None, min_length=1)
-    """A key of its own that a master must let be written, with a short life; nothing is written without it."""
+    """deep: a dedicated key for a test write on a primary, with a short TTL. Without it, nothing is written."""
 
     @model_validator(mode="after")
     def _fits_together(self) -> RedisOptions:
         if (self.url is None) == (self.host is None):
             raise ValueError("expected either url or host")
         if self.url is not None and {"port", "db", "tls"} & self.model_fields_set and not self.url.startswith("unix:"):
-            raise ValueError("expected port, db and tls within url, or host in its place")
+            raise ValueError("port, db and tls cannot be combined with url; put them in the URL, or use host instead")
         return self
 
 
 class RedisCheck(AccessCheck[RedisOptions]):
-    """One server, asked at one level."""
+    """Probes one Redis server."""
 
     kind: ClassVar[str] = "redis"
     options_model: ClassVar[type[CheckOptions]] = RedisOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "redis"
-    asks: ClassVar[str] = "a Redis or Valkey, and its replication"
+    asks: ClassVar[str] = "a Redis or Valkey server: availability, role, replication, memory and persistence"
     example: ClassVar[str] = """\
 cache:
   type: redis                        # needs the Python package redis: pip install 'quorate[redis]'
@@ -74,19 +75,19 @@ cache:
   port: 6379
   db: 0
   tls: false
-  #user: quorate                     # without it: the default user
-  #password: secret                  # better: password_file
+  #user: quorate                     # default: the user named default
+  #password: secret                  # prefer password_file
   #password_file: /etc/quorate/redis.password
   #ca: /etc/quorate/tls/ca.pem       # as for http
   verify: true
-  #cert: /etc/quorate/tls/client.pem # certificate to show, where the server asks for one
-  #key: /etc/quorate/tls/client.key  # its private key, if it is not in the same file
+  #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
+  #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
   role: any                          # readiness: master, replica or any
-  min_replicas: 0                    # readiness: a master with fewer replicas online is degraded
-  max_lag: 16MiB                     # deep: a replica further behind is degraded
-  silent_after: 15s                  # deep: how long the other end of replication may say nothing
-  slow_after: 500ms                  # deep: a PING that takes longer is degraded
-  #write_key: quorate:check          # deep: a key of its own that a master must let be written; nothing is written without it
+  min_replicas: 0                    # readiness: degraded if a primary has fewer replicas online
+  max_lag: 16MiB                     # deep: degraded if a replica's replication lag is larger
+  silent_after: 15s                  # deep: degraded if a replication link is silent for longer
+  slow_after: 500ms                  # deep: degraded if PING takes longer
+  #write_key: quorate:check          # deep: a dedicated key for a test write on a primary; without it, nothing is written
 """
 
     def __init__(self, level: Level, options: RedisOptions) -> None:
@@ -107,22 +108,22 @@ cache:
         name, role = self._target.name, self.options.role
         if facts.is_loading:
             left = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
-            return Result(Status.UNHEALTHY, f"{name} is loading its data and serves nothing yet{left}", facts=facts)
+            return Result(Status.UNHEALTHY, f"{name} is loading its dataset and cannot serve requests yet{left}", facts=facts)
         if role not in {Role.ANY, facts.role}:
-            return Result(Status.UNHEALTHY, f"{name} is a {facts.role}, but should be a {role}", facts=facts)
+            return Result(Status.UNHEALTHY, f"{name} is a {_role_text(facts.role)} (expected role: {role})", facts=facts)
         if facts.link is not None and not facts.link.is_up:
             return Result(Status.UNHEALTHY, f"{name} is a replica, but {_link_down(facts.link)}", facts=facts)
         online = sum(replica.is_online for replica in facts.replicas)
         if facts.role is Role.MASTER and online < self.options.min_replicas:
-            words = f"{name} is a master with {online} replica(s) online, fewer than {self.options.min_replicas}"
+            words = f"{name} is a primary with {online} replica(s) online (min_replicas: {self.options.min_replicas})"
             return Result(Status.DEGRADED, words, facts=facts)
-        return Result(Status.HEALTHY, f"{name} is a {facts.role}", facts=facts)
+        return Result(Status.HEALTHY, f"{name} is a {_role_text(facts.role)}", facts=facts)
 
     async def _well(self, session: Session, facts: RedisFacts, ready: Result, progress: Progress) -> Result:
         latency_s, complaint = await _ping(session, progress)
         complaints = (*filter(None, (complaint,)), *self._complaints(facts, latency_s))
         if self.options.write_key is not None and facts.role is Role.MASTER:
-            progress.enter("writing a key of its own")
+            progress.enter("writing write_key")
             await session.ask("SET", self.options.write_key, "quorate", "EX", WRITTEN_KEY_TTL_S)
         status = Status.DEGRADED if complaints or ready.status is Status.DEGRADED else Status.HEALTHY
         return Result(status, "; ".join((ready.sentence, *(complaints or (_praise(facts),)))), facts=facts)
@@ -131,26 +132,32 @@ cache:
         yield from self._lag_complaints(facts)
         memory = facts.memory
         if memory.limit_bytes and not memory.evicts and memory.used_bytes > memory.limit_bytes * FULL_AT:
-            yield f"{memory.used_bytes} of {memory.limit_bytes} bytes of memory are in use, and {memory.policy} makes no room"
+            yield _memory_complaint(memory)
         for way in facts.failed_saves:
             yield f"{way} could not be written to disk"
         if latency_s > self.options.slow_after:
-            yield f"PING took {latency_s * 1000:.0f} ms, longer than {self.options.slow_after * 1000:g} ms"
+            yield f"PING took {latency_s * 1000:.0f} ms (slow_after: {self.options.slow_after * 1000:g} ms)"
 
     def _lag_complaints(self, facts: RedisFacts) -> Iterator[str]:
         options = self.options
         for replica in facts.replicas:
             if not replica.is_online:
-                yield f"replica {replica.address} does not replicate yet (state {replica.state})"
+                yield f"replica {replica.address} is not online yet (state {replica.state})"
             elif replica.silent_s > options.silent_after:
-                yield f"replica {replica.address} has acknowledged nothing for {replica.silent_s:g} s"
+                yield (
+                    f"replica {replica.address} has sent no acknowledgement for {replica.silent_s:g} s (silent_after: "
+                    f"{options.silent_after:g} s)"
+                )
             elif replica.lag_bytes > options.max_lag:
-                yield f"replica {replica.address} is {replica.lag_bytes} bytes behind, more than {options.max_lag}"
+                yield (
+                    f"replication lag of replica {replica.address} is {size_text(replica.lag_bytes)} (max_lag: "
+                    f"{size_text(options.max_lag)})"
+                )
         if facts.link is not None:
             if facts.link.silent_s is not None and facts.link.silent_s > options.silent_after:
-                yield f"its master has said nothing for {facts.link.silent_s:g} s"
+                yield f"no data from the primary for {facts.link.silent_s:g} s (silent_after: {options.silent_after:g} s)"
             if facts.link.unapplied_bytes > options.max_lag:
-                yield f"it has not applied the last {facts.link.unapplied_bytes} bytes that it read, more than {options.max_lag}"
+                yield f"{size_text(facts.link.unapplied_bytes)} of received data is not applied yet (max_lag: {size_text(options.max_lag)})"
 
 
 def _target_of(options: RedisOptions) -> Target:
@@ -161,11 +168,11 @@ def _target_of(options: RedisOptions) -> Target:
 
 async def _ping(session: Session, progress: Progress) -> tuple[float, str]:
     """How long the answer took, and what a server that is alive all the same said in its place; empty: PONG."""
-    progress.enter("asking PING")
+    progress.enter("sending PING")
     began_s, complaint = progress.elapsed_s, ""
     try:
         if await session.ask("PING") != "PONG":
-            raise ProbeFailed(Reason.GARBAGE, f"{session.name} does not answer as Redis: it takes PING for something else")
+            raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Redis response to PING")
     except Refused as refused:
         if refused.code not in _ALIVE_ALL_THE_SAME:
             raise
@@ -175,24 +182,33 @@ async def _ping(session: Session, progress: Progress) -> tuple[float, str]:
 
 async def _alive(session: Session, progress: Progress) -> Result:
     _, complaint = await _ping(session, progress)
-    return Result(Status.DEGRADED, complaint) if complaint else Result(Status.HEALTHY, f"{session.name} answers")
+    return Result(Status.DEGRADED, complaint) if complaint else Result(Status.HEALTHY, f"{session.name} is responding")
 
 
 async def _facts(session: Session, progress: Progress) -> RedisFacts:
-    progress.enter("reading the facts")
+    progress.enter("reading INFO")
     said = await session.ask("INFO")
     try:
         return parse_info(said)
     except (ValueError, KeyError):
-        raise ProbeFailed(Reason.GARBAGE, f"{session.name} does not answer as Redis: its INFO makes no sense") from None
+        raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Redis response to INFO") from None
+
+
+def _role_text(role: Role) -> str:
+    return "primary" if role is Role.MASTER else role.value
+
+
+def _memory_complaint(memory: MemoryFacts) -> str:
+    problem = "out of memory" if memory.used_bytes >= memory.limit_bytes else "memory is almost full"
+    return f"{problem}: {size_text(memory.used_bytes)} used, maxmemory {size_text(memory.limit_bytes)}, policy {memory.policy}"
 
 
 def _link_down(link: LinkFacts) -> str:
-    upstream = f"its master {link.host}:{link.port}"
+    upstream = f"its primary {link.host}:{link.port}"
     if link.is_syncing:
-        return f"it is still taking a whole copy of {upstream}"
+        return f"a full synchronisation from {upstream} is still in progress"
     since = "" if link.down_s is None else f" for {link.down_s:g} s"
-    return f"its link to {upstream} has been down{since}" if since else f"it has never reached {upstream}"
+    return f"its link to {upstream} has been down{since}" if since else f"it has never connected to {upstream}"
 
 
 def _praise(facts: RedisFacts) -> str:

@@ -1,7 +1,7 @@
-"""A Redis asked with care: connected by ourselves (names, TLS and deadlines as in every check), spoken to by redis-py, failures by name.
+"""The Redis client of the checks. quorate opens the connection (with the usual name resolution, TLS and deadlines) and classifies failures.
 
-redis-py's own ways to connect resolve names in the loop's thread pool and retry by their own rules; here it only logs in and speaks the
-protocol over a connection that is handed to it. No password ever gets into a sentence.
+redis-py would resolve names in the loop's thread pool and retry by its own rules, so it is used only to authenticate and to speak the
+protocol over a connection that is handed to it. Messages never contain a password.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ from checks.tls_trust import explain_certificate, explain_handshake
 DEFAULT_PORT = 6379
 SCHEMES = {"redis": False, "valkey": False, "rediss": True, "valkeys": True}
 """Of addresses, and whether they mean TLS."""
-_WRONG_URL = "expected an address such as redis://127.0.0.1:6379/0, rediss://redis.example.test or unix:///run/redis/redis.sock"
+_WRONG_URL = "expected a URL such as redis://127.0.0.1:6379/0, rediss://redis.example.test or unix:///run/redis/redis.sock"
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Where one server is asked. `name` is what sentences call it."""
+    """The address of one server. `name` identifies it in messages."""
 
     name: str
     host: str
@@ -58,7 +58,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """As whom. Without a password nobody logs in."""
+    """The credentials. Without a password, AUTH is not sent."""
 
     user: str | None = None
     password: SecretStr | None = None
@@ -72,9 +72,11 @@ def parse_url(url: str) -> Target:
     except ValueError:
         raise ValueError(_WRONG_URL) from None
     if parts.username or parts.password:
-        raise ValueError("expected an address without a login: use user and password_file")
+        raise ValueError("expected a URL without credentials; use user and password_file")
     if parts.query or parts.fragment:
-        raise ValueError("expected an address such as redis://127.0.0.1:6379/0, without `?`: verify, ca, cert and key are keys of the file")
+        raise ValueError(
+            "expected a URL such as redis://127.0.0.1:6379/0, without a query; set verify, ca, cert and key as separate options"
+        )
     if parts.scheme == "unix" and not parts.netloc and parts.path.startswith("/"):
         return Target(f"Redis at {parts.path}", "", socket=parts.path)
     number = parts.path.strip("/") or "0"
@@ -89,7 +91,7 @@ def network_target(host: str, port: int, *, tls: bool, db: int) -> Target:
 
 
 class Refused(ProbeFailed):
-    """The server answered a command with an error. `code`: its first word, such as MISCONF; ERR when it has none. `words`: all it said."""
+    """The server replied with an error. `code` is its first word, such as MISCONF, or ERR if it has none; `words` is the full text."""
 
     def __init__(self, failure: Failure, code: str, words: str = "") -> None:
         super().__init__(failure.reason, failure.sentence)
@@ -162,7 +164,7 @@ async def connected(
     progress.awaits = "Redis" if context is None else ""
     answers = bounded(reader)
     link = _Link(reader, writer, target, login, progress)
-    hint = " (does it ask for a certificate?)" if context is not None else ""
+    hint = " (it may require a client certificate)" if context is not None else ""
     try:
         progress.enter("logging in" if login.password is not None else "selecting the database" if target.db else "connected")
         try:
@@ -179,14 +181,14 @@ async def _open(target: Target, context: ssl.SSLContext | None, progress: Progre
     if target.socket is not None:
         progress.enter(f"connecting to {target.socket}")
         return await asyncio.open_unix_connection(target.socket)
-    progress.enter("looking the name up", ours=Reason.UNRESOLVED)
+    progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
     addresses = await resolver.resolve(target.host)
     for address in addresses[:-1]:
         # A name with several addresses (localhost): the next one is worth a try only when nobody listens at this one.
         try:
             return await _open_at(address, target, context, progress)
         except OSError as error:
-            progress.log.add(f"{address}: {clean(error.strerror or 'no answer')}")
+            progress.log.add(f"{address}: {clean(error.strerror or 'no response')}")
     return await _open_at(addresses[-1], target, context, progress)
 
 
@@ -241,23 +243,27 @@ class _Link(AbstractConnection):
 
 _NONSENSE = (ValueError, TypeError, AttributeError, RecursionError, EOFError, asyncio.LimitOverrunError)
 """What the protocol's parser raises on bytes that are none of it."""
-_GARBAGE = "does not answer as Redis"
+_GARBAGE = "did not send a valid Redis response"
 _TEXTS: tuple[tuple[str, Reason, str], ...] = (
-    (r"^LOADING", Reason.STARTING, "is loading its data and serves nothing yet"),
-    (r"^NOAUTH|authentication required", Reason.LOGIN, "demands a password"),
-    (r"^WRONGPASS|invalid password|invalid username", Reason.LOGIN, "refuses the login: wrong user or password"),
-    (r"without any password|no password is set", Reason.LOGIN, "refuses the login: it has no password, but one is configured here"),
-    (r"^NOPERM", Reason.LOGIN, "does not let this user ask: {words}"),
-    (r"^DENIED|protected mode", Reason.LOGIN, "refuses the login: it is in protected mode and serves its own host only"),
-    (r"max number of clients", Reason.FULL, "has no connection left"),
-    (r"^READONLY", Reason.READ_ONLY, "takes no writes: it is a replica"),
-    (r"^MASTERDOWN", Reason.FAILED, "serves nothing: its link to the master is down"),
-    (r"^MISCONF", Reason.FAILED, "refuses writes: it cannot save its data to disk"),
-    (r"^NOREPLICAS", Reason.FAILED, "refuses writes: too few replicas acknowledge them"),
-    (r"^OOM", Reason.FAILED, "refuses writes: its memory is full"),
-    (r"^BUSY\b", Reason.FAILED, "is busy with a script that does not end"),
-    (r"^(MOVED|ASK|CROSSSLOT)\b", Reason.LOCAL, "keeps this key on another member of its cluster"),
-    (r"DB index", Reason.NO_DATABASE, "has no database of this number"),
+    (r"^LOADING", Reason.STARTING, "is loading its dataset and cannot serve requests yet"),
+    (r"^NOAUTH|authentication required", Reason.LOGIN, "requires a password"),
+    (r"^WRONGPASS|invalid password|invalid username", Reason.LOGIN, "rejected the login: wrong user or password"),
+    (
+        r"without any password|no password is set",
+        Reason.LOGIN,
+        "rejected the login: the server has no password, but one is configured in quorate",
+    ),
+    (r"^NOPERM", Reason.LOGIN, "denied the command to this user: {words}"),
+    (r"^DENIED|protected mode", Reason.LOGIN, "rejected the login: it is in protected mode and accepts only local connections"),
+    (r"max number of clients", Reason.FULL, "has no free connection slots"),
+    (r"^READONLY", Reason.READ_ONLY, "is a replica and does not accept writes"),
+    (r"^MASTERDOWN", Reason.FAILED, "cannot serve requests: its link to the primary is down"),
+    (r"^MISCONF", Reason.FAILED, "rejects writes: it cannot save its data to disk"),
+    (r"^NOREPLICAS", Reason.FAILED, "rejects writes: too few replicas are online (min-replicas-to-write)"),
+    (r"^OOM", Reason.FAILED, "rejects writes: it is out of memory (maxmemory)"),
+    (r"^BUSY\b", Reason.FAILED, "is busy with a long-running script"),
+    (r"^(MOVED|ASK|CROSSSLOT)\b", Reason.LOCAL, "stores this key on another node of its Redis Cluster"),
+    (r"DB index", Reason.NO_DATABASE, "has no database with this number"),
 )
 """The server's own words, first match wins. `{words}`: what was said."""
 _CODES: dict[type[RedisError], str] = {
@@ -283,7 +289,7 @@ def explain(error: Exception, name: str, hint: str = "") -> ProbeFailed:
             return Refused(Failure(reason, f"{name} {sentence.format(words=clean(str(error)))}"), said.partition(" ")[0], str(error))
     if isinstance(error, RedisConnectionError):
         return _explain_break(error, name, hint).error
-    return Refused(Failure(Reason.FAILED, f"{name} answered with an error: {said}"), said.partition(" ")[0], str(error))
+    return Refused(Failure(Reason.FAILED, f"{name} returned an error: {said}"), said.partition(" ")[0], str(error))
 
 
 def _code_of(error: RedisError) -> str | None:
@@ -299,7 +305,7 @@ def _explain_break(error: RedisConnectionError, name: str, hint: str) -> Failure
     if isinstance(cause, OSError) and cause.errno is not None:
         failure = explain_os_error(cause, name)
         return replace(failure, sentence=failure.sentence + hint) if failure.reason is Reason.CLOSED else failure
-    return Failure(Reason.CLOSED, f"{name} closed the connection in the middle{hint}")
+    return Failure(Reason.CLOSED, f"{name} closed the connection unexpectedly{hint}")
 
 
 MOST_BYTES = 8 << 20
@@ -307,13 +313,13 @@ MOST_BYTES = 8 << 20
 
 
 class AnswerTooLong(ValueError):
-    """More came than a sane server says. Its text is the end of a sentence on the server."""
+    """A reply exceeded the size limit. The text completes a message that begins with the server's name."""
 
 
 class BoundedReader(asyncio.StreamReader):
-    """Fails at its limit, whoever reads: a parser that waits for as much as was announced, too. `begin` before each question.
+    """A stream reader that fails at a size limit, even while a parser waits for an announced length. Call `begin` before each command.
 
-    What comes from a Redis cannot fill our memory: a server may announce an answer of a gigabyte, and send it.
+    This keeps a server from exhausting the agent's memory by announcing and sending a reply of a gigabyte.
     """
 
     _left = MOST_BYTES
@@ -334,7 +340,7 @@ class BoundedReader(asyncio.StreamReader):
         if self._left >= 0:
             super().feed_data(data)
         elif self.exception() is None:
-            self.set_exception(AnswerTooLong(f"answers with more than {MOST_BYTES >> 20} MiB: that was not read"))
+            self.set_exception(AnswerTooLong(f"sent a reply larger than the limit of {MOST_BYTES >> 20} MiB"))
 
 
 def bounded(reader: asyncio.StreamReader) -> BoundedReader:

@@ -1,7 +1,7 @@
-"""What a Redis says of itself, typed: one answer to INFO, so that the facts belong to one moment. Redis 5 and later, Valkey. Pure.
+"""The typed status of a Redis server, from one INFO reply so that it is consistent. Supports Redis 5 and later, and Valkey. Pure.
 
-Offsets are bytes of the replication stream, comparable only under one replication id. Lag is known by the master alone, from what its
-replicas acknowledge once a second; a replica knows only when its master spoke last, and what it has read but not yet applied.
+Offsets are bytes of the replication stream and are comparable only under one replication ID. Only the primary knows the lag, from the
+acknowledgements that replicas send every second. A replica knows only when it last received data and how much it has not yet applied.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _ROLES = {"master": "master", "slave": "replica"}
 
 
 class Role(StrEnum):
-    """What the server should be, and is."""
+    """The expected or actual role of a server."""
 
     ANY = "any"
     MASTER = "master"
@@ -27,7 +27,7 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LinkFacts:
-    """A replica's link to its master."""
+    """A replica's link to its primary."""
 
     host: str
     port: int
@@ -44,7 +44,7 @@ class LinkFacts:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaFacts:
-    """A replica as its master sees it."""
+    """A replica as its primary sees it."""
 
     address: str
     state: str
@@ -60,7 +60,7 @@ class ReplicaFacts:
 
 @dataclass(frozen=True, slots=True)
 class MemoryFacts:
-    """How full it is. `limit_bytes` 0: no limit."""
+    """Memory usage. A `limit_bytes` of 0 means no limit."""
 
     used_bytes: int
     limit_bytes: int
@@ -74,7 +74,7 @@ class MemoryFacts:
 
 @dataclass(frozen=True, slots=True)
 class RedisFacts(Facts):
-    """One moment of one server."""
+    """A snapshot of one server's status."""
 
     version: str
     role: Role
@@ -147,9 +147,9 @@ def _replica(text: str, offset_bytes: int) -> ReplicaFacts:
 
 def _failed_saves(info: Mapping[str, str]) -> list[str]:
     ways = {
-        "rdb_last_bgsave_status": "its snapshot",
-        "aof_last_write_status": "its append-only file",
-        "aof_last_bgrewrite_status": "the rewrite of its append-only file",
+        "rdb_last_bgsave_status": "the RDB snapshot",
+        "aof_last_write_status": "the append-only file",
+        "aof_last_bgrewrite_status": "the rewritten append-only file",
     }
     return [way for key, way in ways.items() if info.get(key, "ok") != "ok"]
 

@@ -1,1 +1,1 @@
-"""Asks a Redis Sentinel."""
+"""The Redis Sentinel check."""

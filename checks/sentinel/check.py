@@ -1,8 +1,8 @@
-"""Whether one Redis Sentinel is alive, watches its master, and could fail it over.
+"""Check one Redis Sentinel.
 
-liveness: takes a connection and answers PING. readiness: knows the master, calls it up, and is not in TILT. deep: that, and whether enough
-Sentinels are there to agree on a failover, an odd number of them, with a replica that could take over. Whether several Sentinels name the
-same master is not for a check of one to tell: a group of engine `sentinel` does.
+liveness: the Sentinel accepts a connection and answers PING. readiness: it monitors the master, considers it up, and is not in TILT mode.
+deep: in addition, there are enough Sentinels to authorise a failover, their number is odd, and a replica is eligible for promotion. Whether
+several Sentinels agree on the master is tested by a group with engine `sentinel`, not by this check.
 """
 
 from __future__ import annotations
@@ -30,28 +30,28 @@ class SentinelOptions(AccessOptions):
 
 
 class SentinelCheck(AccessCheck[SentinelOptions]):
-    """One Sentinel, asked at one level about one master."""
+    """Probes one Sentinel about one master."""
 
     kind: ClassVar[str] = "sentinel"
     options_model: ClassVar[type[CheckOptions]] = SentinelOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "redis"
-    asks: ClassVar[str] = "one Sentinel about its master"
+    asks: ClassVar[str] = "a Redis Sentinel: the state of its master, and whether a failover is possible"
     example: ClassVar[str] = """\
 cache-sentinel:
   type: sentinel                     # needs the Python package redis, too
   level: deep
-  host: 127.0.0.1                    # one Sentinel; a check for each
+  host: 127.0.0.1                    # define one check for each Sentinel
   port: 26379
-  master: mymaster                   # its name in sentinel.conf
+  master: mymaster                   # the master's name in sentinel.conf
   tls: false
-  #user: quorate                     # without it: the default user
-  #password: secret                  # better: password_file
+  #user: quorate                     # default: the user named default
+  #password: secret                  # prefer password_file
   #password_file: /etc/quorate/sentinel.password
   #ca: /etc/quorate/tls/ca.pem       # as for http
   verify: true
-  #cert: /etc/quorate/tls/client.pem # certificate to show, where the server asks for one
-  #key: /etc/quorate/tls/client.key  # its private key, if it is not in the same file
+  #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
+  #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
 """
 
     def __init__(self, level: Level, options: SentinelOptions) -> None:
@@ -60,31 +60,33 @@ cache-sentinel:
     async def _ask(self, progress: Progress) -> Result:
         async with self._session(progress) as session:
             if self.level is Level.LIVENESS:
-                progress.enter("asking PING")
+                progress.enter("sending PING")
                 if await session.ask("PING") != "PONG":
-                    raise ProbeFailed(Reason.GARBAGE, f"{session.name} does not answer as Sentinel")
-                return Result(Status.HEALTHY, f"{session.name} answers")
-            progress.enter(f"asking about {self.options.master}")
+                    raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Sentinel response")
+                return Result(Status.HEALTHY, f"{session.name} is responding")
+            progress.enter(f"querying master {self.options.master}")
             facts = await read_facts(session, self.options.master)
         return self._judge(facts)
 
     def _judge(self, facts: SentinelFacts) -> Result:
         name, master = self._target.name, self.options.master
         if facts.is_down:
-            return Result(Status.UNHEALTHY, f"{name}: enough Sentinels agree that {master} at {facts.master} is down", facts=facts)
+            return Result(
+                Status.UNHEALTHY, f"{name} reports that a quorum of Sentinels considers {master} at {facts.master} down", facts=facts
+            )
         if facts.is_tilted:
-            words = f"{name} is in TILT: it saw time jump, and takes no part in failovers for 30 s"
+            words = f"{name} is in TILT mode after a clock jump and takes no part in failovers for 30 s"
             return Result(Status.DEGRADED, words, facts=facts)
         complaints = list(complaints_of(facts)) if self.level is Level.DEEP else []
         status = Status.DEGRADED if complaints else Status.HEALTHY
-        return Result(status, "; ".join((f"{name} names {facts.master} as {master}", *complaints)), facts=facts)
+        return Result(status, "; ".join((f"{name} reports {facts.master} as the master of {master}", *complaints)), facts=facts)
 
 
 def complaints_of(facts: SentinelFacts) -> Iterator[str]:
     """What would keep a failover from being agreed upon or done."""
     if facts.refusal:
-        yield f"no failover could be agreed upon: {facts.refusal}"
+        yield f"a failover cannot be authorised: {facts.refusal}"
     if facts.sentinels % 2 == 0:
-        yield f"there are {facts.sentinels} Sentinels: an even number survives no more losses than one fewer"
+        yield f"there are {facts.sentinels} Sentinels, and an even number tolerates no more failures than one fewer"
     if not any(each.priority and not each.is_stale and not each.is_down for each in facts.instances[1:]):
-        yield "no replica could take over"
+        yield "no replica is eligible for promotion"

@@ -1,6 +1,6 @@
-"""A Sentinel asked with care: connected to like any Redis, all its questions about one master sent at once.
+"""The Sentinel client. It connects as to any Redis and pipelines all queries about one master.
 
-What its user must be allowed to do: config/catalog/sentinel.yaml.
+config/catalog/sentinel.yaml lists the permissions that its user needs.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ async def read_facts(session: Session, master: str) -> SentinelFacts:
     try:
         return facts_of(address, said, replicas, info, refusal)
     except (ValueError, KeyError):
-        raise ProbeFailed(Reason.GARBAGE, f"{session.name} does not answer as Sentinel") from None
+        raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Sentinel response") from None
 
 
 def _explained(refused: Refused, session: Session, master: str) -> ProbeFailed:
     if UNKNOWN_MASTER in refused.words.lower():
-        return ProbeFailed(Reason.FAILED, f"{session.name} monitors no master {clean(master)}")
+        return ProbeFailed(Reason.FAILED, f"{session.name} does not monitor a master named {clean(master)}")
     if "unknown command" in refused.words.lower():
-        return ProbeFailed(Reason.GARBAGE, f"{session.name} is no Sentinel")
+        return ProbeFailed(Reason.GARBAGE, f"{session.name} is not a Sentinel")
     return refused

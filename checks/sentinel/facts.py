@@ -1,7 +1,7 @@
-"""What one Sentinel says of one master, typed. Redis 5 and later. Pure.
+"""One Sentinel's typed view of one master. Supports Redis 5 and later. Pure.
 
-Its answers are flat lists of names and values. Who is master is what `get-master-addr-by-name` says and not the `ip` of `sentinel master`:
-while a failover ends, the first names the new one already, as soon as that has taken its role.
+Replies are flat lists of names and values. The master's address comes from `get-master-addr-by-name`, not from the `ip` of `sentinel
+master`: towards the end of a failover, only the former reports the new master as soon as it has been promoted.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class InstanceFacts:
 
 @dataclass(frozen=True, slots=True)
 class SentinelFacts(Facts):
-    """One moment of one Sentinel."""
+    """A snapshot of one Sentinel's view."""
 
     master: str
     """The address that it sends clients to."""

@@ -1,1 +1,1 @@
-"""Asks a Traefik."""
+"""The Traefik check."""

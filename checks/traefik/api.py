@@ -1,4 +1,4 @@
-"""What a Traefik's API says: read page by page, and what of it is not well, in words."""
+"""Read Traefik's paginated API and describe the problems that it reports."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def listed(session: HttpSession, path: str, adapter: TypeAdapter[tuple[T, 
         if not following.isdigit() or int(following) <= page:
             return tuple(entries)
         page = int(following)
-    raise ProbeFailed(Reason.LOCAL, f"{session.name} has more than {len(entries)} entries below {path}: that is too many to read")
+    raise ProbeFailed(Reason.LOCAL, f"{session.name} has more than {len(entries)} entries under {path}, which is too many to read")
 
 
 def parse(adapter: TypeAdapter[T], answer: Answer, name: str) -> T:
@@ -38,22 +38,25 @@ def parse(adapter: TypeAdapter[T], answer: Answer, name: str) -> T:
     if answer.code in {401, 403}:
         raise refused(answer, name)
     if answer.code == 404:
-        raise ProbeFailed(Reason.LOCAL, f"{name} has no API here (yet): switch it on (`api: {{}}`), or ask its entry point")
+        raise ProbeFailed(
+            Reason.LOCAL,
+            f"{name} does not serve its API at this URL, or is still starting. Enable it (`api: {{}}`) or use the URL of its entry point",
+        )
     if answer.code != 200:
-        raise ProbeFailed(Reason.FAILED, f"{name} answered {answer.code} to a question to its API")
+        raise ProbeFailed(Reason.FAILED, f"the API of {name} returned HTTP {answer.code}")
     return parse_json(adapter, answer, name)
 
 
 def refused(answer: Answer, name: str) -> ProbeFailed:
     """To be raised for 401 and 403."""
     words = "wrong or missing password" if answer.code == 401 else "forbidden"
-    return ProbeFailed(Reason.LOGIN, f"{name} refuses the login: {words}")
+    return ProbeFailed(Reason.LOGIN, f"{name} rejected the login: {words}")
 
 
 def of_named(kind: str, name: str, entries: Sequence[Router | Service]) -> Iterator[Finding]:
     """Routers or services that must be there and be enabled."""
     if not entries:
-        yield Status.UNHEALTHY, f"there is no {kind} {name}"
+        yield Status.UNHEALTHY, f"{kind} {name} does not exist"
     for entry in entries:
         words = clean("; ".join(entry.error))
         if entry.status is State.DISABLED:

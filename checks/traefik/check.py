@@ -1,9 +1,8 @@
-"""Whether a Traefik is alive, serves what it should, and is well.
+"""Check a Traefik instance.
 
-liveness: GET /ping, which says that the process is alive and nothing more; one that drains is alive. readiness: it does not drain, the API
-shows the entry points, routers and services that must be there, each of these services has servers to send to, and `requests` are answered
-by the services behind it. deep: that for every service, no errors or warnings at all, certificates that last, and a configuration that
-was taken.
+liveness: GET /ping, which shows only that the process is alive; a draining instance is alive. readiness: Traefik is not draining, the API
+lists the required entry points, routers and services, each of these services has a server that is up, and backends answer `requests`. deep:
+the same for every service, no errors or warnings, no certificate about to expire, and the current configuration is loaded.
 """
 
 from __future__ import annotations
@@ -48,41 +47,41 @@ class TraefikOptions(CheckOptions):
     """Options of `type: traefik`."""
 
     url: BaseUrl
-    """The entry point with /ping and the API, such as http://127.0.0.1:8080."""
+    """The URL of the entry point that serves /ping and the API, such as http://127.0.0.1:8080."""
     user: str | None = None
-    """For basic authentication, with password or password_file."""
+    """The user for basic authentication, with password or password_file."""
     password: SecretStr | None = None
-    """Better: password_file."""
+    """The password. Prefer password_file."""
     password_file: Path | None = None
-    """File whose first line is the password; read at each run, so that it may change."""
+    """A file whose first line is the password. It is read on every run, so the password can be rotated."""
     entry_points: tuple[str, ...] = ()
-    """Entry points that must be there."""
+    """The entry points that must exist."""
     routers: tuple[str, ...] = ()
-    """Routers that must be there and be enabled: NAME@PROVIDER, or NAME of any provider."""
+    """The routers that must exist and be enabled: NAME@PROVIDER, or NAME for any provider."""
     services: tuple[str, ...] = ()
-    """Services that must be there and have servers that are up; named as routers are."""
+    """The services that must exist and have a server that is up, named like routers."""
     terminating_status: int = Field(default=503, ge=201, le=599)
-    """Traefik's ping.terminatingStatusCode, by which it says that it drains."""
+    """Traefik's ping.terminatingStatusCode, which it returns while draining."""
     entry_host: Annotated[str, AfterValidator(host_alone)] | None = None
-    """Where this Traefik's entry points listen, whatever names resolve to; without it the host of `url`."""
+    """The host on which the entry points listen, regardless of DNS. Defaults to the host in `url`."""
     requests: tuple[RequestOptions, ...] = ()
-    """readiness: what clients ask, to be answered by the service behind a router."""
+    """readiness: client requests that must be answered by the backend of a router."""
     certificates: Annotated[tuple[str, ...], AfterValidator(_server_names)] = ()
-    """deep: names, with :PORT if it is not 443, whose certificate is looked at; those of `requests` over https are, too."""
+    """deep: the names (NAME:PORT if the port is not 443) whose certificates are checked, in addition to those of HTTPS `requests`."""
     degraded_before_expiry: Duration = 336 * 3600.0
-    """How long before its end a certificate is degraded."""
+    """Report degraded this long before a certificate expires."""
     unhealthy_before_expiry: Duration = 72 * 3600.0
-    """The same for unhealthy."""
+    """Report unhealthy this long before a certificate expires."""
     metrics_url: HttpUrl | None = None
-    """deep: its Prometheus metrics, such as http://127.0.0.1:8080/metrics: they tell of every certificate that it has loaded."""
+    """deep: the URL of the Prometheus metrics, such as http://127.0.0.1:8080/metrics. They list every loaded certificate."""
     config_files: tuple[Path, ...] = ()
-    """deep: files and folders of its file provider, on this host; by the metrics, Traefik must have loaded something since they changed."""
+    """deep: the local files and directories of the file provider. The metrics must show a reload after their last change."""
     reload_within: Duration = 10.0
-    """How long it may take for that."""
+    """How long Traefik may take to reload after such a change."""
     ca: Path | None = None
-    """Certificates to trust instead of the system's."""
+    """The CA certificates to trust instead of the system's."""
     verify: bool = True
-    """Whether the certificate must be trusted."""
+    """Verify the server's certificate."""
 
     @model_validator(mode="after")
     def _fits_together(self) -> TraefikOptions:
@@ -92,9 +91,9 @@ class TraefikOptions(CheckOptions):
         if self.unhealthy_before_expiry > self.degraded_before_expiry:
             raise ValueError("expected unhealthy_before_expiry to be at most degraded_before_expiry")
         if self.certificates and not self.verify:
-            raise ValueError("expected verify: true with certificates; `ca` names whom to trust")
+            raise ValueError("certificates requires verify: true; use `ca` to trust a private CA")
         if self.config_files and self.metrics_url is None:
-            raise ValueError("expected metrics_url with config_files: only the metrics tell of the last reload")
+            raise ValueError("config_files requires metrics_url, because only the metrics report the last reload")
         return self
 
     @property
@@ -106,37 +105,37 @@ class TraefikOptions(CheckOptions):
 
 
 class TraefikCheck(TargetCheck[TraefikOptions]):
-    """One Traefik, asked at one level."""
+    """Probes one Traefik instance."""
 
     kind: ClassVar[str] = "traefik"
     options_model: ClassVar[type[CheckOptions]] = TraefikOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "traefik"
-    asks: ClassVar[str] = "routers, services, certificates, and what clients get"
+    asks: ClassVar[str] = "a Traefik instance: routers, services, certificates and client requests"
     example: ClassVar[str] = """\
 edge:
   type: traefik
   level: deep
   url: http://127.0.0.1:8080         # the entry point with /ping (liveness) and the API (readiness, deep)
   #user: quorate                     # basic authentication
-  #password: secret                  # better: password_file
+  #password: secret                  # prefer password_file
   #password_file: /etc/quorate/traefik.password
-  entry_points: [web]                # readiness: entry points that must be there
-  routers: [web@file]                # readiness: routers that must be there and be enabled; without @PROVIDER: of any
-  services: [web@file]               # readiness: services that must be there and have servers that are up; deep looks at all
-  terminating_status: 503            # its ping.terminatingStatusCode: one that drains is alive (degraded), but not ready (unhealthy)
-  #entry_host: 192.0.2.13            # where its entry points listen, whatever names resolve to; without it the host of url
-  requests:                          # readiness: what clients ask; the service behind a router must answer, not Traefik itself
+  entry_points: [web]                # readiness: entry points that must exist
+  routers: [web@file]                # readiness: routers that must exist and be enabled; omit @PROVIDER to match any provider
+  services: [web@file]               # readiness: services that must exist and have a server that is up; deep checks all services
+  terminating_status: 503            # ping.terminatingStatusCode; a draining Traefik is degraded (liveness) or unhealthy (readiness)
+  #entry_host: 192.0.2.13            # where the entry points listen, regardless of DNS; default: the host in url
+  requests:                          # readiness: client requests that a backend must answer, not Traefik itself
     - url: http://shop.example.test/healthz   # host and path choose the router, the port the entry point
-      expect_status: [2xx]           # as for http; Traefik's own 404, 502, 503 and 504 are never well
+      expect_status: [2xx]           # as for http; Traefik's own 404, 502, 503 and 504 are never healthy
       #expect_text: ok
-  certificates: []                   # deep: names (NAME:PORT if it is not 443) whose certificate is looked at; those of requests are, too
-  degraded_before_expiry: 336h       # deep: how long before its end a certificate is degraded, and unhealthy
+  certificates: []                   # deep: names (NAME:PORT if not 443) whose certificates are checked, besides those of requests
+  degraded_before_expiry: 336h       # deep: degraded this long before a certificate expires
   unhealthy_before_expiry: 72h
-  #metrics_url: http://127.0.0.1:8080/metrics   # deep: tells of every certificate that it has loaded (degraded at most), and for
-  #config_files: [/etc/traefik/dynamic]   # files and folders of its file provider: whether it took them (Traefik 3 counts no failed
-                                     # reloads). Replace files as a whole, by a rename: one written in place may be taken half written
-  reload_within: 10s                 # how long that may take
+  #metrics_url: http://127.0.0.1:8080/metrics   # deep: checks every loaded certificate (degraded at worst); config_files needs it
+  #config_files: [/etc/traefik/dynamic]   # the file provider's files and directories; a change must cause a reload.
+                                     # Replace files with a rename: Traefik may load a partly written file
+  reload_within: 10s                 # how long that reload may take
   #ca: /etc/quorate/tls/ca.pem       # as for http; for requests and certificates, too
   verify: true
 """
@@ -224,21 +223,25 @@ edge:
         name = self._client.name
         if drains:
             status = Status.DEGRADED if self.level is Level.LIVENESS else Status.UNHEALTHY
-            return Result(status, f"{name} is draining: it still answers, and is about to end")
+            return Result(status, f"{name} is draining connections before it shuts down")
         if ping.code == 200 and ping.text.strip() == "OK":
-            return Result(Status.HEALTHY, f"{name} answers")
+            return Result(Status.HEALTHY, f"{name} is responding")
         if ping.code == 404:  # so it answers, too, until it has read its first configuration
-            raise ProbeFailed(Reason.LOCAL, f"{name} has no /ping here (yet): switch it on (`ping: {{}}`), or ask its entry point")
+            raise ProbeFailed(
+                Reason.LOCAL,
+                f"{name} does not serve /ping at this URL, or is still starting. Enable it (`ping: {{}}`) or use the URL of its "
+                "entry point",
+            )
         if ping.code in {401, 403}:
             raise refused(ping, name)
         said = clean(ping.text, 80)
-        return Result(Status.UNHEALTHY, f"{name} answered {ping.code} to /ping{f': {said}' if said else ''}")
+        return Result(Status.UNHEALTHY, f"{name} returned HTTP {ping.code} for /ping{f': {said}' if said else ''}")
 
     def _findings(self, facts: TraefikFacts, entry_points: frozenset[str]) -> Iterator[Finding]:
         options = self.options
         for name in options.entry_points:
             if name not in entry_points:
-                yield Status.UNHEALTHY, f"there is no entry point {name}"
+                yield Status.UNHEALTHY, f"entry point {name} does not exist"
         for name in options.routers:
             yield from of_named("router", name, found(facts.routers, name))
         for name in options.services:
@@ -272,6 +275,6 @@ def _conclude(name: str, facts: TraefikFacts, findings: Sequence[Finding]) -> Re
         ordered = sorted(findings, key=lambda finding: _WORST_FIRST.index(finding[0]))
         return Result(ordered[0][0], f"{name}: {some((words for _, words in ordered), '; ')}", facts=facts)
     unchecked = [service.name for service in facts.services if service.servers and not service.is_checked]
-    caveat = f"; it does not check the servers of {some(unchecked)}" if unchecked else ""
+    caveat = f"; no health check is configured for {some(unchecked)}" if unchecked else ""
     http = facts.overview.http
     return Result(Status.HEALTHY, f"{name} has {http.routers.total} routers and {http.services.total} services{caveat}", facts=facts)

@@ -1,6 +1,6 @@
-"""What clients of a Traefik get: the certificate that an entry point serves for a name, and an answer of the service behind a router.
+"""Probe Traefik as a client: the certificate that an entry point serves for a name, and the response of a router's backend.
 
-The service must answer, not Traefik in its place.
+The response must come from the backend, not from Traefik itself.
 """
 
 from __future__ import annotations
@@ -33,20 +33,20 @@ def server_name(written: str) -> tuple[str, int]:
 async def served(name: str, port: int, client: HttpClient, progress: Progress) -> Certificate:
     """What an entry point serves for `name`, asked where `client` asks. ProbeFailed says why those who trust as it does refuse it."""
     at = client.at or name
-    progress.enter("looking the name up", ours=Reason.UNRESOLVED)
+    progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
     address = (await RESOLVER.resolve(at))[0]
-    progress.enter(f"asking for the certificate of {name}")
+    progress.enter(f"requesting the certificate of {name}")
     try:
         found, _ = await _shown(address, name, port, client.context)
     except ssl.SSLCertVerificationError as error:
         if error.verify_code == OTHER_NAMES:
-            raise ProbeFailed(Reason.FAILED, f"for {name} it serves a certificate for other names") from None
+            raise ProbeFailed(Reason.FAILED, f"the certificate served for {name} is not valid for this name") from None
         if DEFAULT_NAME in (await _shown(address, name, port, _unverified()))[1]:
-            raise ProbeFailed(Reason.FAILED, f"for {name} it has no certificate, and serves Traefik's default one") from None
+            raise ProbeFailed(Reason.FAILED, f"there is no certificate for {name}, so Traefik serves its default certificate") from None
         raise explain_certificate(error, name).error from None
     except ssl.SSLError as error:
         if error.reason == _NAME_REFUSED:
-            raise ProbeFailed(Reason.FAILED, f"for {name} it has no certificate, and refuses the connection") from None
+            raise ProbeFailed(Reason.FAILED, f"there is no certificate for {name}, so Traefik refuses the connection") from None
         raise explain_handshake(error.reason, name).error from None
     except OSError as error:
         raise explain_os_error(error, f"the entry point at {at}:{port}").error from None
@@ -91,14 +91,19 @@ def expiring(
         if left_s < degraded_before_s:
             status = Status.UNHEALTHY if left_s < unhealthy_before_s else Status.DEGRADED
             ends = "has expired" if left_s <= 0 else f"expires in {time_left(left_s)}"
-            yield status, f"the certificate for {certificate.names} {ends}"
+            limit = (
+                f"unhealthy_before_expiry: {time_left(unhealthy_before_s)}"
+                if status is Status.UNHEALTHY
+                else f"degraded_before_expiry: {time_left(degraded_before_s)}"
+            )
+            yield status, f"the certificate for {certificate.names} {ends}" + (f" ({limit})" if left_s > 0 else "")
 
 
 OWN_ANSWERS = {
-    (404, "404 page not found"): "no router takes it",
-    (502, "Bad Gateway"): "it reaches no server of the service",
+    (404, "404 page not found"): "no router matches",
+    (502, "Bad Gateway"): "the service's servers are unreachable",
     (503, "no available server"): "no server of the service is up",
-    (504, "Gateway Timeout"): "no server of the service answers",
+    (504, "Gateway Timeout"): "the service's servers timed out",
 }
 """What Traefik says when no service does, by code and body."""
 _OWN_ANSWER_BYTES = 64
@@ -109,18 +114,18 @@ class RequestOptions(CheckOptions):
     """One entry of `requests`."""
 
     url: HttpUrl
-    """As a client writes it: its host and path choose the router, its port the entry point."""
+    """The URL as a client would use it. Its host and path select the router, and its port the entry point."""
     expect_status: StatusCodes = ("2xx",)
-    """Codes or classes that are well. Traefik's own 404, 502, 503 and 504 never are."""
+    """The HTTP status codes or classes that count as healthy. Traefik's own 404, 502, 503 and 504 responses never do."""
     expect_text: str | None = None
-    """Must be somewhere in the first MiB of the body."""
+    """Text that must occur in the first MiB of the body."""
 
 
 async def ask(request: RequestOptions, client: HttpClient, progress: Progress) -> Finding | None:
     """What is wrong with the answer, or why there is none; None: nothing."""
     try:
         async with client.open(progress) as session:
-            progress.enter(f"asking {request.url}")
+            progress.enter(f"requesting {request.url}")
             limit_bytes = _OWN_ANSWER_BYTES if request.expect_text is None else _TEXT_LIMIT_BYTES
             return judge(request, await session.ask("GET", request.url, limit_bytes=limit_bytes))
     except ProbeFailed as failed:
@@ -137,9 +142,9 @@ def judge(request: RequestOptions, answer: Answer) -> Finding | None:
     """What is wrong with an answer. A service that says word for word what Traefik says is taken for Traefik."""
     own = OWN_ANSWERS.get((answer.code, answer.text.strip()))
     if own is not None:
-        return Status.UNHEALTHY, f"{request.url} is answered by Traefik itself ({answer.code}): {own}"
+        return Status.UNHEALTHY, f"{request.url} returned HTTP {answer.code} from Traefik itself ({own})"
     if not answer.is_one_of(request.expect_status):
-        return Status.UNHEALTHY, f"{request.url} answered {answer.code}, expected {' or '.join(request.expect_status)}"
+        return Status.UNHEALTHY, f"{request.url} returned HTTP {answer.code}, expected {' or '.join(request.expect_status)}"
     if request.expect_text is not None and request.expect_text.encode() not in answer.body:
-        return Status.UNHEALTHY, f"{request.url} answered {answer.code}, but without the expected text"
+        return Status.UNHEALTHY, f"{request.url} returned HTTP {answer.code}, but the body does not contain expect_text"
     return None

@@ -1,6 +1,6 @@
-"""What a Traefik says of itself over its API, typed: how many routers and services it has, and which of their servers are up. Pure.
+"""The typed responses of Traefik's API: its routers and services, and which of their servers are up. Pure.
 
-A server is UP for Traefik until an active health check of its own says otherwise: of a service without one, UP proves nothing.
+Traefik reports a server as UP until an active health check fails. For a service without a health check, UP proves nothing.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Finding = tuple[Status, str]
 
 
 class State(StrEnum):
-    """What Traefik made of a router or a service."""
+    """The status of a router or service in Traefik."""
 
     ENABLED = "enabled"
     WARNING = "warning"
@@ -29,7 +29,7 @@ class State(StrEnum):
 
 @parsed(frozen=True)
 class Count:
-    """Of routers, services or middlewares."""
+    """The number of routers, services or middlewares, with their warnings and errors."""
 
     total: int = 0
     warnings: int = 0
@@ -38,7 +38,7 @@ class Count:
 
 @parsed(frozen=True)
 class Section:
-    """Of one protocol."""
+    """The counts for one protocol."""
 
     routers: Count = field(default_factory=Count)
     services: Count = field(default_factory=Count)
@@ -86,7 +86,7 @@ class Router:
 
 @parsed(frozen=True)
 class LoadBalancer:
-    """Its part of a service; only whether there is a health check is read."""
+    """The load balancer of a service. Only its servers and the presence of a health check are read."""
 
     servers: tuple[object, ...] = ()
     health_check: object = Field(default=None, alias="healthCheck")
@@ -120,7 +120,7 @@ class Service:
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """One that Traefik serves for a name, or has loaded for some."""
+    """A certificate that Traefik serves for a name or has loaded."""
 
     names: str
     serial: int
@@ -129,7 +129,7 @@ class Certificate:
 
 @dataclass(frozen=True, slots=True)
 class TraefikFacts(Facts):
-    """One reading. What was not asked for is empty."""
+    """The measurements of one run. Values that were not requested are empty."""
 
     overview: Overview
     routers: tuple[Router, ...] = ()

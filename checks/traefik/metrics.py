@@ -1,8 +1,8 @@
-"""What only Traefik's Prometheus metrics tell: when it last took a configuration, and all certificates that it has loaded.
+"""Read Traefik's Prometheus metrics, the only source for the time of the last reload and for all loaded certificates.
 
-Traefik 3 counts no failed reloads (and those that 2 counted were always 0): a file that it refuses leaves no trace but in its log. What
-shows is a file that is newer than the last reload. It does not show where a bad file is written in place and Traefik took the empty
-beginning of it in the same second; then all that the file had named is gone, which `routers`, `services` and `requests` tell.
+Traefik 3 does not count failed reloads (and in Traefik 2 the count was always 0), so a rejected file shows only in its log. The check
+detects a file that is newer than the last reload. It misses an invalid file that is written in place if Traefik loaded its empty beginning
+in the same second. Everything that the file defined is then gone, which `routers`, `services` and `requests` detect.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _FILE_TYPES = frozenset({".yaml", ".yml", ".toml"})
 
 @dataclass(frozen=True, slots=True)
 class Metrics:
-    """One reading."""
+    """The values of one scrape."""
 
     reloaded_wall_s: float
     """In whole seconds."""
@@ -40,10 +40,10 @@ async def read_metrics(session: HttpSession) -> Metrics:
     if answer.code == 404:
         raise ProbeFailed(
             Reason.LOCAL,
-            f"there are no metrics at {session.url}: switch them on (`metrics: {{prometheus: {{}}}}`), or ask their entry point",
+            f"there are no metrics at {session.url}. Enable them (`metrics: {{prometheus: {{}}}}`) or use the URL of their entry point",
         )
     if answer.code != 200:
-        raise ProbeFailed(Reason.LOGIN if answer.code in {401, 403} else Reason.FAILED, f"{session.name} answered {answer.code}")
+        raise ProbeFailed(Reason.LOGIN if answer.code in {401, 403} else Reason.FAILED, f"{session.name} returned HTTP {answer.code}")
     return parse(answer.text, session.name)
 
 
@@ -52,7 +52,7 @@ def parse(text: str, name: str) -> Metrics:
     try:
         samples = [sample for family in text_string_to_metric_families(text) for sample in family.samples]
     except (ValueError, KeyError, IndexError):
-        raise ProbeFailed(Reason.GARBAGE, f"{name} makes no sense") from None
+        raise ProbeFailed(Reason.GARBAGE, f"{name} did not return valid Prometheus metrics") from None
     reloaded = [sample.value for sample in samples if sample.name == RELOADED]
     if not reloaded:
         raise ProbeFailed(Reason.LOCAL, f"{name} has none of Traefik's metrics")
@@ -76,11 +76,14 @@ def not_taken(paths: Iterable[Path], reloaded_wall_s: float, now_wall_s: float, 
             files = [each for each in path.rglob("*") if each.suffix in _FILE_TYPES and each.is_file()] if path.is_dir() else [path]
             changed = {each: each.stat().st_mtime for each in files}
         except OSError as error:
-            yield Status.UNKNOWN, f"config_files: {path} cannot be read: {error.strerror}"
+            yield Status.UNKNOWN, f"cannot read {path} (config_files): {error.strerror}"
             continue
         for file, changed_s in changed.items():
             if int(changed_s) > reloaded_wall_s and now_wall_s - changed_s > patience_s:
                 yield (
                     Status.DEGRADED,
-                    f"it has loaded nothing since {file} was changed: its log says why (or the change means nothing to it)",
+                    (
+                        f"no configuration was reloaded after {file} changed (reload_within: {patience_s:g} s). See Traefik's log, "
+                        "unless the change has no effect"
+                    ),
                 )

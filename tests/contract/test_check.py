@@ -108,11 +108,11 @@ async def test_a_hung_target_is_unhealthy_at_the_deadline(kind: str, level: Leve
             began = time.monotonic()
             result = await probe(make(kind, level, port), timeout_s)
             took_s = time.monotonic() - began
-            if "was not asked" not in result.sentence:
+            if "could not be probed" not in result.sentence:
                 break
     assert_well_formed(result)
     assert result.status is Status.UNHEALTHY
-    assert f"no answer within {timeout_s:g} s" in result.sentence
+    assert f"did not respond within {timeout_s:g} s" in result.sentence
     assert timeout_s - 0.01 <= result.latency_s <= took_s
 
 
@@ -135,7 +135,7 @@ async def test_a_name_that_cannot_be_resolved_is_our_fault(kind: str, level: Lev
 
 @pytest.mark.parametrize(("kind", "level"), [case for case in CASES if case[0] not in ONLY_CONNECTS])
 @pytest.mark.parametrize(
-    ("said", "words"), [(GARBAGE, "does not answer as"), (b"", "closed the connection")], ids=["garbage", "closed in the middle"]
+    ("said", "words"), [(GARBAGE, "did not send a valid"), (b"", "closed the connection")], ids=["garbage", "closed in the middle"]
 )
 async def test_nonsense_and_silence_are_the_targets_fault(kind: str, level: Level, said: bytes, words: str) -> None:
     async with answering(said) as port:

@@ -70,7 +70,7 @@ async def test_a_scheduler_that_is_stuck(kubernetes: KubernetesServer) -> None:
         kubernetes.add_pod("canary")
         assert (await probe(check)).status is Status.HEALTHY, "a pod may wait a moment"
         result = await eventually_async(lambda: _when(check, Status.UNHEALTHY))
-        assert result.sentence.startswith("alpha-east looks ready but starts no new pods: 1 pod has waited ")
+        assert result.sentence.startswith("alpha-east has ready nodes but cannot start new pods: 1 pod has waited ")
         assert result.sentence.endswith(" s without being scheduled")
         assert facts_of(result).parts == {"runners": Status.HEALTHY}
     finally:
@@ -90,7 +90,7 @@ async def test_pods_without_a_place_are_no_stuck_scheduler(kubernetes: Kubernete
     kubernetes.add_pod("gated", schedulingGates=[{"name": "example.test/later"}])
     deep, ready = make(kubernetes, Level.DEEP, pods_wait=0.5), make(kubernetes, pods_wait=0.5)
     result = await eventually_async(lambda: _when(deep, Status.DEGRADED))
-    assert result.sentence.startswith("alpha-east has no place for some pods: 1 pod has waited ")
+    assert result.sentence.startswith("alpha-east has unschedulable pods: 1 pod has waited ")
     assert "0/3 nodes are available" in result.sentence
     assert (await probe(ready)).status is Status.HEALTHY
 
@@ -98,7 +98,7 @@ async def test_pods_without_a_place_are_no_stuck_scheduler(kubernetes: Kubernete
 async def test_cordoned_nodes_start_nothing_either(kubernetes: KubernetesServer) -> None:
     for number in range(3):
         kubernetes.add_node(f"node-{number}", "runners", unschedulable=True)
-    words = "alpha-east looks ready but starts no new pods: all its ready nodes are cordoned"
+    words = "alpha-east has ready nodes but cannot start new pods: all its ready nodes are cordoned"
     assert said(await probe(make(kubernetes))) == (Status.UNHEALTHY, words)
 
 
@@ -106,7 +106,7 @@ async def test_a_node_that_stopped_reporting(kubernetes: KubernetesServer) -> No
     add_nodes(kubernetes, 2)
     kubernetes.add_node("node-2", "runners", ready="Unknown", since=datetime.now(UTC) - timedelta(minutes=11))
     result = await probe(make(kubernetes))
-    assert said(result) == (Status.DEGRADED, "alpha-east runs on 2 of 3 nodes; node-2 stopped reporting 11 min ago")
+    assert said(result) == (Status.DEGRADED, "alpha-east has 2 of 3 nodes ready; node-2 stopped reporting 11 min ago")
     assert facts_of(result).parts == {"runners": Status.DEGRADED}
 
 
@@ -118,13 +118,16 @@ async def test_scaling_up_and_down_is_no_loss(kubernetes: KubernetesServer) -> N
     assert said(await probe(make(kubernetes))) == (Status.HEALTHY, "alpha-east is ready: 3 of 3 nodes")
     impatient = make(kubernetes, building_takes=0.001)
     result = await eventually_async(lambda: _when(impatient, Status.DEGRADED))
-    assert result.sentence == "alpha-east runs on 3 of 4 nodes; new has not become ready"
+    assert result.sentence == "alpha-east has 3 of 4 nodes ready; new has not become ready"
 
 
 async def test_a_node_that_reports_that_it_is_not_ready(kubernetes: KubernetesServer) -> None:
     add_nodes(kubernetes, 2)
     kubernetes.add_node("node-2", "runners", ready="False", since=datetime.now(UTC) - timedelta(minutes=11))
-    assert said(await probe(make(kubernetes))) == (Status.DEGRADED, "alpha-east runs on 2 of 3 nodes; node-2 has not been ready for 11 min")
+    assert said(await probe(make(kubernetes))) == (
+        Status.DEGRADED,
+        "alpha-east has 2 of 3 nodes ready; node-2 has not been ready for 11 min",
+    )
 
 
 async def test_a_node_that_is_gone_and_all_that_are(kubernetes: KubernetesServer) -> None:
@@ -132,7 +135,7 @@ async def test_a_node_that_is_gone_and_all_that_are(kubernetes: KubernetesServer
     check = make(kubernetes)
     assert (await probe(check)).status is Status.HEALTHY
     kubernetes.remove_node("node-0")
-    assert said(await probe(check)) == (Status.DEGRADED, "alpha-east runs on 2 of 3 nodes")
+    assert said(await probe(check)) == (Status.DEGRADED, "alpha-east has 2 of 3 nodes ready")
     kubernetes.clear()
     result = await probe(check)
     assert said(result) == (Status.UNHEALTHY, "alpha-east has no nodes: none of the 3 nodes has joined the cluster")
@@ -142,7 +145,7 @@ async def test_a_node_that_is_gone_and_all_that_are(kubernetes: KubernetesServer
 async def test_a_server_that_is_about_to_be_taken_away(kubernetes: KubernetesServer) -> None:
     add_nodes(kubernetes, 2)
     kubernetes.add_node("node-2", "runners", taints=[{"key": "aws-node-termination-handler/spot-itn", "effect": "NoSchedule"}])
-    words = "alpha-east loses node node-2 soon (the provider is taking the server back)"
+    words = "alpha-east will lose node node-2 soon (the provider is reclaiming the server)"
     assert said(await probe(make(kubernetes))) == (Status.DEGRADED, words)
 
 
@@ -154,10 +157,10 @@ async def test_a_command_speaks_for_a_provider(kubernetes: KubernetesServer) -> 
     )
     speaks = {"type": "exec", "pool_label": POOL, "command": ["cat", str(kubernetes.directory / "said.json")]}
     result = await probe(make(kubernetes, provider=speaks))
-    assert said(result) == (Status.UNKNOWN, 'alpha-east reports the unfamiliar state "Rebalancing"; alpha-east runs on 2 of 3 nodes')
+    assert said(result) == (Status.UNKNOWN, 'alpha-east reports the unrecognised state "Rebalancing"; alpha-east has 2 of 3 nodes ready')
     assert facts_of(result).parts == {"runners": Status.DEGRADED}
     hangs = await make(kubernetes, provider={**speaks, "command": ["sleep", "60"]}).probe(1.0, RunLog())
-    words = "the provider does not answer properly: the provider's command sleep gave no answer within 1 s"
+    words = "cannot query the provider: the provider's command sleep did not respond within 1 s"
     assert (hangs.status, hangs.sentence.startswith(words)) == (Status.UNKNOWN, True)
     assert facts_of(hangs).parts == {"runners": Status.HEALTHY}
 
@@ -179,12 +182,12 @@ async def test_what_a_silent_cluster_api_means_the_service_says(kubernetes: Kube
             silent = await probe(make(kubernetes, url=nowhere, service_url=well))
             down = await probe(make(kubernetes, url=nowhere, service_url=broken))
         alone = await probe(make(kubernetes, service_url=broken))
-    words = "alpha-east's cluster API is not answering, but the service still is; traffic stays"
+    words = "alpha-east's cluster API is not responding, but the service is still available"
     assert said(silent) == (Status.DEGRADED, words)
     assert facts_of(silent).parts == {"runners": Status.UNKNOWN}
-    assert said(down) == (Status.UNHEALTHY, "alpha-east is down: neither its cluster API nor the service answers")
+    assert said(down) == (Status.UNHEALTHY, "alpha-east is down: neither its cluster API nor the service responds")
     assert alone.status is Status.UNHEALTHY
-    assert alone.sentence.startswith("alpha-east's cluster API answers, but not its service: ")
+    assert alone.sentence.startswith("alpha-east's cluster API responds, but its service check failed: ")
 
 
 async def test_big_pods_fit_into_an_answer(kubernetes: KubernetesServer) -> None:
@@ -205,7 +208,7 @@ async def test_a_cluster_api_that_hangs_takes_nothing_from_the_service(kubernete
         finally:
             kubernetes.api.thaw()
     assert result.status is Status.DEGRADED
-    assert "the service still is" in result.sentence
+    assert "still available" in result.sentence
 
 
 # ------------------------------------------------------------ ways in
@@ -219,21 +222,24 @@ def expired_token() -> str:
 
 async def test_an_expired_credential_is_no_dead_cluster(kubernetes: KubernetesServer) -> None:
     result = await probe(make(kubernetes, kubeconfig=kubernetes.kubeconfig("old.yaml", {"token": expired_token()})))
-    words = "the access to alpha-east's cluster has expired; renew the kubeconfig to see its nodes again"
+    words = "the credentials for cluster alpha-east have expired; renew the kubeconfig"
     assert said(result) == (Status.UNKNOWN, words)
     assert facts_of(result).api_answers
 
 
 async def test_nobody_says_who_asks(kubernetes: KubernetesServer) -> None:
     result = await probe(make(kubernetes, token=None))
-    words = "nothing says as whom alpha-east's cluster is asked: `token` has no token and no certificate"
+    words = "no credentials for cluster alpha-east: `token` has no token and no certificate"
     assert said(result) == (Status.UNKNOWN, words)
 
 
 async def test_a_misspelt_pool_is_no_loss_of_nodes(kubernetes: KubernetesServer) -> None:
     add_nodes(kubernetes, 3)
     provider = {**POOLED, "pools": {"runnres": {"min": 3}}}
-    words = "no node of alpha-east belongs to the pool runnres; its nodes belong to runners: is that its name, and the right cluster?"
+    words = (
+        "no node of alpha-east belongs to the pool runnres; its nodes belong to runners. Check the pool name and that "
+        "this is the right cluster"
+    )
     assert said(await probe(make(kubernetes, provider=provider))) == (Status.DEGRADED, words)
 
 
@@ -245,9 +251,9 @@ async def test_its_nodes_say_where_it_is(kubernetes: KubernetesServer) -> None:
 
 async def test_who_may_not_look(kubernetes: KubernetesServer) -> None:
     wrong, stranger = await probe(make(kubernetes, token="hunter2")), await probe(make(kubernetes, token=STRANGER))
-    words = "alpha-east's cluster refuses the credentials: they are wrong or revoked; renew `token`"
+    words = "cluster alpha-east rejected the credentials as invalid or revoked; renew `token`"
     assert said(wrong) == (Status.UNKNOWN, words)
-    words = "alpha-east's cluster does not let these credentials list nodes: give them a role that may"
+    words = "the credentials for cluster alpha-east are not permitted to list nodes; bind them to a role with that permission"
     assert said(stranger) == (Status.UNKNOWN, words)
 
 
@@ -314,7 +320,7 @@ async def test_a_certificate_that_ends_soon(kubernetes: KubernetesServer) -> Non
     add_nodes(kubernetes, 3)
     shown, key = certificate(kubernetes, datetime.now(UTC) + timedelta(hours=5, minutes=1))
     path = kubernetes.kubeconfig("soon.yaml", {"client-certificate-data": inline(shown), "client-key-data": inline(key)})
-    words = "the access to alpha-east's cluster ends in 5 h; renew the kubeconfig"
+    words = "the credentials for cluster alpha-east expire in 5 h (warn_before_expiry: 12 h); renew the kubeconfig"
     assert said(await probe(make(kubernetes, Level.DEEP, kubeconfig=path))) == (Status.DEGRADED, words)
 
 
@@ -346,7 +352,7 @@ async def test_the_service_account_of_a_pod(kubernetes: KubernetesServer, monkey
     own = CloudspaceOptions.model_validate({"cloudspace": "alpha-east"})
     outside = await probe(CloudspaceCheck(Level.READINESS, own))
     assert outside.status is Status.UNKNOWN
-    assert "say with `kubeconfig`" in outside.sentence
+    assert "set `kubeconfig`" in outside.sentence
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", str(kubernetes.port))
     assert said(await probe(CloudspaceCheck(Level.READINESS, own))) == (Status.HEALTHY, "alpha-east is ready: 3 of 3 nodes")
@@ -360,4 +366,4 @@ async def test_the_account_that_users_install_is_enough(kubernetes: KubernetesSe
 
 
 async def test_alive_needs_no_nodes(kubernetes: KubernetesServer) -> None:
-    assert said(await probe(make(kubernetes, Level.LIVENESS))) == (Status.HEALTHY, "alpha-east's cluster API answers")
+    assert said(await probe(make(kubernetes, Level.LIVENESS))) == (Status.HEALTHY, "alpha-east's cluster API is responding")

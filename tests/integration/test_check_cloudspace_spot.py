@@ -130,7 +130,7 @@ async def scheduler_stuck(scene: Scene) -> None:
     scene.kubernetes.add_pod("canary", schedulerName="nobody")
 
     async def is_seen() -> bool:
-        return "starts no new pods" in (await scene.look()).sentence
+        return "cannot start new pods" in (await scene.look()).sentence
 
     await eventually_async(is_seen)
 
@@ -229,28 +229,40 @@ async def on_demand(scene: Scene) -> None:
 
 SITUATIONS: list[tuple[Callable[[Scene], Awaitable[None]], str, str]] = [
     (all_good, "healthy", "alpha-east is ready: 3 of 3 nodes"),
-    (being_built, "unhealthy", "alpha-east is still being built (12 min so far; up to 30 min is normal)"),
-    (build_stuck, "unhealthy", "alpha-east has been building for 95 min although its bid is won; it is probably stuck"),
-    (won_but_no_node, "unhealthy", "alpha-east says Ready and its bid is won, but none of the 3 nodes has joined the cluster"),
+    (being_built, "unhealthy", "alpha-east is still being provisioned after 12 min (building_takes: 30 min)"),
+    (
+        build_stuck,
+        "unhealthy",
+        "alpha-east is probably stuck: it has been provisioning for 95 min although its bid was won (building_takes: 30 min)",
+    ),
+    (
+        won_but_no_node,
+        "unhealthy",
+        "the provider reports alpha-east as Ready and its bid is won, but none of the 3 nodes has joined the cluster",
+    ),
     (partial_win, "degraded", "alpha-east won 1 of the 3 servers it bids for"),
     (bid_lost, "unhealthy", "alpha-east has no servers: it lost the auction with a bid of $0.04 an hour"),
     (bid_undecided, "unknown", "alpha-east's new node pool has no auction result yet (8 min)"),
-    (preemption_notice, "degraded", "alpha-east loses node node-1 at about {in_5_min} UTC (the provider is taking the server back)"),
-    (after_preemption, "degraded", "alpha-east runs on 2 of 3 nodes; a replacement usually takes 10 to 30 min"),
-    (scheduler_stuck, "unhealthy", "alpha-east looks ready but starts no new pods: 1 pod has waited {a_moment} without being scheduled"),
-    (cluster_api_down, "degraded", "alpha-east's cluster API is not answering, but the service still is; traffic stays"),
-    (region_down, "unhealthy", "alpha-east is down: neither its cluster API nor the service answers"),
+    (preemption_notice, "degraded", "alpha-east will lose node node-1 at about {in_5_min} UTC (the provider is reclaiming the server)"),
+    (after_preemption, "degraded", "alpha-east has 2 of 3 nodes ready; a replacement usually takes 10 to 30 min"),
+    (
+        scheduler_stuck,
+        "unhealthy",
+        "alpha-east has ready nodes but cannot start new pods: 1 pod has waited {a_moment} without being scheduled",
+    ),
+    (cluster_api_down, "degraded", "alpha-east's cluster API is not responding, but the service is still available"),
+    (region_down, "unhealthy", "alpha-east is down: neither its cluster API nor the service responds"),
     (suspended, "unhealthy", "alpha-east was stopped because the subscription is suspended; check billing"),
-    (upgrading, "degraded", "alpha-east is upgrading Kubernetes; all 3 nodes still work"),
+    (upgrading, "degraded", "alpha-east is upgrading Kubernetes; all 3 nodes are still ready"),
     (brief_error, "unknown", "alpha-east reports an error right after creation; this often clears by itself"),
     (lasting_error, "unhealthy", "alpha-east has had no working cluster for 49 min (the provider reports ClusterConfigureError)"),
-    (access_expired, "unknown", "the access to alpha-east's cluster has expired; renew `token` to see its nodes again"),
+    (access_expired, "unknown", "the credentials for cluster alpha-east have expired; renew `token`"),
     (token_revoked, "unknown", "the provider rejects the Spot token; create a new one in its console"),
-    (provider_failing, "unknown", "the provider's API has not answered properly for 3 min; last known state: ready"),
-    (not_found, "unknown", "there is no cloudspace alpha-east in example-org; check the name and the organisation"),
+    (provider_failing, "unknown", "the provider's API has been failing for 3 min; last known state: ready"),
+    (not_found, "unknown", "cloudspace alpha-east in example-org does not exist; check the name and the organisation"),
     (deleting, "unhealthy", "alpha-east is being deleted"),
-    (unfamiliar_phase, "unknown", 'alpha-east reports the unfamiliar state "Rebalancing"'),
-    (node_lost, "degraded", "alpha-east runs on 2 of 3 nodes; node-2 stopped reporting 11 min ago"),
+    (unfamiliar_phase, "unknown", 'alpha-east reports the unrecognised state "Rebalancing"'),
+    (node_lost, "degraded", "alpha-east has 2 of 3 nodes ready; node-2 stopped reporting 11 min ago"),
     (provider_gone, "unhealthy", "the provider itself may be down: alpha-east, its service and the provider's API are unreachable"),
     (on_demand, "healthy", "alpha-east is ready: 2 of 2 on-demand nodes"),
 ]
@@ -284,7 +296,7 @@ async def test_a_provider_that_fails_is_no_dead_region_and_is_heard_again(scene:
     assert (await scene.look(1.0)).status is Status.HEALTHY
     pass_minutes(scene, 60)
     result = await scene.look(1.0)
-    assert (result.status, result.sentence.partition(";")[0]) == (Status.UNKNOWN, "the provider's API has not answered properly for 60 min")
+    assert (result.status, result.sentence.partition(";")[0]) == (Status.UNKNOWN, "the provider's API has been failing for 60 min")
     assert result.facts is not None
     assert result.facts.parts == {"runners": Status.HEALTHY}
     scene.spot.trouble = 0
@@ -311,7 +323,7 @@ async def test_a_foreign_organisation_and_another_region(scene: Scene) -> None:
     result = await elsewhere.look()
     assert (result.status, result.sentence) == (
         Status.UNKNOWN,
-        "alpha-east is in the region us-east-iad-1, not in us-west-1: correct `region`",
+        "alpha-east is in region us-east-iad-1, not us-west-1; correct `region`",
     )
 
 

@@ -74,7 +74,10 @@ async def test_deep_reads_all_facts(one: ConsulCluster) -> None:
 async def test_another_number_of_servers_and_a_slow_read_are_told(one: ConsulCluster) -> None:
     few = await probe(one.urls[0], Level.READINESS, peers=3)
     slow = await probe(one.urls[0], Level.DEEP, slow_after="0.001ms")
-    assert (few.status, few.sentence.endswith("and 1 server(s); there should be 3")) == (Status.DEGRADED, True)
+    assert (few.status, few.sentence.endswith("and 1 server(s); the number of servers differs from the expected one (peers: 3)")) == (
+        Status.DEGRADED,
+        True,
+    )
     assert (slow.status, "a consistent read took" in slow.sentence) == (Status.DEGRADED, True)
 
 
@@ -106,9 +109,9 @@ async def test_a_server_that_dies_is_told_and_without_a_majority_nobody_is_ready
         first.kill()
         await eventually_async(lambda: is_told(Level.DEEP, Status.DEGRADED, f"server {first.plan.name} is not healthy"), 40.0)
         second.kill()
-        await eventually_async(lambda: is_told(Level.READINESS, Status.UNHEALTHY, "sees no leader"), 20.0)
+        await eventually_async(lambda: is_told(Level.READINESS, Status.UNHEALTHY, "has no leader"), 20.0)
         alive = await probe(leader.plan.url)
-    assert (alive.status, alive.sentence.endswith("answers, but sees no leader")) == (Status.HEALTHY, True)
+    assert (alive.status, alive.sentence.endswith("is responding, but has no leader")) == (Status.HEALTHY, True)
 
 
 async def test_what_the_token_may_not_do_is_our_fault(binary: Path, tmp_path: Path) -> None:
@@ -124,7 +127,7 @@ async def test_what_the_token_may_not_do_is_our_fault(binary: Path, tmp_path: Pa
         refused = [await probe(url, Level.DEEP, **given) for given in ({}, {"token": key_only}, {"token": "no-such-token"})]
     assert [result.status for result in (bare, well, by_file)] == [Status.HEALTHY] * 3
     for result in refused:
-        assert (result.status, "does not let this token ask" in result.sentence) == (Status.UNKNOWN, True), result
+        assert (result.status, "denied access" in result.sentence) == (Status.UNKNOWN, True), result
 
 
 async def test_tls_with_a_certificate_of_ours(binary: Path, tmp_path: Path) -> None:
@@ -147,7 +150,7 @@ async def test_tls_with_a_certificate_of_ours(binary: Path, tmp_path: Path) -> N
     finally:
         server.kill()
     assert well.status is Status.HEALTHY, well
-    assert (untrusted.status, "is not accepted" in untrusted.sentence) == (Status.UNKNOWN, True)
+    assert (untrusted.status, "failed verification" in untrusted.sentence) == (Status.UNKNOWN, True)
     assert without.status in {Status.UNKNOWN, Status.UNHEALTHY}
 
 
@@ -156,7 +159,7 @@ async def test_a_frozen_server_is_unhealthy_at_the_deadline(binary: Path) -> Non
         cluster.servers[0].freeze()
         for level in Level:
             result = await probe(cluster.urls[0], level, 0.3)
-            assert (result.status, "took the connection but sent nothing: no answer within 0.3 s" in result.sentence) == (
+            assert (result.status, "accepted the connection but did not respond within 0.3 s" in result.sentence) == (
                 Status.UNHEALTHY,
                 True,
             )
@@ -166,4 +169,4 @@ async def test_a_frozen_server_is_unhealthy_at_the_deadline(binary: Path) -> Non
 async def test_an_answer_that_makes_no_sense_is_the_targets_fault(body: bytes) -> None:
     async with answering(f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body, after_bytes=20) as port:
         result = await probe(f"http://127.0.0.1:{port}")
-    assert (result.status, "makes no sense" in result.sentence) == (Status.UNHEALTHY, True)
+    assert (result.status, "invalid response" in result.sentence) == (Status.UNHEALTHY, True)

@@ -37,16 +37,16 @@ async def test_one_that_runs_is_paused_ends_and_is_gone(engine: DockerServer) ->
     assert (await look(check)).sentence == "job is created"
     engine.tell("start", "job")
     runs = await look(check)
-    assert (runs.status, runs.sentence, runs.facts) == (Status.HEALTHY, "job runs", DockerFacts("running", "", 0, IMAGE))
+    assert (runs.status, runs.sentence, runs.facts) == (Status.HEALTHY, "job is running", DockerFacts("running", "", 0, IMAGE))
     engine.tell("pause", "job")
     assert (await look(check)).status is Status.UNKNOWN, "somebody did that on purpose"
     engine.tell("unpause", "job")
     engine.tell("kill", "job")
     await eventually_async(lambda: engine.tell("inspect", "--format={{.State.Status}}", "job") == "exited", 20)
     ended = await look(check)
-    assert (ended.status, ended.sentence) == (Status.UNHEALTHY, "job is exited with 137")
+    assert (ended.status, ended.sentence) == (Status.UNHEALTHY, "job is exited (exit code 137)")
     engine.remove("job")
-    assert (await look(check)).sentence == "there is no container job"
+    assert (await look(check)).sentence == "container job does not exist"
 
 
 async def test_its_own_health_check_counts(engine: DockerServer) -> None:
@@ -55,17 +55,17 @@ async def test_its_own_health_check_counts(engine: DockerServer) -> None:
     await eventually_async(lambda: engine.tell("inspect", "--format={{.State.Health.Status}}", "job") == "unhealthy", 30)
     assert (await look(make(engine))).status is Status.HEALTHY, "it is alive"
     ready = await look(make(engine, Level.READINESS))
-    assert (ready.status, ready.sentence) == (Status.UNHEALTHY, "job runs, and its own health check fails")
+    assert (ready.status, ready.sentence) == (Status.UNHEALTHY, "job is running, but its Docker health check is failing")
 
 
 async def test_one_that_is_started_anew_or_made_of_another_image(engine: DockerServer) -> None:
     engine.create("job", "sleep 1; exit 3", "--restart=always")
     engine.tell("start", "job")
     check = make(engine, Level.DEEP, image="shop:2")
-    assert (await look(check)).sentence == f"job is made of {IMAGE}, and shop:2 is wanted"
+    assert (await look(check)).sentence == f"job uses image {IMAGE} (expected: shop:2)"
 
     async def is_restless() -> bool:
-        return "job was started anew" in (await look(check)).sentence
+        return "job restarted" in (await look(check)).sentence
 
     await eventually_async(is_restless, 30)
 
@@ -74,4 +74,4 @@ async def test_an_engine_that_is_gone_says_nothing_of_the_container() -> None:
     check = DockerCheck(Level.LIVENESS, DockerOptions(container="job", host="unix:///nowhere/docker.sock"))
     found = await look(check)
     assert found.status is Status.UNKNOWN
-    assert "docker" in found.sentence
+    assert "Docker" in found.sentence

@@ -74,7 +74,7 @@ async def ask(url: str, timeout_s: float = 60.0, **options: object) -> Result:
 async def test_an_expected_answer_is_healthy() -> None:
     async with serving() as server:
         result = await ask(f"{server}/well", expect_text="is well")
-    assert (result.status, result.sentence) == (Status.HEALTHY, f"{server}/well answered 200")
+    assert (result.status, result.sentence) == (Status.HEALTHY, f"{server}/well returned HTTP 200")
     assert result.facts == HttpFacts(200, len("all is well"))
 
 
@@ -82,8 +82,8 @@ async def test_an_unexpected_code_or_text_is_unhealthy() -> None:
     async with serving() as server:
         code = await ask(f"{server}/ill", expect_status=[200, "3xx"])
         text = await ask(f"{server}/well", expect_text="all is lost")
-    assert (code.status, code.sentence) == (Status.UNHEALTHY, f"{server}/ill answered 503, expected 200 or 3xx")
-    assert (text.status, text.sentence) == (Status.UNHEALTHY, f"{server}/well answered 200, but without the expected text")
+    assert (code.status, code.sentence) == (Status.UNHEALTHY, f"{server}/ill returned HTTP 503, expected 200 or 3xx")
+    assert (text.status, text.sentence) == (Status.UNHEALTHY, f"{server}/well returned HTTP 200, but the body does not contain expect_text")
 
 
 async def test_a_server_that_takes_the_connection_and_says_nothing_is_told_from_one_that_takes_none() -> None:
@@ -91,8 +91,8 @@ async def test_a_server_that_takes_the_connection_and_says_nothing_is_told_from_
         silent = await ask(f"http://127.0.0.1:{port}/", 0.3)
     with blackhole() as port:
         unreached = await ask(f"http://127.0.0.1:{port}/", 0.3)
-    assert "took the connection but sent nothing: no answer within 0.3 s" in silent.sentence
-    assert unreached.sentence.endswith("gave no answer within 0.3 s (connecting)")
+    assert "accepted the connection but did not respond within 0.3 s" in silent.sentence
+    assert unreached.sentence.endswith("did not respond within 0.3 s (connecting)")
 
 
 async def test_a_redirect_is_not_followed() -> None:
@@ -131,14 +131,14 @@ async def test_a_body_that_never_ends_is_cut_at_the_deadline_and_is_not_read_whe
 async def test_half_an_answer_is_the_targets_fault() -> None:
     async with serving() as server:
         result = await ask(f"{server}/half", expect_text="whole")
-    assert (result.status, result.sentence) == (Status.UNHEALTHY, f"{server}/half closed the connection in the middle of its answer")
+    assert (result.status, result.sentence) == (Status.UNHEALTHY, f"{server}/half closed the connection before the response was complete")
 
 
 @pytest.mark.parametrize("answer", [b"HTTP/1.1 ???\r\n\r\n", b"HTTP/1.1 200 OK\r\nX: " + b"x" * 100_000 + b"\r\n\r\n", b"220 smtp\r\n"])
 async def test_what_is_not_http_is_the_targets_fault(answer: bytes) -> None:
     async with answering(answer) as port:
         result = await ask(f"http://127.0.0.1:{port}/")
-    assert (result.status, result.sentence) == (Status.UNHEALTHY, f"http://127.0.0.1:{port}/ does not answer as HTTP")
+    assert (result.status, result.sentence) == (Status.UNHEALTHY, f"http://127.0.0.1:{port}/ did not send a valid HTTP response")
 
 
 # ------------------------------------------------------------------ TLS
@@ -166,7 +166,7 @@ async def test_an_untrusted_certificate_is_our_fault_unless_nobody_wants_to_know
         result = await ask(f"{server}/well", ca=other)
         unverified = await ask(f"{server}/well", verify=False)
     assert result.status is Status.UNKNOWN
-    assert result.sentence.startswith(f"the certificate of {server}/well is not accepted: ")
+    assert result.sentence.startswith(f"the certificate of {server}/well failed verification: ")
     assert unverified.status is Status.HEALTHY
 
 
@@ -181,7 +181,7 @@ async def test_a_plain_server_where_tls_is_demanded_is_our_fault() -> None:
     async with serving() as server:
         result = await ask(server.replace("http:", "https:") + "/well")
     assert result.status is Status.UNKNOWN
-    assert "does not speak TLS as expected" in result.sentence
+    assert "TLS handshake" in result.sentence
 
 
 @pytest.mark.parametrize("content", [None, "no certificate"])
@@ -191,4 +191,4 @@ async def test_a_ca_file_that_cannot_be_read_is_our_fault(tmp_path: Path, conten
         ca.write_text(content, encoding="utf-8")
     result = await ask("https://127.0.0.1:1/", ca=ca)
     assert result.status is Status.UNKNOWN
-    assert f"ca: {ca} cannot be read" in result.sentence
+    assert f"{ca} (option ca)" in result.sentence

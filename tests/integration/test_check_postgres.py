@@ -180,10 +180,10 @@ async def test_a_healthy_pair_is_healthy_at_every_level(pair: tuple[PostgresServ
 @pytest.mark.parametrize("level", [Level.READINESS, Level.DEEP])
 async def test_the_wrong_role_is_unhealthy(pair: tuple[PostgresServer, PostgresServer], level: Level) -> None:
     primary, standby = pair
-    assert "is a primary, but should be a standby" in (await probe(primary, level, role="standby")).sentence
+    assert "is a primary (expected role: standby)" in (await probe(primary, level, role="standby")).sentence
     result = await probe(standby, level, role="primary")
     assert result.status is Status.UNHEALTHY
-    assert "is a standby, but should be a primary" in result.sentence
+    assert "is a standby (expected role: primary)" in result.sentence
 
 
 async def test_a_role_without_rights_is_enough_for_all_but_deep(pair: tuple[PostgresServer, PostgresServer]) -> None:
@@ -192,7 +192,7 @@ async def test_a_role_without_rights_is_enough_for_all_but_deep(pair: tuple[Post
     assert (await probe(pair[0], Level.READINESS, role="primary", **login)).status is Status.HEALTHY
     deep = await probe(pair[0], Level.DEEP, **login)
     assert deep.status is Status.UNKNOWN
-    assert "GRANT pg_monitor" in deep.sentence
+    assert "pg_monitor" in deep.sentence
 
 
 async def test_a_primary_that_is_set_to_read_only_is_not_ready(postgres: PostgresServer) -> None:
@@ -201,7 +201,7 @@ async def test_a_primary_that_is_set_to_read_only_is_not_ready(postgres: Postgre
 
     async def told() -> bool:
         result = await probe(postgres, Level.READINESS, role="primary")
-        return result.status is Status.UNHEALTHY and "set to read only" in result.sentence
+        return result.status is Status.UNHEALTHY and "read-only" in result.sentence
 
     await eventually_async(told)
 
@@ -229,7 +229,7 @@ async def test_lag_is_told_by_the_standby_and_by_its_primary(pair: tuple[Postgre
 
         async def told_by_both() -> bool:
             results = [await probe(server, Level.DEEP, max_lag="64kB") for server in pair]
-            return all(result.status is Status.DEGRADED and "bytes behind" in result.sentence for result in results)
+            return all(result.status is Status.DEGRADED and "max_lag" in result.sentence for result in results)
 
         await eventually_async(told_by_both)
     finally:
@@ -247,7 +247,7 @@ async def test_a_cut_link_is_degraded_although_nothing_is_known_to_be_missing(ma
 
     async def told() -> bool:
         result = await probe(standby, Level.DEEP)
-        return result.status is Status.DEGRADED and "receives nothing from its upstream" in result.sentence
+        return result.status is Status.DEGRADED and "not streaming" in result.sentence
 
     await eventually_async(told)
 
@@ -269,8 +269,8 @@ async def test_a_server_with_few_connections_left_is_degraded_and_with_none_it_i
         ready = await probe(server, Level.READINESS, dsn=server.socket_dsn(), password=None)
     assert (ready.status, ready.sentence.endswith("is a primary; only reserved connections are left")) == (Status.DEGRADED, True)
     assert degraded.status is Status.DEGRADED
-    assert "9 of 10 connections are in use" in degraded.sentence
-    assert (full.status, full.sentence.endswith("has no connection left")) == (Status.UNHEALTHY, True)
+    assert "9 of 10 non-reserved connections are in use" in degraded.sentence
+    assert (full.status, full.sentence.endswith("has no free connection slots")) == (Status.UNHEALTHY, True)
     assert (seen.writable, seen.reason) == (None, Reason.FULL)
 
 
@@ -282,7 +282,7 @@ async def test_a_stopped_server_is_unhealthy_at_the_deadline(postgres: PostgresS
     (postgres.signal_all if whole else postgres.signal_postmaster)(signal.SIGSTOP)
     result, seen = await probe(postgres, timeout_s=0.5), await writable(postgres, timeout_s=0.5)
     assert result.status is Status.UNHEALTHY
-    assert "took the connection but sent nothing: no answer within 0.5 s" in result.sentence
+    assert "accepted the connection but did not respond within 0.5 s" in result.sentence
     assert (seen.writable, seen.reason) == (False, Reason.TIMEOUT)
 
 
@@ -343,7 +343,7 @@ async def test_a_question_that_is_cancelled_on_a_stopped_server_ends_at_once(pos
 
 async def test_a_question_has_a_limit_of_the_servers_own(pair: tuple[PostgresServer, PostgresServer]) -> None:
     async with connected(pair[0].dsn()) as connection:
-        with pytest.raises(ProbeFailed, match="did not finish the question in time") as caught:
+        with pytest.raises(ProbeFailed, match="did not complete the query") as caught:
             await ask(connection, bounded_sql("SELECT 1 FROM pg_sleep(30)", 0.1), "x")
     assert caught.value.failure.reason is Reason.TIMEOUT
 
@@ -391,7 +391,7 @@ async def test_a_standby_that_may_not_answer_yet_is_starting(make_postgres: Make
     standby.start(wait=False)
 
     async def told() -> bool:
-        return (await probe(standby)).sentence.endswith("is starting up and takes no connections yet")
+        return (await probe(standby)).sentence.endswith("is starting up and does not accept connections yet")
 
     await eventually_async(told)
     seen = await writable(standby)
@@ -408,7 +408,7 @@ async def test_a_standby_that_may_not_answer_yet_is_starting(make_postgres: Make
         ({"password": None}, "wrong or missing password"),
         ({"user": "nobody"}, "wrong or missing password"),
         ({"database": "nope"}, 'database "nope" does not exist'),
-        ({"extra": "sslmode=require"}, "offers no TLS"),
+        ({"extra": "sslmode=require"}, "does not support TLS"),
         ({"extra": "sslmode=verify-full sslrootcert=/no/such/file"}, "TLS"),
         ({"extra": "sslmode=sometimes"}, "TLS"),
     ],
@@ -451,7 +451,7 @@ async def test_a_certificate_of_another_authority_is_our_fault(postgres_bin: Pat
         untrusted = await probe(server, dsn=dsn(server, extra=f"sslmode=verify-full sslrootcert={tmp_path / 'other.pem'}"))
     assert trusted.status is Status.HEALTHY
     assert untrusted.status is Status.UNKNOWN
-    assert "is not trusted" in untrusted.sentence
+    assert "certificate verification" in untrusted.sentence
 
 
 # ------------------------------------------------------------------ for voters
@@ -460,7 +460,7 @@ async def test_a_certificate_of_another_authority_is_our_fault(postgres_bin: Pat
 async def test_voters_see_who_takes_writes(pair: tuple[PostgresServer, PostgresServer]) -> None:
     primary, standby = pair
     seen = await writable(primary)
-    assert (seen.writable, seen.reason, seen.sentence) == (True, None, f"Postgres at 127.0.0.1:{primary.port} takes writes")
+    assert (seen.writable, seen.reason, seen.sentence) == (True, None, f"Postgres at 127.0.0.1:{primary.port} accepts writes")
     seen = await writable(standby)
     assert (seen.writable, seen.reason) == (False, Reason.READ_ONLY)
 

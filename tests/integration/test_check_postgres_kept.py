@@ -75,7 +75,7 @@ async def test_a_restart_between_two_runs_is_no_failure(postgres: PostgresServer
     postgres.start()
     result = await run(check)
     assert result.status is Status.HEALTHY
-    assert any("the kept connection is broken" in line for line in result.log)
+    assert any("reconnecting" in line for line in result.log)
     await check.close()
 
 
@@ -96,7 +96,7 @@ async def test_liveness_sees_at_once_that_newcomers_hang(postgres: PostgresServe
     await run(ready)
     postgres.signal_postmaster(signal.SIGSTOP)  # the sessions that are there go on
     result = await run(alive, 0.5)
-    assert (result.status, "gave no answer within 0.5 s (knocking)" in result.sentence) == (Status.UNHEALTHY, True)
+    assert (result.status, "did not respond within 0.5 s (testing a new connection)" in result.sentence) == (Status.UNHEALTHY, True)
     assert (await run(alive, 0.5)).status is Status.UNHEALTHY
     await alive.close()
     await ready.close()
@@ -114,7 +114,7 @@ async def test_liveness_sees_at_once_that_newcomers_are_refused_and_does_not_mak
             while True:
                 held.enter_context(psycopg.connect(server.socket_dsn("plain")))
         full = await run(alive)
-        assert (full.status, full.sentence.endswith("has no connection left")) == (Status.UNHEALTHY, True)
+        assert (full.status, full.sentence.endswith("has no free connection slots")) == (Status.UNHEALTHY, True)
         held.close()
         assert (await run(alive)).status is Status.HEALTHY
         await alive.close()
@@ -138,7 +138,7 @@ async def test_a_run_that_is_late_keeps_nothing(postgres: PostgresServer) -> Non
     postgres.signal_all(signal.SIGSTOP)
     late = await run(check, 0.3)
     postgres.signal_all(signal.SIGCONT)
-    assert (late.status, "no answer within 0.3 s" in late.sentence) == (Status.UNHEALTHY, True)
+    assert (late.status, "did not respond within 0.3 s" in late.sentence) == (Status.UNHEALTHY, True)
     eventually(lambda: sessions(postgres) == [])
     result = await run(check)
     assert any("connecting" in line for line in result.log)

@@ -126,7 +126,7 @@ def test_the_oldest_client_that_is_allowed_does_the_same(pair: tuple[RedisServer
     environment = os.environ | {"PYTHONPATH": os.pathsep.join((str(require_part("redis-py 6")), str(Path(__file__).parents[2])))}
     command = [sys.executable, "-c", OLDEST, f"redis://127.0.0.1:{pair[1].port}", PASSWORD]
     done = subprocess.run(command, env=environment, check=False, capture_output=True, text=True, timeout=240)
-    assert done.stdout == f"READONLY Redis at 127.0.0.1:{pair[1].port} takes no writes: it is a replica\n", done.stderr
+    assert done.stdout == f"READONLY Redis at 127.0.0.1:{pair[1].port} is a replica and does not accept writes\n", done.stderr
 
 
 async def test_no_connection_is_left_behind(alone: RedisServer) -> None:
@@ -140,10 +140,10 @@ async def test_no_connection_is_left_behind(alone: RedisServer) -> None:
 
 async def test_the_wrong_role_and_too_few_replicas(pair: tuple[RedisServer, RedisServer], alone: RedisServer) -> None:
     result = await probe(pair[0], Level.READINESS, role="replica")
-    assert (result.status, result.sentence.endswith("is a master, but should be a replica")) == (Status.UNHEALTHY, True)
+    assert (result.status, result.sentence.endswith("is a primary (expected role: replica)")) == (Status.UNHEALTHY, True)
     assert (await probe(pair[1], Level.DEEP, role="master")).status is Status.UNHEALTHY
     lonely = await probe(alone, Level.READINESS, min_replicas=2)
-    assert (lonely.status, lonely.sentence.endswith("0 replica(s) online, fewer than 2")) == (Status.DEGRADED, True)
+    assert (lonely.status, lonely.sentence.endswith("0 replica(s) online (min_replicas: 2)")) == (Status.DEGRADED, True)
 
 
 async def test_a_replica_without_its_master_says_since_when(binary: Path) -> None:
@@ -158,11 +158,11 @@ async def test_a_replica_without_its_master_says_since_when(binary: Path) -> Non
         stale = await probe(replica)
         replica.do("CONFIG", "SET", "replica-serve-stale-data", "no")
         refusing = await probe(replica)
-    assert (never.status, f"has never reached its master 127.0.0.1:{master.port}" in never.sentence) == (Status.UNHEALTHY, True)
+    assert (never.status, f"never connected to its primary 127.0.0.1:{master.port}" in never.sentence) == (Status.UNHEALTHY, True)
     assert down.status is Status.UNHEALTHY
-    assert f"its link to its master 127.0.0.1:{master.port} has been down for " in down.sentence
+    assert f"its link to its primary 127.0.0.1:{master.port} has been down for " in down.sentence
     assert stale.status is Status.HEALTHY
-    assert (refusing.status, refusing.sentence.endswith("serves nothing: its link to the master is down")) == (Status.DEGRADED, True)
+    assert (refusing.status, refusing.sentence.endswith("its link to the primary is down")) == (Status.DEGRADED, True)
 
 
 async def test_lag_is_told_by_the_master(binary: Path) -> None:
@@ -174,10 +174,10 @@ async def test_lag_is_told_by_the_master(binary: Path) -> None:
         for number in range(4):
             master.do("SET", f"k{number}", "x" * 20_000)
         behind = await probe(master, Level.DEEP, max_lag="64kB")
-        assert (behind.status, "bytes behind, more than 64000" in behind.sentence) == (Status.DEGRADED, True)
+        assert (behind.status, "(max_lag: 62.5 KiB)" in behind.sentence) == (Status.DEGRADED, True)
 
         async def told() -> bool:
-            return "has acknowledged nothing for" in (await probe(master, Level.DEEP, silent_after="1s")).sentence
+            return "no acknowledgement for" in (await probe(master, Level.DEEP, silent_after="1s")).sentence
 
         await eventually_async(told)
 
@@ -188,8 +188,8 @@ async def test_a_full_memory_is_told_unless_keys_make_room(alone: RedisServer) -
     refused = await probe(alone, Level.DEEP, write_key="k")
     alone.do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
     cache = await probe(alone, Level.DEEP)
-    assert (full.status, "bytes of memory are in use, and noeviction makes no room" in full.sentence) == (Status.DEGRADED, True)
-    assert (refused.status, refused.sentence.endswith("refuses writes: its memory is full")) == (Status.UNHEALTHY, True)
+    assert (full.status, "policy noeviction" in full.sentence) == (Status.DEGRADED, True)
+    assert (refused.status, refused.sentence.endswith("out of memory (maxmemory)")) == (Status.UNHEALTHY, True)
     assert cache.status is Status.HEALTHY
 
 
@@ -202,9 +202,9 @@ async def test_a_snapshot_that_fails_is_told_and_stops_writes(alone: RedisServer
     alone.said("BGSAVE")
     eventually(lambda: "rdb_last_bgsave_status:err" in alone.do("INFO", "persistence"))
     alive, deep = await probe(alone), await probe(alone, Level.DEEP)
-    assert (alive.status, alive.sentence.endswith("refuses writes: it cannot save its data to disk")) == (Status.DEGRADED, True)
+    assert (alive.status, alive.sentence.endswith("rejects writes: it cannot save its data to disk")) == (Status.DEGRADED, True)
     assert deep.status is Status.DEGRADED
-    assert "refuses writes: it cannot save its data to disk; its snapshot could not be written to disk" in deep.sentence
+    assert "rejects writes: it cannot save its data to disk; the RDB snapshot could not be written to disk" in deep.sentence
 
 
 async def test_a_server_that_loads_is_not_ready_and_says_so(binary: Path) -> None:
@@ -218,7 +218,7 @@ async def test_a_server_that_loads_is_not_ready_and_says_so(binary: Path) -> Non
         assert server.said("PING", "") != "+PONG\r\n"
         liveness, readiness = await probe(server), await probe(server, Level.READINESS)
     for result in (liveness, readiness):
-        assert (result.status, "is loading its data and serves nothing yet" in result.sentence) == (Status.UNHEALTHY, True)
+        assert (result.status, "is loading its dataset" in result.sentence) == (Status.UNHEALTHY, True)
 
 
 async def test_a_server_with_no_connection_left_says_so(binary: Path) -> None:
@@ -228,14 +228,14 @@ async def test_a_server_with_no_connection_left_says_so(binary: Path) -> None:
             holder.sendall(b"PING\r\n")
             assert holder.recv(100).startswith(b"+PONG")
             result = await probe(server)
-    assert (result.status, result.sentence.endswith("has no connection left")) == (Status.UNHEALTHY, True)
+    assert (result.status, result.sentence.endswith("has no free connection slots")) == (Status.UNHEALTHY, True)
 
 
 async def test_a_frozen_server_is_unhealthy_at_the_deadline(alone: RedisServer) -> None:
     alone.freeze()
     for level in Level:
         result = await probe(alone, level, 0.3)
-        assert (result.status, "took the connection but sent nothing: no answer within 0.3 s" in result.sentence) == (
+        assert (result.status, "accepted the connection but did not respond within 0.3 s" in result.sentence) == (
             Status.UNHEALTHY,
             True,
         )
@@ -252,10 +252,10 @@ async def test_a_slow_answer_is_told(alone: RedisServer) -> None:
 @pytest.mark.parametrize(
     ("options", "words"),
     [
-        ({"password": None}, "demands a password"),
-        ({"password": "wrong"}, "refuses the login: wrong user or password"),
-        ({"user": "nobody"}, "refuses the login: wrong user or password"),
-        ({"db": 99}, "has no database of this number"),
+        ({"password": None}, "requires a password"),
+        ({"password": "wrong"}, "rejected the login: wrong user or password"),
+        ({"user": "nobody"}, "rejected the login: wrong user or password"),
+        ({"db": 99}, "has no database with this number"),
     ],
     ids=["no password", "wrong password", "no user", "no database"],
 )
@@ -267,12 +267,12 @@ async def test_what_is_our_fault_is_unknown(pair: tuple[RedisServer, RedisServer
 
 async def test_tls_where_there_is_none_is_named_at_the_deadline(alone: RedisServer) -> None:
     result = await probe(alone, timeout_s=0.3, tls=True, verify=False)
-    assert (result.status, "gave no answer within 0.3 s (connecting over TLS to" in result.sentence) == (Status.UNHEALTHY, True)
+    assert (result.status, "did not respond within 0.3 s (connecting over TLS to" in result.sentence) == (Status.UNHEALTHY, True)
 
 
 async def test_a_password_where_there_is_none_is_our_fault(alone: RedisServer) -> None:
     result = await probe(alone, password=PASSWORD)
-    assert (result.status, "it has no password, but one is configured here" in result.sentence) == (Status.UNKNOWN, True)
+    assert (result.status, "the server has no password" in result.sentence) == (Status.UNKNOWN, True)
 
 
 async def test_a_user_without_rights_is_our_fault(alone: RedisServer) -> None:
@@ -280,7 +280,7 @@ async def test_a_user_without_rights_is_our_fault(alone: RedisServer) -> None:
     login = {"user": "watcher", "password": PASSWORD}
     assert (await probe(alone, **login)).status is Status.HEALTHY
     result = await probe(alone, Level.READINESS, **login)
-    assert (result.status, "does not let this user ask" in result.sentence) == (Status.UNKNOWN, True)
+    assert (result.status, "denied the command" in result.sentence) == (Status.UNKNOWN, True)
     alone.do("ACL", "SETUSER", "watcher", "+info", "+set", "~quorate:*")
     assert (await probe(alone, Level.DEEP, write_key="quorate:check", **login)).status is Status.HEALTHY
     assert (await probe(alone, Level.DEEP, write_key="other", **login)).status is Status.UNKNOWN
@@ -329,8 +329,8 @@ async def test_a_trusted_certificate_is_well_and_another_is_our_fault(binary: Pa
         plain = await probe(server)
         unreadable = await probe(server, tls=True, ca=tmp_path / "none.pem")
     assert [result.status for result in (well, by_url, unverified)] == [Status.HEALTHY] * 3
-    assert (untrusted.status, "is not accepted" in untrusted.sentence) == (Status.UNKNOWN, True)
-    assert (unreadable.status, "cannot be read" in unreadable.sentence) == (Status.UNKNOWN, True)
+    assert (untrusted.status, "failed verification" in untrusted.sentence) == (Status.UNKNOWN, True)
+    assert (unreadable.status, "(option ca)" in unreadable.sentence) == (Status.UNKNOWN, True)
     assert plain.status is Status.UNHEALTHY
 
 
@@ -350,4 +350,4 @@ async def test_a_server_that_asks_for_a_certificate_gets_ours(binary: Path, tmp_
         without = await probe(server, tls=True, ca=tmp_path / "ca.pem")
     assert with_it.status is Status.HEALTHY
     assert time.monotonic() - began < PATIENCE_S
-    assert ("certificate required" in without.sentence) or ("does it ask for a certificate?" in without.sentence), without
+    assert ("certificate required" in without.sentence) or ("client certificate" in without.sentence), without

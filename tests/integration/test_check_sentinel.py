@@ -44,22 +44,22 @@ async def test_it_is_well(group: SentinelGroup, level: Level) -> None:
 async def test_what_is_wrong_is_said(group: SentinelGroup) -> None:
     (sentinel,) = group.sentinels
     unknown = await probe(sentinel, Level.READINESS, master="other")
-    assert (unknown.status, "monitors no master other" in unknown.sentence) == (Status.UNHEALTHY, True)
+    assert (unknown.status, "master named other" in unknown.sentence) == (Status.UNHEALTHY, True)
     refused = await probe(sentinel, Level.LIVENESS, password="wrong")
-    assert (refused.status, "refuses the login" in refused.sentence) == (Status.UNKNOWN, True)
+    assert (refused.status, "rejected the login" in refused.sentence) == (Status.UNKNOWN, True)
 
 
 async def test_a_server_that_is_no_sentinel(group: SentinelGroup) -> None:
     options = SentinelOptions(host="127.0.0.1", port=group.servers[0].port)
     result = await SentinelCheck(Level.READINESS, options).probe(5.0, RunLog())
-    assert "is no Sentinel" in result.sentence
+    assert "is not a Sentinel" in result.sentence
 
 
 async def test_a_replica_that_is_gone_is_degraded(group: SentinelGroup) -> None:
     group.servers[1].kill()
 
     async def complains() -> bool:
-        return "no replica could take over" in (await probe(group.sentinels[0], Level.DEEP)).sentence
+        return "no replica is eligible for promotion" in (await probe(group.sentinels[0], Level.DEEP)).sentence
 
     await eventually_async(complains, 15)
     group.servers[1].start()

@@ -50,15 +50,15 @@ async def test_a_unit_that_runs_and_one_that_does_not(host: SystemdServer) -> No
     stopped = await look(make("job.service"))
     assert (stopped.status, stopped.sentence) == (Status.UNHEALTHY, "job.service is inactive")
     absent = await look(make("jbo.service"))
-    assert (absent.status, absent.sentence) == (Status.UNKNOWN, "there is no unit jbo.service on this host")
+    assert (absent.status, absent.sentence) == (Status.UNKNOWN, "unit jbo.service does not exist on this host")
 
 
 async def test_without_a_unit_none_may_have_failed(host: SystemdServer) -> None:
-    assert (await look(make(None))).sentence == "no unit of this host has failed"
+    assert (await look(make(None))).sentence == "no unit on this host has failed"
     host.tell("start", "fails.service")
     await eventually_async(lambda: host.tell("is-failed", "fails.service") == "failed", 20)
     found = await look(make(None))
-    assert (found.status, found.sentence) == (Status.UNHEALTHY, "failed: fails.service")
+    assert (found.status, found.sentence) == (Status.UNHEALTHY, "failed units: fails.service")
     assert (await look(make("fails.service"))).sentence == "fails.service is failed: exit-code"
     host.tell("reset-failed")
 
@@ -72,5 +72,5 @@ async def test_one_that_is_started_anew_again_and_again(host: SystemdServer) -> 
         lambda: host.tell("show", "--property=NRestarts,SubState", "again.service").split() == ["NRestarts=1", "SubState=running"], 20
     )
     found = await look(check)
-    assert (found.status, found.sentence) == (Status.DEGRADED, "again.service runs, and was started anew once since the last look")
+    assert (found.status, found.sentence) == (Status.DEGRADED, "again.service is active, but restarted once since the last check")
     assert (await look(check)).status is Status.HEALTHY

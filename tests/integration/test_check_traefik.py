@@ -108,7 +108,7 @@ async def test_one_with_all_servers_up_is_healthy_at_every_level(traefik: Traefi
         ready = await reached(traefik, Level.READINESS, Status.HEALTHY, "routers and", **wanted)
         deep = await reached(traefik, Level.DEEP, Status.HEALTHY, "routers and", **wanted)
         alive = await probe(traefik, Level.LIVENESS)
-    assert alive.sentence == f"Traefik at {traefik.url} answers"
+    assert alive.sentence == f"Traefik at {traefik.url} is responding"
     assert isinstance(ready.facts, TraefikFacts)
     assert [service.name for service in ready.facts.services if service.name.endswith("@file")] == ["web@file"]
     assert isinstance(deep.facts, TraefikFacts)
@@ -127,14 +127,14 @@ async def test_some_servers_down_is_degraded_and_all_is_unhealthy(traefik: Traef
 
 
 async def test_what_must_be_there_and_is_not_is_unhealthy(traefik: TraefikServer) -> None:
-    assert (await probe(traefik, services=["web@file"])).sentence.endswith("there is no service web@file")
-    assert (await probe(traefik, routers=["web"])).sentence.endswith("there is no router web")
+    assert (await probe(traefik, services=["web@file"])).sentence.endswith("service web@file does not exist")
+    assert (await probe(traefik, routers=["web"])).sentence.endswith("router web does not exist")
     both = await probe(traefik, entry_points=["web", "websecure"], routers=["x"])
     assert both.status is Status.UNHEALTHY
-    assert both.sentence.endswith("there is no entry point websecure; there is no router x")
+    assert both.sentence.endswith("entry point websecure does not exist; router x does not exist")
     unmetered = await probe(traefik, Level.DEEP, metrics_url=f"{traefik.url}/metrics")
     assert unmetered.status is Status.UNKNOWN
-    assert f"there are no metrics at {traefik.url}/metrics: switch them on" in unmetered.sentence
+    assert f"there are no metrics at {traefik.url}/metrics. Enable them" in unmetered.sentence
 
 
 async def test_a_router_with_an_error_is_told_by_its_name_and_by_the_counts(traefik: TraefikServer) -> None:
@@ -146,14 +146,14 @@ async def test_a_router_with_an_error_is_told_by_its_name_and_by_the_counts(trae
 
 async def test_up_that_nobody_checked_is_said(traefik: TraefikServer) -> None:
     traefik.change(f'http: {{services: {{plain: {{loadBalancer: {{servers: [{{url: "{NOBODY}"}}]}}}}}}}}\n')
-    result = await reached(traefik, Level.READINESS, Status.HEALTHY, "it does not check the servers of", services=["plain"])
+    result = await reached(traefik, Level.READINESS, Status.HEALTHY, "no health check is configured for", services=["plain"])
     assert "plain@file" in result.sentence
 
 
 async def test_more_than_one_page_is_read(traefik: TraefikServer) -> None:
     services = ", ".join(f's{number:03}: {{loadBalancer: {{servers: [{{url: "{NOBODY}"}}]}}}}' for number in range(150))
     traefik.change(f"http: {{services: {{{services}}}}}\n")
-    await reached(traefik, Level.READINESS, Status.HEALTHY, "does not check", services=["s000", "s149@file"])
+    await reached(traefik, Level.READINESS, Status.HEALTHY, "no health check", services=["s000", "s149@file"])
 
 
 async def test_a_tcp_service_is_found_too(traefik: TraefikServer) -> None:
@@ -165,8 +165,8 @@ async def test_without_api_or_ping_it_cannot_be_told(binary: Path) -> None:
     with TraefikServer(binary, "http: {}\n", insecure_api=False, ping=False) as server:
         server.start()
         api, ping = await probe(server), await probe(server, Level.LIVENESS)
-    assert (api.status, "has no API here (yet)" in api.sentence) == (Status.UNKNOWN, True)
-    assert (ping.status, "has no /ping here (yet)" in ping.sentence) == (Status.UNKNOWN, True)
+    assert (api.status, "does not serve its API" in api.sentence) == (Status.UNKNOWN, True)
+    assert (ping.status, "does not serve /ping" in ping.sentence) == (Status.UNKNOWN, True)
 
 
 async def test_a_login_is_sent_and_a_wrong_one_is_our_fault(binary: Path) -> None:
@@ -183,7 +183,7 @@ http:
         await reached(server, Level.READINESS, Status.HEALTHY, "", user="quorate", password="hunter2")
         wrong, missing = await probe(server, user="quorate", password="wrong"), await probe(server)
     for result in (wrong, missing):
-        assert (result.status, result.sentence.endswith("refuses the login: wrong or missing password")) == (Status.UNKNOWN, True)
+        assert (result.status, result.sentence.endswith("rejected the login: wrong or missing password")) == (Status.UNKNOWN, True)
 
 
 async def test_one_that_drains_is_alive_but_not_ready_and_a_frozen_one_is_unhealthy_in_time(binary: Path) -> None:
@@ -198,7 +198,7 @@ async def test_one_that_drains_is_alive_but_not_ready_and_a_frozen_one_is_unheal
         for level in Level:
             frozen = await probe(server, level, 0.3)
             assert frozen.status is Status.UNHEALTHY
-            assert "took the connection but sent nothing: no answer within 0.3 s" in frozen.sentence
+            assert "accepted the connection but did not respond within 0.3 s" in frozen.sentence
 
 
 @pytest.fixture(scope="module")
@@ -255,17 +255,17 @@ tls:
         strict = await probe(metered, **asked("strict", "https"))
         distrusted = await probe(metered, **{**asked("safe", "https"), "ca": None})
     for host, expected, words in (
-        ("nobody", 404, "is answered by Traefik itself (404): no router takes it"),
-        ("dead", 502, "is answered by Traefik itself (502): it reaches no server of the service"),
-        ("empty", 503, "is answered by Traefik itself (503): no server of the service is up"),
+        ("nobody", 404, "returned HTTP 404 from Traefik itself (no router matches)"),
+        ("dead", 502, "returned HTTP 502 from Traefik itself (the service's servers are unreachable)"),
+        ("empty", 503, "returned HTTP 503 from Traefik itself (no server of the service is up)"),
     ):
         result = await probe(metered, **asked(host, expect_status=expected))
         assert (result.status, words in result.sentence) == (Status.UNHEALTHY, True), result
-    assert (unexpected.status, "answered 200, expected 204" in unexpected.sentence) == (Status.UNHEALTHY, True)
+    assert (unexpected.status, "HTTP 200, expected 204" in unexpected.sentence) == (Status.UNHEALTHY, True)
     assert default.status is Status.UNHEALTHY
-    assert default.sentence.endswith("for bare.example.test it has no certificate, and serves Traefik's default one")
-    assert (strict.status, "for strict.example.test it has no certificate, and refuses" in strict.sentence) == (Status.UNHEALTHY, True)
-    assert (distrusted.status, "the certificate of safe.example.test is not accepted" in distrusted.sentence) == (Status.UNKNOWN, True)
+    assert default.sentence.endswith("for bare.example.test, so Traefik serves its default certificate")
+    assert (strict.status, "for strict.example.test, so Traefik refuses" in strict.sentence) == (Status.UNHEALTHY, True)
+    assert (distrusted.status, "the certificate of safe.example.test failed verification" in distrusted.sentence) == (Status.UNKNOWN, True)
 
 
 async def test_certificates_that_end_are_told_in_time(metered: TraefikServer, tmp_path: Path) -> None:
@@ -293,7 +293,7 @@ async def test_a_file_that_traefik_refuses_is_told(metered: TraefikServer) -> No
     watched = {"metrics_url": f"{metered.url}/metrics", "config_files": [str(metered.dynamic_file)], "reload_within": "100ms"}
     metered.change("http: {services: {one: {loadBalancer: {servers: []}}}}\n")
     await reached(metered, Level.READINESS, Status.UNHEALTHY, "service one@file has no servers", services=["one"])
-    words = f"it has loaded nothing since {metered.dynamic_file} was changed"
+    words = f"{metered.dynamic_file} changed (reload_within:"
     taken = await probe(metered, Level.DEEP, **watched)
     assert words not in taken.sentence
     assert isinstance(taken.facts, TraefikFacts)
@@ -309,9 +309,9 @@ async def test_a_file_that_traefik_refuses_is_told(metered: TraefikServer) -> No
 @pytest.mark.parametrize(
     ("body", "words"),
     [
-        (b"not json", "makes no sense"),
-        (b"[]", "makes no sense"),
-        (b'{"http": {"routers": {"total": "many"}}}', "makes no sense"),
+        (b"not json", "invalid response"),
+        (b"[]", "invalid response"),
+        (b'{"http": {"routers": {"total": "many"}}}', "invalid response"),
     ],
 )
 async def test_an_api_that_says_something_else_is_the_targets_fault(body: bytes, words: str) -> None:

@@ -28,9 +28,12 @@ async def test_it_gets_a_small_environment_and_says_something(monkeypatch: pytes
 @pytest.mark.parametrize(
     ("script", "sentence"),
     [
-        ("raise SystemExit(3)", "the command ended with 3$"),
-        ("import sys; sys.stderr.write('log in first\\n\\n'); print('hunter2'); sys.exit(1)", "the command ended with 1: log in first$"),
-        ("print('x' * 3000)", "the command prints more than"),
+        ("raise SystemExit(3)", "the command exited with code 3$"),
+        (
+            "import sys; sys.stderr.write('log in first\\n\\n'); print('hunter2'); sys.exit(1)",
+            "the command exited with code 1: log in first$",
+        ),
+        ("print('x' * 3000)", "the command printed more than"),
     ],
 )
 async def test_why_there_is_no_answer(script: str, sentence: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -41,7 +44,7 @@ async def test_why_there_is_no_answer(script: str, sentence: str, monkeypatch: p
 
 @pytest.mark.parametrize("command", [("no-such-program",), ("/etc/hostname",), ("a\0b",)])
 async def test_what_cannot_be_run(command: tuple[str, ...]) -> None:
-    with pytest.raises(ProbeFailed, match="the command cannot be run: "):
+    with pytest.raises(ProbeFailed, match="cannot run the command: "):
         await output_of("the command", command, {}, Progress(RunLog()))
 
 

@@ -23,7 +23,7 @@ def server(name: str, *, is_healthy: bool = True) -> ServerHealth:
 def judged(facts: ConsulFacts, **options: object) -> tuple[Status, str]:
     check = ConsulCheck(Level.DEEP, ConsulOptions.model_validate({"url": "http://x", **options}))
     result = check._judge(facts)
-    return result.status, result.sentence.removeprefix("Consul at http://x sees the leader 192.0.2.1:8300 and ")
+    return result.status, result.sentence.removeprefix("Consul at http://x reports leader 192.0.2.1:8300 and ")
 
 
 def facts(autopilot: Autopilot | None = None, latency_s: float | None = None, multiplier: float | None = None) -> ConsulFacts:
@@ -32,14 +32,17 @@ def facts(autopilot: Autopilot | None = None, latency_s: float | None = None, mu
 
 def test_the_number_of_servers() -> None:
     assert judged(facts()) == judged(facts(), peers=3) == (Status.HEALTHY, "3 server(s)")
-    assert judged(facts(), peers=5) == (Status.DEGRADED, "3 server(s); there should be 5")
+    assert judged(facts(), peers=5) == (Status.DEGRADED, "3 server(s); the number of servers differs from the expected one (peers: 5)")
 
 
 def test_what_autopilot_says() -> None:
     well = Autopilot(Healthy=True, FailureTolerance=1, Servers=(server("a"), server("b"), server("c")))
     ill = Autopilot(Healthy=False, FailureTolerance=0, Servers=(server("a"), server("b", is_healthy=False)))
     assert judged(facts(well))[0] is Status.HEALTHY
-    assert judged(facts(ill)) == (Status.DEGRADED, "3 server(s); server b is not healthy (failed); not one more server may fail")
+    assert judged(facts(ill)) == (
+        Status.DEGRADED,
+        "3 server(s); server b is not healthy (failed); failure tolerance is 0, so Consul loses its quorum if another server fails",
+    )
 
 
 def test_one_server_alone_needs_no_tolerance() -> None:
@@ -49,7 +52,7 @@ def test_one_server_alone_needs_no_tolerance() -> None:
 
 def test_slow_reads_and_slow_elections() -> None:
     assert judged(facts(latency_s=0.4, multiplier=1.0))[0] is Status.HEALTHY
-    assert judged(facts(latency_s=0.6))[1] == "3 server(s); a consistent read took 600 ms, longer than 500 ms"
+    assert judged(facts(latency_s=0.6))[1] == "3 server(s); a consistent read took 600 ms (slow_after: 500 ms)"
     assert "raft_multiplier is 5" in judged(facts(multiplier=5.0))[1]
     assert judged(facts(multiplier=5.0), slow_raft=True)[0] is Status.HEALTHY
 

@@ -32,11 +32,11 @@ async def asked(timeout_s: float = 10.0, **options: object) -> Result:
 @pytest.mark.parametrize(
     ("options", "status", "words"),
     [
-        ({"name": NAME}, Status.HEALTHY, f"{NAME} is 127.0.0.1"),
-        ({"name": NAME, "expect": ["127.0.0.1"]}, Status.HEALTHY, "is 127.0.0.1"),
-        ({"name": f"ns2.{ZONE}", "expect": ["0:0::1"]}, Status.HEALTHY, "is ::1"),
-        ({"name": NAME, "expect": ["192.0.2.1"]}, Status.UNHEALTHY, "is 127.0.0.1, not 192.0.2.1"),
-        ({"name": ZONE}, Status.UNHEALTHY, "without an address"),
+        ({"name": NAME}, Status.HEALTHY, f"{NAME} resolves to 127.0.0.1"),
+        ({"name": NAME, "expect": ["127.0.0.1"]}, Status.HEALTHY, "resolves to 127.0.0.1"),
+        ({"name": f"ns2.{ZONE}", "expect": ["0:0::1"]}, Status.HEALTHY, "resolves to ::1"),
+        ({"name": NAME, "expect": ["192.0.2.1"]}, Status.UNHEALTHY, "resolves to 127.0.0.1, but not to 192.0.2.1"),
+        ({"name": ZONE}, Status.UNHEALTHY, "no address"),
         ({"name": f"nobody.{ZONE}"}, Status.UNHEALTHY, "NXDOMAIN"),
         ({"name": "elsewhere.test"}, Status.UNKNOWN, "REFUSED"),
     ],
@@ -52,19 +52,19 @@ async def test_this_hosts_own_servers_are_asked_in_turn(server: BindServer, monk
     monkeypatch.setattr("checks.dns.PORT", server.port)
     monkeypatch.setattr(dns.resolver, "Resolver", lambda: SimpleNamespace(nameservers=["127.0.0.2", server.address]))
     result = await asked(2.0, name=NAME, slow_after="60s")
-    assert (result.status, "127.0.0.2 does not answer" in result.sentence) == (Status.DEGRADED, True), result.sentence
+    assert (result.status, "127.0.0.2 is not responding" in result.sentence) == (Status.DEGRADED, True), result.sentence
 
 
 async def test_silence_is_no_answer() -> None:
     result = await asked(0.2, name=NAME, server="127.0.0.2:9")
-    assert (result.status, "127.0.0.2 gave no answer" in result.sentence) == (Status.UNHEALTHY, True), result.sentence
+    assert (result.status, "127.0.0.2 did not respond" in result.sentence) == (Status.UNHEALTHY, True), result.sentence
 
 
 def test_more_than_expected_and_late_is_degraded() -> None:
     options = DnsOptions.model_validate({"name": NAME, "expect": ["192.0.2.1"]})
     assert judge(options, ("192.0.2.1", "192.0.2.2"), (), 0.7) == (
         Status.DEGRADED,
-        f"{NAME} is 192.0.2.1, 192.0.2.2; 192.0.2.2 should not be there; the answer took 0.7 s",
+        f"{NAME} resolves to 192.0.2.1, 192.0.2.2; unexpected address 192.0.2.2; the lookup took 700 ms (slow_after: 500 ms)",
     )
 
 

@@ -16,16 +16,16 @@ RUNS = Container(ContainerState.RUNNING, image="shop:1")
         (
             Container(ContainerState.EXITED, exit_code=137, is_out_of_memory=True),
             "liveness",
-            "unhealthy: job is exited: it was killed for want of memory",
+            "unhealthy: job is exited (killed, out of memory)",
         ),
-        (Container(ContainerState.RESTARTING, exit_code=1), "liveness", "unhealthy: job is restarting with 1"),
+        (Container(ContainerState.RESTARTING, exit_code=1), "liveness", "unhealthy: job is restarting (exit code 1)"),
         (
             Container(ContainerState.RUNNING, health="starting"),
             "readiness",
-            "degraded: job runs, and its own health check has not passed yet",
+            "degraded: job is running, but its Docker health check has not passed yet",
         ),
-        (Container(ContainerState.RUNNING, health="healthy"), "readiness", "healthy: job runs"),
-        (RUNS, "deep", "degraded: job was started anew twice"),
+        (Container(ContainerState.RUNNING, health="healthy"), "readiness", "healthy: job is running"),
+        (RUNS, "deep", "degraded: job restarted twice"),
     ],
 )
 def test_what_its_state_means(found: Container, level: str, said: str) -> None:

@@ -23,9 +23,9 @@ async def ran(script: str, timeout_s: float = 20.0, **options: object) -> Result
         ("echo 'WARN - 3 users'; exit 1", "degraded", "WARN - 3 users"),
         ("printf 'CRIT\\a\\nmore\\n'; exit 2", "unhealthy", "CRIT"),
         ("echo 'usage: ...'; exit 3", "unknown", "usage: ..."),
-        ("echo no such option >&2; exit 64", "unknown", "sh ended with 64, expected 0, 1, 2 or 3: no such option"),
+        ("echo no such option >&2; exit 64", "unknown", "sh exited with code 64, expected 0, 1, 2 or 3: no such option"),
         ("kill -9 $$", "unknown", "sh was killed by SIGKILL"),
-        ("exit 2", "unhealthy", "sh said nothing and ended with 2"),
+        ("exit 2", "unhealthy", "sh exited with code 2 and no output"),
     ],
 )
 async def test_its_exit_code_is_the_answer(script: str, status: str, sentence: str) -> None:
@@ -55,7 +55,7 @@ def _lives(pid: int) -> bool:
 async def test_a_program_that_is_not_there_says_nothing_of_the_target() -> None:
     check = ExecCheck(Level.LIVENESS, ExecOptions.model_validate({"command": ["/nowhere/check_disk", "-w", "10%"]}))
     result = await check.probe(5.0, RunLog())
-    assert (result.status, result.sentence) == (Status.UNKNOWN, "check_disk cannot be run: No such file or directory")
+    assert (result.status, result.sentence) == (Status.UNKNOWN, "cannot run check_disk: No such file or directory")
 
 
 async def test_it_gets_no_secret_of_the_agent(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -68,8 +68,8 @@ async def test_it_gets_no_secret_of_the_agent(monkeypatch: pytest.MonkeyPatch) -
 @pytest.mark.parametrize(
     ("script", "status", "sentence"),
     [
-        ("exec yes", Status.UNKNOWN, "sh prints more than 1 MiB"),
-        ("exec yes >&2", Status.UNKNOWN, "sh prints more than 16 MiB to standard error"),
+        ("exec yes", Status.UNKNOWN, "sh printed more than 1 MiB"),
+        ("exec yes >&2", Status.UNKNOWN, "sh printed more than 16 MiB to standard error"),
         ("echo OK; yes warning | head -c 400000 >&2", Status.HEALTHY, "OK"),
         ("yes warning | head -n 50000 >&2; echo the cause >&2; exit 2", Status.UNHEALTHY, "the cause"),
     ],

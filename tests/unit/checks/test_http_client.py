@@ -48,10 +48,10 @@ async def test_failures_have_their_names() -> None:
         await get(port)
     assert caught.value.failure.reason is Reason.REFUSED
     async with answering(b"220 smtp\r\n") as port:
-        with pytest.raises(ProbeFailed, match="the server does not answer as HTTP"):
+        with pytest.raises(ProbeFailed, match="the server did not send a valid HTTP response"):
             await get(port)
     async with answering(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf", after_bytes=20) as port:
-        with pytest.raises(ProbeFailed, match="closed the connection in the middle of its answer"):
+        with pytest.raises(ProbeFailed, match="closed the connection before the response was complete"):
             await get(port)
 
 
@@ -74,7 +74,7 @@ async def test_of_a_long_page_only_some_lines_are_kept() -> None:
 async def test_a_page_or_a_line_without_an_end_is_not_read(limit: str, page: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     if limit:
         monkeypatch.setattr(http_client, limit, 3)
-    with pytest.raises(ProbeFailed, match="too long to read"):
+    with pytest.raises(ProbeFailed, match="too large to read"):
         await get_lines(page)
 
 
@@ -90,15 +90,15 @@ def answer_of(body: bytes) -> Answer:
 def test_json_becomes_a_typed_value_or_garbage() -> None:
     assert parse_json(NUMBERS, answer_of(b"[1, 2]"), "x") == (1, 2)
     for body in (b"", b"{}", b'["a"]', b"[1"):
-        with pytest.raises(ProbeFailed, match=r"x answered with something that makes no sense$") as caught:
+        with pytest.raises(ProbeFailed, match=r"x sent an invalid response$") as caught:
             parse_json(NUMBERS, answer_of(body), "x")
         assert caught.value.failure.reason is Reason.GARBAGE
-    with pytest.raises(ProbeFailed, match="it is too long"):
+    with pytest.raises(ProbeFailed, match="exceeds the limit"):
         parse_json(NUMBERS, answer_of(b"[" * BODY_LIMIT_BYTES), "x")
 
 
 def test_the_time_is_the_servers_own() -> None:
     assert time_of(Answer(200, b"", {"Date": "Thu, 01 Jan 1970 00:01:00 GMT"}, 0.0), "it") == 60
     for headers in ({}, {"Date": "noon"}):
-        with pytest.raises(ProbeFailed, match="does not say the time"):
+        with pytest.raises(ProbeFailed, match="Date header"):
             time_of(Answer(200, b"", headers, 0.0), "it")

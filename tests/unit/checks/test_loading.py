@@ -34,7 +34,7 @@ def test_a_kind_is_loaded_by_its_name(kind: str) -> None:
 
 
 def test_an_unknown_kind_is_one_sentence_with_the_nearest_name() -> None:
-    with pytest.raises(UnknownKind, match=r"no check of type 'postgress'; known: .*; did you mean postgres\?$"):
+    with pytest.raises(UnknownKind, match=r"unknown check type 'postgress' .known types: .*; did you mean postgres\?$"):
         load_kind("postgress")
 
 

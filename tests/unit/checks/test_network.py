@@ -230,7 +230,7 @@ async def test_whoever_answers_where_a_lost_name_led_may_be_a_stranger(monkeypat
         said.append(look.vouch("it takes writes"))
     assert said == [
         (True, "it takes writes"),
-        (None, "it takes writes, but its name cannot be resolved: another server may have its last address by now"),
+        (None, "it takes writes, but its name no longer resolves, so its last known address may now belong to another server"),
     ]
 
 
@@ -263,8 +263,8 @@ async def test_who_takes_the_connection_and_says_nothing_is_told_from_who_is_not
     async with answering(b"") as port:
         gone = await asked(port)
     assert (silent.status, gone.status) == (Status.UNHEALTHY, Status.UNHEALTHY)
-    assert "took the connection but sent nothing: no answer within 0.3 s" in silent.sentence
-    assert gone.sentence.endswith(f"does not answer as {protocol}: it closed the connection without a word")
+    assert "accepted the connection but did not respond within 0.3 s" in silent.sentence
+    assert gone.sentence.endswith(f"closed the connection without sending any {protocol} response")
 
 
 @pytest.mark.parametrize(

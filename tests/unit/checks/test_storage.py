@@ -25,7 +25,7 @@ async def asked(path: Path, level: Level = Level.DEEP, **options: object) -> Res
 async def test_a_folder_that_takes_writes(tmp_path: Path) -> None:
     every = {"degraded_below_percent": 0, "unhealthy_below_percent": 0}
     result = await asked(tmp_path, mounted=False, **every)
-    assert (result.status, "left" in result.sentence) == (Status.HEALTHY, True), result.sentence
+    assert (result.status, "free" in result.sentence) == (Status.HEALTHY, True), result.sentence
     assert list(tmp_path.iterdir()) == []
     alone = await asked(tmp_path, **every)
     assert (alone.status, alone.sentence) == (Status.UNHEALTHY, f"nothing is mounted at {tmp_path}")
@@ -87,7 +87,7 @@ def test_one_that_is_full_and_one_that_hangs(tmp_path: Path) -> None:
         "healthy",
         "unhealthy",
         "unhealthy",
-        f"{tmp_path}/mounted still holds up who touched it before: it hangs",
+        f"{tmp_path}/mounted is hung: the previous probe is still blocked on it",
         "healthy",
     ], done.stderr
 

@@ -12,7 +12,7 @@ from checks.systemd import judge
         ("loaded", "active", "running", "success", "healthy: job.service is active (running)"),
         ("loaded", "reloading", "reload", "success", "healthy: job.service is reloading"),
         ("loaded", "activating", "start", "success", "degraded: job.service is activating"),
-        ("loaded", "activating", "auto-restart", "signal", "unhealthy: job.service ended (signal), and systemd is about to start it again"),
+        ("loaded", "activating", "auto-restart", "signal", "unhealthy: job.service exited (signal), and systemd is about to restart it"),
         ("loaded", "failed", "failed", "oom-kill", "unhealthy: job.service is failed: oom-kill"),
         ("masked", "inactive", "dead", "success", "unknown: job.service is masked"),
         ("", "", "", "", "unknown: job.service is not known"),

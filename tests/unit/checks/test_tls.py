@@ -47,12 +47,18 @@ async def asked(port: int, folder: Path, **options: object) -> Result:
 @pytest.mark.parametrize(
     ("names", "days", "asked_for", "status", "words"),
     [
-        (["127.0.0.1"], 90, [], Status.HEALTHY, "127.0.0.1 is good for 90 days"),
-        (["127.0.0.1"], 10, [], Status.DEGRADED, "is good for 10 days"),
-        (["127.0.0.1"], 1, [], Status.UNHEALTHY, "is good for 24 h"),
+        (["127.0.0.1"], 90, [], Status.HEALTHY, "127.0.0.1 expires in 90 days"),
+        (["127.0.0.1"], 10, [], Status.DEGRADED, "expires in 10 days (degraded_before_expiry: 14 days)"),
+        (["127.0.0.1"], 1, [], Status.UNHEALTHY, "expires in 24 h (unhealthy_before_expiry: 3 days)"),
         (["127.0.0.1"], -1, [], Status.UNHEALTHY, "has expired"),
-        (["db.example.test", "*.db.example.test"], 90, ["db.example.test", "a.db.example.test"], Status.HEALTHY, "is good for"),
-        (["db.example.test"], 90, ["db.example.test", "other.example.test"], Status.UNHEALTHY, "of other.example.test is for other names"),
+        (["db.example.test", "*.db.example.test"], 90, ["db.example.test", "a.db.example.test"], Status.HEALTHY, "expires in"),
+        (
+            ["db.example.test"],
+            90,
+            ["db.example.test", "other.example.test"],
+            Status.UNHEALTHY,
+            "of other.example.test is not valid for this name",
+        ),
     ],
 )
 async def test_its_end_and_its_names(
@@ -78,7 +84,7 @@ async def test_a_real_postgres_is_asked_in_its_own_way(
     await asyncio.to_thread(server.initdb)
     await asyncio.to_thread(server.start)
     off = await asked(server.port, tmp_path, protocol="postgres")
-    assert (off.status, "speaks no TLS (ssl = off)" in off.sentence) == (Status.UNHEALTHY, True), off.sentence
+    assert (off.status, "does not support TLS (ssl = off)" in off.sentence) == (Status.UNHEALTHY, True), off.sentence
     issued = authority.issue_cert("127.0.0.1")
     issued.cert_chain_pems[0].write_to_path(server.data_dir / "server.crt")
     issued.private_key_pem.write_to_path(server.data_dir / "server.key")

@@ -30,7 +30,7 @@ def test_files_that_cannot_be_read_are_our_fault_and_named(tmp_path: Path, conte
     file = tmp_path / "x.pem"
     if content is not None:
         file.write_text(content, encoding="utf-8")
-    for trust, words in ((Trust(ca=file), f"ca: {file} cannot be read"), (Trust(cert=file), f"cert: {file} cannot be used")):
+    for trust, words in ((Trust(ca=file), f"CA certificates in {file}"), (Trust(cert=file), f"client certificate from {file}")):
         with pytest.raises(ProbeFailed, match=words) as caught:
             trust.context()
         assert caught.value.failure.reason is Reason.TLS
@@ -48,10 +48,10 @@ def test_an_expired_certificate_is_the_targets_fault_and_another_is_ours() -> No
     expired.verify_code, unknown.verify_code, unknown.verify_message = 10, 20, "unable to get\nlocal issuer"
     assert explain_certificate(expired, "x").reason is Reason.FAILED
     failure = explain_certificate(unknown, "x")
-    assert (failure.reason, failure.sentence) == (Reason.TLS, "the certificate of x is not accepted: unable to get local issuer")
+    assert (failure.reason, failure.sentence) == (Reason.TLS, "the certificate of x failed verification: unable to get local issuer")
 
 
 def test_a_broken_handshake_is_told_in_words() -> None:
     failure = explain_handshake("TLSV13_ALERT_CERTIFICATE_REQUIRED", "x")
-    assert failure.sentence == "x does not speak TLS as expected: tlsv13 alert certificate required"
+    assert failure.sentence == "the TLS handshake with x failed: tlsv13 alert certificate required"
     assert explain_handshake(None, "x").reason is Reason.TLS

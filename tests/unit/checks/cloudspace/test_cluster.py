@@ -22,12 +22,12 @@ async def look(status: int, text: str = "") -> Seen:
 @pytest.mark.parametrize(
     ("status", "text", "sentence"),
     [
-        (429, "", "its API answered 429"),
-        (500, "", "its API answered 500"),
-        (302, "", "its API is no Kubernetes API: it answered 302"),
-        (404, "", "its API is no Kubernetes API: it answered 404"),
-        (200, '{"items": [{"metadata": {"name"', "its API answered with something that makes no sense"),
-        (200, "{}", "its API answered with something that makes no sense"),
+        (429, "", "its API returned HTTP 429"),
+        (500, "", "its API returned HTTP 500"),
+        (302, "", "its API is not a Kubernetes API server: it returned HTTP 302"),
+        (404, "", "its API is not a Kubernetes API server: it returned HTTP 404"),
+        (200, '{"items": [{"metadata": {"name"', "its API sent an invalid response"),
+        (200, "{}", "its API sent an invalid response"),
     ],
 )
 async def test_answers_that_are_none(status: int, text: str, sentence: str) -> None:

@@ -45,7 +45,9 @@ async def test_a_commands_credentials_are_kept_until_a_minute_before_their_end(t
     assert runs.read_text() == "xxx"
 
 
-@pytest.mark.parametrize(("said", "sentence"), [({}, "prints no ExecCredential"), ({"status": {}}, "neither a token nor a certificate")])
+@pytest.mark.parametrize(
+    ("said", "sentence"), [({}, "did not print an ExecCredential"), ({"status": {}}, "neither a token nor a certificate")]
+)
 async def test_a_command_that_prints_something_else(said: object, sentence: str, tmp_path: Path) -> None:
     with pytest.raises(ProbeFailed, match=sentence):
         await token_at(entrance(tmp_path / "runs", said), None)

@@ -44,16 +44,20 @@ LOST_NODE = replace(THREE, nodes=(*THREE.nodes[:2], Node("node-2", "runners", is
 WAITS = nodes(3, unseen=Waiting(1, 14 * MIN))
 SITUATIONS = [
     (reading(), "healthy", "alpha-east is ready: 3 of 3 nodes"),
-    (reading(new("Provisioning", 12), nodes(0)), "unhealthy", "alpha-east is still being built (12 min so far; up to 30 min is normal)"),
+    (
+        reading(new("Provisioning", 12), nodes(0)),
+        "unhealthy",
+        "alpha-east is still being provisioned after 12 min (building_takes: 30 min)",
+    ),
     (
         reading(new("Provisioning", 95), nodes(0)),
         "unhealthy",
-        "alpha-east has been building for 95 min although its bid is won; it is probably stuck",
+        "alpha-east is probably stuck: it has been provisioning for 95 min although its bid was won (building_takes: 30 min)",
     ),
     (
         reading(READY, nodes(0)),
         "unhealthy",
-        "alpha-east says Ready and its bid is won, but none of the 3 nodes has joined the cluster",
+        "the provider reports alpha-east as Ready and its bid is won, but none of the 3 nodes has joined the cluster",
     ),
     (reading(bid(won=1, bid_status="Partial"), nodes(1)), "degraded", "alpha-east won 1 of the 3 servers it bids for"),
     (
@@ -69,26 +73,26 @@ SITUATIONS = [
     (
         reading(replace(READY, leaving=(Leaving("node-1", 1_790_000_100),))),
         "degraded",
-        "alpha-east loses node node-1 at about 14:15 UTC (the provider is taking the server back)",
+        "alpha-east will lose node node-1 at about 14:15 UTC (the provider is reclaiming the server)",
     ),
     (
         reading(bid(won=2, bid_status="Pending"), nodes(2), was_complete=True),
         "degraded",
-        "alpha-east runs on 2 of 3 nodes; a replacement usually takes 10 to 30 min",
+        "alpha-east has 2 of 3 nodes ready; a replacement usually takes 10 to 30 min",
     ),
     (
         reading(cluster=WAITS),
         "unhealthy",
-        "alpha-east looks ready but starts no new pods: 1 pod has waited 14 min without being scheduled",
+        "alpha-east has ready nodes but cannot start new pods: 1 pod has waited 14 min without being scheduled",
     ),
-    (reading(cluster=None, service=True), "degraded", "alpha-east's cluster API is not answering, but the service still is; traffic stays"),
-    (reading(cluster=None, service=False), "unhealthy", "alpha-east is down: neither its cluster API nor the service answers"),
+    (reading(cluster=None, service=True), "degraded", "alpha-east's cluster API is not responding, but the service is still available"),
+    (reading(cluster=None, service=False), "unhealthy", "alpha-east is down: neither its cluster API nor the service responds"),
     (
         reading(replace(READY, phase="Error", reason="SubscriptionSuspended"), None, service=False),
         "unhealthy",
         "alpha-east was stopped because the subscription is suspended; check billing",
     ),
-    (reading(replace(READY, phase="Upgrading")), "degraded", "alpha-east is upgrading Kubernetes; all 3 nodes still work"),
+    (reading(replace(READY, phase="Upgrading")), "degraded", "alpha-east is upgrading Kubernetes; all 3 nodes are still ready"),
     (
         reading(new("Error", 1), None),
         "unknown",
@@ -112,7 +116,7 @@ SITUATIONS = [
     (
         reading(known=Known(READY, SILENT, silent_s=3 * MIN)),
         "unknown",
-        "the provider's API has not answered properly for 3 min; last known state: ready",
+        "the provider's API has been failing for 3 min; last known state: ready",
     ),
     (
         reading(None, known=Known(None, Failure(Reason.LOCAL, "there is no cloudspace alpha-east"))),
@@ -120,14 +124,14 @@ SITUATIONS = [
         "there is no cloudspace alpha-east",
     ),
     (reading(replace(READY, phase="Deleting")), "unhealthy", "alpha-east is being deleted"),
-    (reading(replace(READY, phase="Rebalancing")), "unknown", 'alpha-east reports the unfamiliar state "Rebalancing"'),
-    (reading(cluster=LOST_NODE), "degraded", "alpha-east runs on 2 of 3 nodes; node-2 stopped reporting 11 min ago"),
+    (reading(replace(READY, phase="Rebalancing")), "unknown", 'alpha-east reports the unrecognised state "Rebalancing"'),
+    (reading(cluster=LOST_NODE), "degraded", "alpha-east has 2 of 3 nodes ready; node-2 stopped reporting 11 min ago"),
     (
         reading(cluster=None, service=False, known=Known(None, SILENT)),
         "unhealthy",
         (
             "the provider itself may be down: alpha-east, its service and the provider's API are unreachable,"
-            " so moving to another region of it may not help"
+            " so moving to another region of this provider may not help"
         ),
     ),
     (
@@ -147,19 +151,19 @@ def test_the_situations_that_must_be_told_apart(found: Reading, status: str, sen
     ("found", "status", "words"),
     [
         (reading(known=Known(READY, SILENT, silent_s=MIN)), "healthy", "is ready"),
-        (reading(None, known=Known(None, SILENT)), "unknown", "the provider does not answer properly: it gave no answer"),
-        (reading(replace(READY, phase="Rebalancing"), WAITS), "unhealthy", "starts no new pods"),
+        (reading(None, known=Known(None, SILENT)), "unknown", "cannot query the provider: it gave no answer"),
+        (reading(replace(READY, phase="Rebalancing"), WAITS), "unhealthy", "cannot start new pods"),
         (reading(replace(READY, phase="Rebalancing"), None), "unhealthy", "gave no answer"),
-        (reading(replace(READY, phase="Error"), known=Known(errors=9)), "degraded", "reports Error, but 3 nodes still work"),
+        (reading(replace(READY, phase="Error"), known=Known(errors=9)), "degraded", "reports Error, but 3 nodes are still ready"),
         (reading(replace(READY, phase="Provisioning")), "healthy", "is ready"),
-        (reading(new("Error", 49), None, known=Known(errors=2)), "unknown", "it counts when it stays"),
+        (reading(new("Error", 49), None, known=Known(errors=2)), "unknown", "if the error persists"),
         (reading(replace(READY, phase="Error"), None, known=Known(errors=3, failing_s=4 * MIN)), "unhealthy", "for 4 min"),
-        (reading(bid(won=3, created_wall_s=NOW - 8 * MIN), nodes(0)), "unhealthy", "no nodes yet (8 min so far"),
+        (reading(bid(won=3, created_wall_s=NOW - 8 * MIN), nodes(0)), "unhealthy", "no nodes yet after 8 min"),
         (reading(None, Cluster(NOW)), "unhealthy", "has no nodes"),
         (
             reading(cluster=None, service_failure=Failure(Reason.UNRESOLVED, "no name")),
             "unknown",
-            "nor could its service be asked: no name",
+            "could not be probed either: no name",
         ),
         (reading(None, replace(THREE, nodes=LOST_NODE.nodes[2:])), "unhealthy", "has no ready node; node-2 stopped reporting 11 min ago"),
         (reading(replace(READY, phase="Deleting"), known=Known(READY, SILENT, silent_s=9 * MIN)), "unknown", "last known state: ready"),
@@ -174,7 +178,7 @@ def test_what_counts_more(found: Reading, status: str, words: str) -> None:
 def test_the_region_that_the_provider_names_is_believed() -> None:
     found = reading(replace(READY, region="us-east-1"))
     elsewhere = replace(found, facts=replace(found.facts, region="us-west-1"))
-    assert judge(elsewhere) == (Status.UNKNOWN, "alpha-east is in the region us-east-1, not in us-west-1: correct `region`")
+    assert judge(elsewhere) == (Status.UNKNOWN, "alpha-east is in region us-east-1, not us-west-1; correct `region`")
     assert judge(found)[0] is Status.HEALTHY
 
 
@@ -183,7 +187,10 @@ def test_deep_looks_at_pressure_and_at_the_end_of_the_access() -> None:
     found = reading(cluster=pressed, warn_before_expiry_s=7200)
     deep = replace(found, level=Level.DEEP, facts=replace(found.facts, access_ends_wall_s=NOW + 3600))
     assert judge(found)[0] is Status.HEALTHY
-    words = "node-0 reports DiskPressure; the access to alpha-east's cluster ends in 60 min; renew the kubeconfig"
+    words = (
+        "node-0 reports DiskPressure; the credentials for cluster alpha-east expire in 60 min (warn_before_expiry: 120 "
+        "min); renew the kubeconfig"
+    )
     assert judge(deep) == (Status.DEGRADED, words)
 
 
@@ -201,4 +208,4 @@ def test_a_notice_whose_time_is_long_over_says_nothing() -> None:
 
 def test_of_several_pools_the_one_that_lacks_nodes_is_named() -> None:
     found = reading(None, Cluster(NOW, (Node("a", "one"), Node("b", "two", is_ready=False, since_wall_s=NOW))))
-    assert judge(found)[1].startswith("alpha-east runs on 1 of 2 nodes (two: 0 of 1)")
+    assert judge(found)[1].startswith("alpha-east has 1 of 2 nodes ready (two: 0 of 1)")

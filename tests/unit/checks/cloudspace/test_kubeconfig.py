@@ -57,11 +57,11 @@ def test_a_command_is_found_as_kubectl_finds_it() -> None:
 @pytest.mark.parametrize(
     ("user", "cluster", "sentence"),
     [
-        ({}, {"proxy-url": "http://192.0.2.9"}, "proxies are not used"),
+        ({}, {"proxy-url": "http://192.0.2.9"}, "proxy-url"),
         ({"auth-provider": {"name": "gcp"}}, {}, "use exec, a certificate or a token"),
-        ({"client-certificate-data": "hunter2!"}, {}, "has client-certificate-data that is not written in base64"),
-        ({"token": ["hunter2"]}, {}, r"is no kubeconfig: look at users\.0\.user\.token$"),
-        ({}, {"server": "ftp://x"}, "a server that is no address"),
+        ({"client-certificate-data": "hunter2!"}, {}, "has client-certificate-data that is not valid base64"),
+        ({"token": ["hunter2"]}, {}, r"is invalid at users\.0\.user\.token$"),
+        ({}, {"server": "ftp://x"}, "invalid server"),
     ],
 )
 def test_what_cannot_be_used(user: dict[str, object], cluster: dict[str, object], sentence: str) -> None:
@@ -76,10 +76,10 @@ def test_what_cannot_be_used(user: dict[str, object], cluster: dict[str, object]
 @pytest.mark.parametrize(
     ("change", "sentence"),
     [
-        ({"current-context": ""}, "has no current-context: name one with `context`"),
+        ({"current-context": ""}, "has no current-context"),
         ({"current-context": "there"}, "has no context there; it has here"),
-        ({"clusters": []}, "has no cluster it, which its context here names"),
-        ({"users": None}, "has no user me, which its context here needs"),
+        ({"clusters": []}, "has no cluster it, which context here refers to"),
+        ({"users": None}, "has no user me for context here"),
         ({"contexts": None}, "has no context here; it has none"),
     ],
 )
@@ -98,24 +98,24 @@ def test_files_that_are_none(tmp_path: Path) -> None:
     with pytest.raises(ProbeFailed, match="cannot be read: No such file"):
         read_kubeconfig(tmp_path / "none")
     (tmp_path / "long").write_bytes(b"#" * (SIZE_LIMIT_BYTES + 1))
-    with pytest.raises(ProbeFailed, match="is too long"):
+    with pytest.raises(ProbeFailed, match="is too large"):
         read_kubeconfig(tmp_path / "long")
 
 
 @given(st.one_of(st.binary(max_size=80), st.text(alphabet="[]{}:,-&*! \n\tab1~|>", max_size=80).map(str.encode)))
 def test_garbage_is_no_kubeconfig(text: bytes) -> None:
-    with pytest.raises(ProbeFailed, match=r"is no kubeconfig|is empty"):
+    with pytest.raises(ProbeFailed, match=r"is invalid|is not valid YAML|is empty"):
         parse_kubeconfig(text, PATH)
 
 
 def test_outside_of_a_pod_there_is_no_account(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    with pytest.raises(ProbeFailed, match="say with `kubeconfig` how"):
+    with pytest.raises(ProbeFailed, match="set `kubeconfig`"):
         in_cluster()
 
 
 def test_a_tab_is_named_by_its_line() -> None:
-    with pytest.raises(ProbeFailed, match="cannot be read as YAML; look at line 2, where a tab stands"):
+    with pytest.raises(ProbeFailed, match="at line 2; replace the tab"):
         parse_kubeconfig(b"clusters:\n\t- name: a\n", PATH)
 
 

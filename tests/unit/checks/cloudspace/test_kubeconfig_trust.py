@@ -20,9 +20,9 @@ def test_certificates_and_keys_need_no_file() -> None:
 
 
 def test_what_is_none_is_said_to_stand_in_the_kubeconfig() -> None:
-    with pytest.raises(ProbeFailed, match="the certificates of ca: the kubeconfig cannot be read"):
+    with pytest.raises(ProbeFailed, match="cannot read the CA certificates in the kubeconfig"):
         InlineTrust(ca_data=b"hunter2").context()
-    with pytest.raises(ProbeFailed, match="cert: the kubeconfig cannot be used"):
+    with pytest.raises(ProbeFailed, match="client certificate from the kubeconfig"):
         InlineTrust(cert_data=b"hunter2").context()
-    with pytest.raises(ProbeFailed, match="without its client-certificate"):
+    with pytest.raises(ProbeFailed, match="no client-certificate"):
         InlineTrust(key_data=b"hunter2").context()

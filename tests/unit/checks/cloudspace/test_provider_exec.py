@@ -32,7 +32,7 @@ async def test_it_is_told_which_cloudspace_and_prints_its_facts() -> None:
     ],
 )
 async def test_what_makes_no_sense_is_the_commands_fault(printed: str, why: str) -> None:
-    with pytest.raises(ProbeFailed, match=f"prints no facts that make sense: {why}") as caught:
+    with pytest.raises(ProbeFailed, match=f"printed invalid output .{why}") as caught:
         await ask(f"print({printed!r})")
     assert caught.value.failure.status is Status.UNKNOWN
 

@@ -47,7 +47,7 @@ async def test_an_organisation_by_any_of_its_names(organisation: str) -> None:
 async def test_a_login_that_fails_is_not_a_wrong_token() -> None:
     async with spot() as provider:
         provider.trouble = 500
-        with pytest.raises(ProbeFailed, match="the provider's login answered 500"):
+        with pytest.raises(ProbeFailed, match="the provider's login service returned HTTP 500"):
             await ask(provider)
 
 
@@ -63,7 +63,7 @@ def test_of_each_server_the_last_notice_counts_however_long_the_file_is(tmp_path
     later = {**NOTICE, "Time": "2026-10-05T10:00:00Z"}
     file.write_text("\n".join([json.dumps(NOTICE)] * (2 * NOTICES_BYTES // 80) + [json.dumps(later)]), encoding="utf-8")
     assert [notice.time.hour for notice in read_notices(file)] == [10]
-    with pytest.raises(ProbeFailed, match=r"notices_file: .* cannot be read: Is a directory"):
+    with pytest.raises(ProbeFailed, match=r"notices_file .*: Is a directory"):
         read_notices(tmp_path)
 
 

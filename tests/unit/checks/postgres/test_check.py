@@ -51,12 +51,12 @@ def test_a_standby_that_streams_and_has_replayed_is_well() -> None:
 
 
 def test_a_cut_link_is_told_although_no_byte_is_known_to_be_missing() -> None:
-    assert complaints(facts(in_recovery=True)) == "it receives nothing from its upstream (its last replayed commit is 7.0 s old)"
+    assert complaints(facts(in_recovery=True)) == "it is not streaming from its upstream, and the last replayed commit is 7.0 s old"
 
 
 def test_a_silent_link_is_told() -> None:
     silent = ReceiverFacts("streaming", "192.0.2.1", 5432, 1, 100 * MIB, 100 * MIB, 46.0)
-    assert "has not spoken for 46.0 s" in complaints(facts(in_recovery=True, receiver=silent))
+    assert "upstream for 46.0 s" in complaints(facts(in_recovery=True, receiver=silent))
 
 
 def test_an_old_last_commit_alone_is_no_lag() -> None:
@@ -64,20 +64,20 @@ def test_an_old_last_commit_alone_is_no_lag() -> None:
 
 
 def test_too_many_bytes_behind_is_told_by_the_standby_and_by_the_primary() -> None:
-    assert "bytes behind its upstream" in complaints(facts(in_recovery=True, receiver=LINK, replayed=80 * MIB))
+    assert "replication lag is 20.0 MiB (max_lag: 16.0 MiB)" in complaints(facts(in_recovery=True, receiver=LINK, replayed=80 * MIB))
     behind = ReplicaFacts("pg2", "streaming", "async", 0, 0, 0, 17 * MIB, 0.1, 100, "12:00")
-    assert "standby pg2 is 17825792 bytes behind" in complaints(facts(in_recovery=False, replicas=(REPLICA, behind)))
+    assert "standby pg2 is 17.0 MiB (max_lag: 16.0 MiB)" in complaints(facts(in_recovery=False, replicas=(REPLICA, behind)))
 
 
 def test_a_standby_that_catches_up_is_told() -> None:
-    assert "pg2 does not stream yet" in complaints(
+    assert "pg2 is not streaming yet" in complaints(
         facts(in_recovery=False, replicas=(ReplicaFacts("pg2", "catchup", "async", 0, 0, 0, 0, 0.1, 100, "12:00"),))
     )
 
 
 def test_a_slow_query_is_told() -> None:
     busy = ActivityFacts(longest_query_s=5.1, connections=90, max_connections=100, receiver_timeout_s=60.0)
-    assert complaints(facts(in_recovery=False), busy) == "a query has been running for 5.1 s, longer than 5 s"
+    assert complaints(facts(in_recovery=False), busy) == "a query has been running for 5.1 s (slow_after: 5 s)"
 
 
 @pytest.mark.parametrize(

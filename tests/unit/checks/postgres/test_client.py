@@ -93,18 +93,18 @@ def test_a_target_never_shows_its_password() -> None:
 
 
 def test_what_is_no_connection_string_is_told_without_repeating_it() -> None:
-    with pytest.raises(ValueError, match="expected a libpq connection string: words such as host="):
+    with pytest.raises(ValueError, match="expected a libpq connection string"):
         parse_target("127.0.0.1:5432")
-    with pytest.raises(ValueError, match="libpq knows no option sslmod"):
+    with pytest.raises(ValueError, match="unknown libpq option sslmod"):
         parse_target("host=db sslmod=require password=hunter2")
 
 
 @pytest.mark.parametrize(
     ("dsn", "words"),
     [
-        ("service=main dbname=app", "expected a host: what service= stands for is in a file of one user of one host"),
-        ("postgresql://pg1,pg2/app", "expected one host: a check asks one server"),
-        ("host=pg1 port=5432,5433", "expected one host: a check asks one server"),
+        ("service=main dbname=app", "expected a host: service="),
+        ("postgresql://pg1,pg2/app", "expected one host"),
+        ("host=pg1 port=5432,5433", "expected one host"),
     ],
 )
 def test_a_string_that_names_no_server_or_several_is_refused(dsn: str, words: str) -> None:

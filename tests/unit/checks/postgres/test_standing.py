@@ -21,12 +21,12 @@ def test_nothing_is_wrong_with_a_server_that_is_well() -> None:
 @pytest.mark.parametrize(
     ("facts", "words"),
     [
-        (replace(WELL, archive_fails=True, archive_waits_s=99), "archive_command fails"),
-        (replace(WELL, archive_waits_s=99), "waiting for the archive for 99 s"),
-        (replace(WELL, idle_slots=(IdleSlot("dr", HELD_BYTES, "extended"),)), "slot dr is used by nobody and holds 128 MiB"),
-        (replace(WELL, idle_slots=(IdleSlot("dr", 0, "lost"),)), "slot dr has lost the WAL"),
-        (replace(WELL, oldest_transaction=2_100_000_000), "after 46 million more transactions it takes no writes"),
-        (replace(WELL, connections=90), "90 of 97 connections are in use"),
+        (replace(WELL, archive_fails=True, archive_waits_s=99), "archive_command is failing"),
+        (replace(WELL, archive_waits_s=99), "archived for 99 s"),
+        (replace(WELL, idle_slots=(IdleSlot("dr", HELD_BYTES, "extended"),)), "slot dr retains 128.0 MiB"),
+        (replace(WELL, idle_slots=(IdleSlot("dr", 0, "lost"),)), "slot dr has lost WAL"),
+        (replace(WELL, oldest_transaction=2_100_000_000), "46 million transaction IDs"),
+        (replace(WELL, connections=90), "90 of 97 non-reserved connections"),
     ],
 )
 def test_what_may_stop_it_tomorrow_is_told_with_what_to_do(facts: StandingFacts, words: str) -> None:

@@ -9,9 +9,9 @@ from checks.redis.access import AccessOptions
 @pytest.mark.parametrize(
     ("options", "sentence"),
     [
-        ({"user": "a"}, "expected password or password_file with user"),
+        ({"user": "a"}, "user requires password"),
         ({"password": "a", "password_file": "/p"}, "password"),
-        ({"key": "/k"}, "expected cert with key"),
+        ({"key": "/k"}, "key requires cert"),
     ],
 )
 def test_half_a_login_is_refused(options: dict[str, object], sentence: str) -> None:

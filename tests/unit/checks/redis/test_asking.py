@@ -33,7 +33,7 @@ async def answering(answer: bytes) -> AsyncIterator[Server]:
 @pytest.mark.parametrize("login", [Login(), Login(password=SecretStr("secret"))])
 async def test_an_answer_of_a_gigabyte_is_not_read(login: Login) -> None:
     async with answering(b"$1000000000\r\n" + b"x" * (9 << 20)) as server:
-        with pytest.raises(ProbeFailed, match=r"^Redis at .* answers with more than 8 MiB") as failed:
+        with pytest.raises(ProbeFailed, match=r"^Redis at .* limit of 8 MiB") as failed:
             await ask(replace(server, login=login), 10.0, "INFO")
     assert failed.value.failure.reason is Reason.GARBAGE
 
@@ -41,17 +41,17 @@ async def test_an_answer_of_a_gigabyte_is_not_read(login: Login) -> None:
 @pytest.mark.parametrize(
     ("answer", "writable", "sentence"),
     [
-        (b":0\r\n", True, "takes writes"),
-        (b"-READONLY You can't write against a read only replica.\r\n", False, "takes no writes: it is a replica"),
+        (b":0\r\n", True, "accepts writes"),
+        (b"-READONLY You can't write against a read only replica.\r\n", False, "is a replica and does not accept writes"),
         (b"-LOADING Redis is loading the dataset in memory\r\n", False, "is loading its data"),
-        (b"-BUSY Redis is busy running a script.\r\n", False, "is busy with a script"),
+        (b"-BUSY Redis is busy running a script.\r\n", False, "long-running script"),
         (b"-MISCONF Redis is configured to save RDB snapshots\r\n", False, "cannot save its data to disk"),
         (b"-NOREPLICAS Not enough good replicas to write.\r\n", False, "too few replicas"),
-        (b"-OOM command not allowed when used memory > 'maxmemory'.\r\n", True, "its memory is full"),
-        (b"-NOPERM this user has no permissions\r\n", None, "does not let this user ask"),
-        (b"-ERR max number of clients reached\r\n", None, "has no connection left"),
-        (b"", False, "took the connection but sent nothing: no answer within 0.2 s"),
-        (b"220 mail.example.test ESMTP\n", False, "does not answer as Redis"),
+        (b"-OOM command not allowed when used memory > 'maxmemory'.\r\n", True, "maxmemory"),
+        (b"-NOPERM this user has no permissions\r\n", None, "denied the command"),
+        (b"-ERR max number of clients reached\r\n", None, "has no free connection slots"),
+        (b"", False, "accepted the connection but did not respond within 0.2 s"),
+        (b"220 mail.example.test ESMTP\n", False, "did not send a valid Redis response"),
     ],
 )
 async def test_whether_it_takes_writes_each_with_its_own_sentence(answer: bytes, writable: bool | None, sentence: str) -> None:
@@ -120,7 +120,7 @@ async def test_a_kept_connection_is_used_again_and_opened_anew_when_it_has_ended
         for writer in opened:
             writer.close()
         assert await connection.ask(5.0, "INFO") == "3"
-        with pytest.raises(ProbeFailed, match="gave no answer"):
+        with pytest.raises(ProbeFailed, match="did not respond"):
             await connection.ask(0.2, "WAIT")
         assert await connection.ask(5.0, "INFO") == "4", "the late answer would be taken for this one's"
         await connection.close()

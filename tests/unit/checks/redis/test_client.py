@@ -28,13 +28,13 @@ def test_addresses(url: str, target: Target) -> None:
     ["", "h:1", "http://h", "redis://", "redis:///0", "redis://h/x", "redis://h:99999", "redis://h?a=b", "unix://h/x", "redis://[::1"],
 )
 def test_other_addresses_are_refused(url: str) -> None:
-    with pytest.raises(ValueError, match="expected an address such as redis://"):
+    with pytest.raises(ValueError, match="expected a URL such as redis://"):
         parse_url(url)
 
 
 @pytest.mark.parametrize("url", ["redis://me:secret@h", "redis://:secret@h"])
 def test_a_login_in_an_address_is_refused_without_repeating_it(url: str) -> None:
-    with pytest.raises(ValueError, match="without a login") as caught:
+    with pytest.raises(ValueError, match="without credentials") as caught:
         parse_url(url)
     assert "secret" not in str(caught.value)
 
@@ -43,15 +43,15 @@ def test_a_login_in_an_address_is_refused_without_repeating_it(url: str) -> None
     ("error", "reason", "words"),
     [
         (BusyLoadingError("Redis is loading the dataset in memory", status_code="LOADING"), Reason.STARTING, "is loading its data"),
-        (AuthenticationError("Authentication required.", status_code="NOAUTH"), Reason.LOGIN, "demands a password"),
+        (AuthenticationError("Authentication required.", status_code="NOAUTH"), Reason.LOGIN, "requires a password"),
         (AuthenticationError("invalid username-password pair", status_code="WRONGPASS"), Reason.LOGIN, "wrong user or password"),
-        (ResponseError("READONLY You can't write against a read only replica."), Reason.READ_ONLY, "takes no writes"),
+        (ResponseError("READONLY You can't write against a read only replica."), Reason.READ_ONLY, "does not accept writes"),
         (ResponseError("MISCONF Redis is configured to save RDB snapshots"), Reason.FAILED, "cannot save its data"),
-        (ResponseError("MOVED 3999 127.0.0.1:6381"), Reason.LOCAL, "another member of its cluster"),
+        (ResponseError("MOVED 3999 127.0.0.1:6381"), Reason.LOCAL, "another node"),
         (ResponseError("DENIED Redis is running in protected mode"), Reason.LOGIN, "protected mode"),
-        (RedisConnectionError("max number of clients reached"), Reason.FULL, "has no connection left"),
-        (ResponseError("ERR DB index is out of range"), Reason.NO_DATABASE, "has no database of this number"),
-        (ResponseError("ERR what\nnow"), Reason.FAILED, "answered with an error: ERR what now"),
+        (RedisConnectionError("max number of clients reached"), Reason.FULL, "has no free connection slots"),
+        (ResponseError("ERR DB index is out of range"), Reason.NO_DATABASE, "has no database with this number"),
+        (ResponseError("ERR what\nnow"), Reason.FAILED, "returned an error: ERR what now"),
     ],
 )
 def test_the_servers_own_words_have_their_meaning(error: RedisError, reason: Reason, words: str) -> None:
@@ -64,12 +64,12 @@ def test_the_servers_own_words_have_their_meaning(error: RedisError, reason: Rea
 
 @pytest.mark.parametrize("error", [InvalidResponse("Protocol Error: b'x'"), ValueError("x"), RecursionError()])
 def test_what_is_no_redis_is_garbage(error: Exception) -> None:
-    assert explain(error, "x").failure.sentence == "x does not answer as Redis"
+    assert explain(error, "x").failure.sentence == "x did not send a valid Redis response"
 
 
 def test_a_broken_connection_says_why_if_it_is_known() -> None:
     assert explain(RedisConnectionError("Connection closed by server."), "x", " (why?)").failure.sentence == (
-        "x closed the connection in the middle (why?)"
+        "x closed the connection unexpectedly (why?)"
     )
     error = RedisConnectionError("x")
     error.__cause__ = ConnectionRefusedError(111, "refused")

@@ -16,5 +16,5 @@ async def test_each_answer_has_its_own_limit(monkeypatch: pytest.MonkeyPatch) ->
         reader.feed_data(answer)
         assert await reader.readexactly(len(answer)) == answer
     reader.feed_data(answer)
-    with pytest.raises(AnswerTooLong, match=r"^answers with more than 1 MiB"):
+    with pytest.raises(AnswerTooLong, match=r"limit of 1 MiB"):
         await reader.readexactly(len(answer))

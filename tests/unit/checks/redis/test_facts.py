@@ -44,7 +44,7 @@ def test_a_master_and_its_replicas() -> None:
         ReplicaFacts("[2001:db8::1]:6380", "wait_bgsave", 0, 100, 0.0),
     )
     assert [replica.is_online for replica in facts.replicas] == [True, False]
-    assert facts.failed_saves == ("its append-only file",)
+    assert facts.failed_saves == ("the append-only file",)
     assert facts.memory == MemoryFacts(1000, 2000, "noeviction")
 
 

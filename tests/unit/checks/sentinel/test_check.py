@@ -25,7 +25,7 @@ def judged(facts: SentinelFacts, level: Level = Level.DEEP) -> tuple[Status, str
 
 
 def test_it_is_well() -> None:
-    assert judged(WELL) == (Status.HEALTHY, "names a:1 as mymaster")
+    assert judged(WELL) == (Status.HEALTHY, "reports a:1 as the master of mymaster")
 
 
 def test_a_master_that_a_quorum_calls_down() -> None:
@@ -40,11 +40,11 @@ def test_tilt_is_degraded_at_once() -> None:
 @pytest.mark.parametrize(
     ("facts", "words"),
     [
-        (replace(WELL, refusal="NOQUORUM 1 usable"), "no failover could be agreed upon: NOQUORUM 1 usable"),
-        (replace(WELL, others=3), "there are 4 Sentinels: an even number"),
-        (replace(WELL, instances=(A, replace(B, priority=0))), "no replica could take over"),
-        (replace(WELL, instances=(A, replace(B, is_down=True))), "no replica could take over"),
-        (replace(WELL, instances=(A,)), "no replica could take over"),
+        (replace(WELL, refusal="NOQUORUM 1 usable"), "a failover cannot be authorised: NOQUORUM 1 usable"),
+        (replace(WELL, others=3), "there are 4 Sentinels, and an even number"),
+        (replace(WELL, instances=(A, replace(B, priority=0))), "no replica is eligible for promotion"),
+        (replace(WELL, instances=(A, replace(B, is_down=True))), "no replica is eligible for promotion"),
+        (replace(WELL, instances=(A,)), "no replica is eligible for promotion"),
     ],
 )
 def test_what_only_a_deep_look_complains_of(facts: SentinelFacts, words: str) -> None:

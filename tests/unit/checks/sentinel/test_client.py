@@ -43,11 +43,11 @@ async def facts_in(answers: bytes) -> SentinelFacts:
         (
             b"*-1\r\n" + b"-ERR No such master with that name\r\n" * 2 + b"$0\r\n\r\n-ERR No such master\r\n",
             Reason.FAILED,
-            "monitors no master mymaster",
+            "master named mymaster",
         ),
-        (b"-ERR unknown command 'SENTINEL', with args\r\n" * 5, Reason.GARBAGE, "is no Sentinel"),
-        (b"-NOAUTH Authentication required.\r\n" * 5, Reason.LOGIN, "demands a password"),
-        (b"+OK\r\n" * 5, Reason.GARBAGE, "does not answer as Sentinel"),
+        (b"-ERR unknown command 'SENTINEL', with args\r\n" * 5, Reason.GARBAGE, "is not a Sentinel"),
+        (b"-NOAUTH Authentication required.\r\n" * 5, Reason.LOGIN, "requires a password"),
+        (b"+OK\r\n" * 5, Reason.GARBAGE, "valid Sentinel response"),
         (b"*-1\r\n", Reason.CLOSED, "closed the connection"),
     ],
 )

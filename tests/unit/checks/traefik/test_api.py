@@ -16,8 +16,8 @@ NUMBERS = TypeAdapter(tuple[int, ...])
     [
         (401, Reason.LOGIN, "wrong or missing password"),
         (403, Reason.LOGIN, "forbidden"),
-        (404, Reason.LOCAL, "has no API here"),
-        (500, Reason.FAILED, "answered 500"),
+        (404, Reason.LOCAL, "does not serve its API"),
+        (500, Reason.FAILED, "returned HTTP 500"),
     ],
 )
 def test_what_is_no_answer_says_why(code: int, reason: Reason, words: str) -> None:

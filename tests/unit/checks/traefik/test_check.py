@@ -57,7 +57,7 @@ def test_routers_by_their_state() -> None:
 def test_entry_points_and_counts() -> None:
     troubled = TraefikFacts(Overview(http=Section(middlewares=Count(1, 2, 1))))
     assert said(Level.READINESS, troubled, entry_points=["web"])[0] is Status.HEALTHY
-    assert said(Level.READINESS, troubled, entry_points=["websecure"]) == (Status.UNHEALTHY, "it: there is no entry point websecure")
+    assert said(Level.READINESS, troubled, entry_points=["websecure"]) == (Status.UNHEALTHY, "it: entry point websecure does not exist")
     status, sentence = said(Level.DEEP, troubled)
     assert (status, "1 error(s)" in sentence, "2 warning(s)" in sentence) == (Status.DEGRADED, True, True)
 
@@ -66,7 +66,7 @@ def test_what_is_well_says_what_it_does_not_check_and_is_bounded() -> None:
     services = tuple(service(f"s{n}@file", 0, 1, is_checked=False) for n in range(9))
     status, sentence = said(Level.DEEP, TraefikFacts(CALM, (), services))
     assert status is Status.HEALTHY
-    assert sentence.startswith("it has 4 routers and 5 services; it does not check the servers of s0@file, s1@file")
+    assert sentence.startswith("it has 4 routers and 5 services; no health check is configured for s0@file, s1@file")
     assert sentence.endswith("and 4 more")
 
 
@@ -76,15 +76,15 @@ def test_what_is_well_says_what_it_does_not_check_and_is_bounded() -> None:
         ({"user": "a"}, "user together with password"),
         ({"password": "a"}, "user together with password"),
         ({"user": "a", "password": "b", "password_file": "/c"}, "not both"),
-        ({"url": "http://x/?a=b"}, "the address alone"),
+        ({"url": "http://x/?a=b"}, "without a query"),
         ({"terminating_status": 200}, "greater than or equal to 201"),
-        ({"entry_host": "192.0.2.1:443"}, "a host alone"),
-        ({"entry_host": ""}, "a host alone"),
+        ({"entry_host": "192.0.2.1:443"}, "a host without a port"),
+        ({"entry_host": ""}, "a host without a port"),
         ({"certificates": ["a.test:https"]}, "expected HOST:PORT"),
-        ({"certificates": ["a.test"], "verify": False}, "verify: true with certificates"),
-        ({"requests": [{"url": "a.test"}]}, "expected an address such as"),
+        ({"certificates": ["a.test"], "verify": False}, "certificates requires verify"),
+        ({"requests": [{"url": "a.test"}]}, "expected a URL such as"),
         ({"unhealthy_before_expiry": "500h"}, "at most degraded_before_expiry"),
-        ({"config_files": ["/etc/traefik/dynamic"]}, "metrics_url with config_files"),
+        ({"config_files": ["/etc/traefik/dynamic"]}, "config_files requires metrics_url"),
     ],
 )
 def test_wrong_options_are_refused(options: dict[str, object], words: str) -> None:

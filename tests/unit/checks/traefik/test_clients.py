@@ -22,9 +22,9 @@ def test_a_name_may_have_a_port(written: str, kept: tuple[str, int]) -> None:
     ("left_h", "status", "words"),
     [
         (-1, Status.UNHEALTHY, "has expired"),
-        (47, Status.UNHEALTHY, "expires in 47 h"),
-        (50, Status.DEGRADED, "expires in 50 h"),
-        (120, Status.DEGRADED, "expires in 5 days"),
+        (47, Status.UNHEALTHY, "expires in 47 h (unhealthy_before_expiry: 48 h)"),
+        (50, Status.DEGRADED, "expires in 50 h (degraded_before_expiry: 10 days)"),
+        (120, Status.DEGRADED, "expires in 5 days (degraded_before_expiry: 10 days)"),
         (241, None, ""),
     ],
 )
@@ -45,4 +45,4 @@ async def test_one_that_does_not_answer_does_not_hide_another() -> None:
     assert certificates == ()
     assert [status for status, _ in findings] == [Status.UNHEALTHY, Status.UNKNOWN]
     assert "refuses connections" in findings[0][1]
-    assert "b.test does not speak TLS" in findings[1][1]
+    assert "TLS handshake with b.test" in findings[1][1]

@@ -21,14 +21,14 @@ def judged(code: int, body: bytes, **options: object) -> str:
 def test_an_answer_of_the_service_is_one_as_expected() -> None:
     assert judged(200, b"") == ""
     assert judged(404, b"no such page", expect_status=404) == ""
-    assert judged(500, b"") == "answered 500, expected 2xx"
+    assert judged(500, b"") == "returned HTTP 500, expected 2xx"
     assert judged(200, b"all is well", expect_text="well") == ""
-    assert judged(200, b"hm", expect_text="well") == "answered 200, but without the expected text"
+    assert judged(200, b"hm", expect_text="well") == "returned HTTP 200, but the body does not contain expect_text"
 
 
 @pytest.mark.parametrize(("code", "body"), OWN_ANSWERS)
 def test_what_traefik_says_itself_never_passes(code: int, body: str) -> None:
-    assert judged(code, f"{body}\n".encode(), expect_status=code).startswith(f"is answered by Traefik itself ({code}): ")
+    assert judged(code, f"{body}\n".encode(), expect_status=code).startswith(f"returned HTTP {code} from Traefik itself (")
 
 
 async def test_it_is_asked_where_the_entry_point_is_and_by_the_name_of_the_url() -> None:

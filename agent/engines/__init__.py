@@ -1,1 +1,1 @@
-"""A folder for each kind of service: its rules, its adapter, how it is read and asked."""
+"""One package per engine (type of service), with its rules, its adapter, its status reader and its probe."""

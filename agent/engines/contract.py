@@ -1,7 +1,7 @@
-"""The contract of a service that the agent controls: what every engine's adapter promises.
+"""The contract between the agent and a service that it controls. Every engine's adapter implements it.
 
-All methods are idempotent, end within their own deadline, and raise ActionError with one sentence. None of them looks at leases: the
-Guard that they are handed does.
+All methods are idempotent, finish within their own deadline, and raise ActionError with a one-line message. None of them knows about
+leases; the Guard passed to them does.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from checks.base import Status
 
 @dataclass(frozen=True, slots=True)
 class Findings:
-    """What running servers say to a configuration, one line each: what is wrong with the node's own, and what somebody should know."""
+    """The result of validating a configuration against running servers: errors on this node, and warnings. One line each."""
 
     faults: tuple[str, ...] = ()
     cautions: tuple[str, ...] = ()
@@ -29,21 +29,21 @@ class Findings:
 
 @runtime_checkable
 class Judged(Protocol):
-    """What a service has, too, whose health is what checks of the catalogue say."""
+    """Optional: a service whose health is determined by configured checks."""
 
     def hear(self, check: str, status: Status, sentence: str) -> bool:
-        """Take the verdict of one check; whether it is about this service, which then had better be read anew."""
+        """Record the status of one check. Returns True if the check concerns this service, which should then be polled again."""
         ...
 
 
 @runtime_checkable
 class Acquainted(Protocol):
-    """What a service has, too, that has to know the other members' streams apart from strangers'."""
+    """Optional: a service that must distinguish the replication connections of members from those of other clients."""
 
     def meet(self, streams: Mapping[str, str], record: LeaseRecord | None) -> None:
-        """Take under which name each other node's service receives; empty: under its node's, because its agent is of an older version.
+        """Record the replication name of each other member. An empty name means an older agent, whose standby uses its node name.
 
-        `record` tells a start which timelines are the group's, and who leads; None: not read yet.
+        `record` tells a start which timelines belong to the group and which node is the leader. It is None until it has been read.
         """
         ...
 
@@ -59,10 +59,10 @@ class ServesReads(Protocol):
 
 @runtime_checkable
 class Flushes(Protocol):
-    """What a service has, too, that writes much as it ends."""
+    """Optional: a service that can run a checkpoint before it stops."""
 
     async def flush(self) -> None:
-        """Have it write that while it still serves. Best effort, and bounded."""
+        """Write dirty data to disk while the service is still serving. Best effort, and bounded in time."""
         ...
 
 
@@ -71,75 +71,75 @@ class Service(Protocol):
 
     @property
     def data_dir(self) -> Path | None:
-        """Where its processes are found, as `guarded_as` says: the folder that they stand in, or their cgroup; None: it is not killed."""
+        """The working directory or cgroup (see `guarded_as`) that identifies its processes. None if fencing does not kill them."""
         ...
 
     @property
     def guarded_as(self) -> Kind:
-        """What the watchdog has to fence."""
+        """How the watchdog fences this service."""
         ...
 
     @property
     def owner_uid(self) -> int:
-        """The system user that its processes run as."""
+        """The system user that the service runs as."""
         ...
 
     async def read(self, timeout_s: float) -> ServiceView:
-        """Facts of the moment. Never raises for what the service does; `since` and `stopped_for_epoch` are left to the caller."""
+        """Read the current status. Never raises because of the service. The caller fills in `since` and `stopped_for_epoch`."""
         ...
 
     def main_pid(self) -> int | None:
-        """The first process of the running service, to be told of its death at once; None when it does not run."""
+        """The pid of the main process, which the agent watches to detect a crash at once. None if the service is not running."""
         ...
 
     async def start(self, guard: Guard) -> None:
-        """Start read-only, following nobody, sealed."""
+        """Start the service read-only, without an upstream, and sealed."""
         ...
 
     async def stop(self, guard: Guard) -> Position | None:
-        """Stop cleanly, by force when that takes too long. The exact position at which it ended, when it ended cleanly."""
+        """Stop the service cleanly, or kill it after a timeout. Returns the exact final position after a clean stop."""
         ...
 
     async def fence(self, guard: Guard) -> None:
-        """Kill every process of it and see that none is left."""
+        """Kill every process of the service and verify that none is left."""
         ...
 
     async def stop_receiving(self, guard: Guard) -> Position:
-        """Stop the receiver for good; the final position."""
+        """Stop replication from the upstream permanently, and return the final position."""
         ...
 
     async def follow(self, leader: str, guard: Guard) -> None:
-        """Receive from `leader`."""
+        """Replicate from `leader`."""
         ...
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
-        """Bring a diverged instance back as a standby of `leader`."""
+        """Rejoin a diverged instance as a standby of `leader`, by a rewind or a new base backup."""
         ...
 
     async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:
-        """Make it writable, and sealed. The guard is asked right before and right after."""
+        """Promote the instance and seal it. The guard is checked immediately before and after."""
         ...
 
     async def seal(self, guard: Guard) -> None:
-        """Have every restart by anybody come up read-only."""
+        """Make the service start read-only, regardless of who restarts it."""
         ...
 
     async def unseal(self, guard: Guard) -> None:
-        """Have a restart by anybody come up as it was. Only what survives a crash is ever asked."""
+        """Make the service restart in its current role. Called only for engines whose data survives a crash."""
         ...
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
-        """Tell it whose acknowledgement each commit waits for; returns when that is in force."""
+        """Set the synchronous standbys that commits wait for. Returns once the setting is in effect."""
         ...
 
     async def close(self) -> None:
-        """Free connections. The service itself runs on."""
+        """Close the agent's connections. The service keeps running."""
         ...
 
 
 class LeaderProbe(Protocol):
-    """Asks, over the network, whether another member's service takes writes."""
+    """Tests over the network whether another member's service accepts writes."""
 
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
-        """True, False, or None when it cannot be told; and a sentence."""
+        """Return True, False, or None for unknown, together with a message."""
         ...

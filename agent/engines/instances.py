@@ -1,4 +1,4 @@
-"""From a member's section of the configuration to its server: how to log in there, and where its own words go."""
+"""Derive a server's credentials and log file from a member's section of the configuration."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""From the configuration to the parts that differ by engine: the local service, and the look at the leader's. Only here they are named.
+"""Build the engine-specific components from the configuration: the local service and the probe of the leader's service.
 
-An engine's client library is imported only where a group needs it.
+An engine's client library is imported only if a group uses that engine.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class EngineParts:
-    """What an engine brings beside its rules (engines/rules.py)."""
+    """The components of an engine other than its rules, which are in engines/rules.py."""
 
     service: Callable[[Configuration, str, str], Service]
     """Of a group and a node: the instance that the node runs."""
@@ -49,7 +49,7 @@ def _redis() -> EngineParts:
         from agent.engines.redis.adapter import redis_service  # noqa: PLC0415 - redis only where there is such a group
         from agent.engines.redis.probe import RedisProbe  # noqa: PLC0415 - the same
     except ModuleNotFoundError as error:
-        raise ConfigurationError((f"engine redis needs the Python package {error.name}: pip install 'quorate[redis]'",)) from None
+        raise ConfigurationError((f"engine redis requires the Python package {error.name}. Run: pip install 'quorate[redis]'",)) from None
     return EngineParts(redis_service, RedisProbe)
 
 
@@ -85,7 +85,7 @@ def follow_sentinel(
     try:
         from agent.engines.sentinel.loop import SentinelLoop  # noqa: PLC0415 - see above
     except ImportError as error:
-        missing = f"groups.{group}: engine sentinel needs the Python package {error.name or 'redis'}: pip install 'quorate[redis]'"
+        missing = f"groups.{group}: engine sentinel requires the Python package {error.name or 'redis'}. Run pip install 'quorate[redis]'"
         raise ConfigurationError((missing,)) from None
     is_member = node in configuration.groups[group].members
     loop = SentinelLoop(configuration, group, node, clock, audit, remembered, hooks if is_member else ())

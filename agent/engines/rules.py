@@ -1,4 +1,4 @@
-"""The rules of each kind of service by its name, and the core's decision with them. Pure."""
+"""The rules of each engine by name, and the entry point that runs the decision core with them. Pure."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Runs the check catalogue on schedule and turns answers into verdicts."""
+"""Runs the configured checks on schedule and derives their statuses from the results."""

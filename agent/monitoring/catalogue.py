@@ -1,4 +1,4 @@
-"""The catalogue of one node: which configured checks it runs, made ready for the scheduler."""
+"""Select the configured checks that run on one node, and prepare them for the scheduler."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""All that is known of one check, for whoever asks why: its last run with its log and facts, and how the runs before went.
+"""The detailed report of one check: its last run with log and measurements, and the results of earlier runs.
 
-Bounded, whatever the check found: facts are text, so many lines of them, each so long. And what becomes of each run beside its verdict:
-it is counted, a change is an event, and a service that it judges hears of it.
+The report is bounded: measurements are text, limited in number and length. This module also handles the side effects of a run: it is
+counted, a status change becomes an event, and a service whose health depends on the check is notified.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from checks.base import Status
 
 @dataclass(frozen=True, slots=True)
 class CheckReport:
-    """`check` as in the status document."""
+    """The detailed report of one check. `check` is its entry in the status document."""
 
     check: CheckStatus
     runs: tuple[RunStatus, ...] = ()

@@ -1,4 +1,4 @@
-"""What `ha` and the status document need of the facts of a check: any kind whose facts are shaped like this tells of a cloudspace. Pure."""
+"""Extract what `ha` and the status document need from a check's facts. Any check type with facts of this shape is a cloudspace. Pure."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ MOST_POOLS = 50
 
 
 class NodePool(Protocol):
-    """Nodes of one kind. It may have the fields of TERMS, too."""
+    """A node pool. It may also have the fields in TERMS."""
 
     name: str
-    """As its provider calls it."""
+    """The name at the provider."""
 
 
 @runtime_checkable
 class Cloudspace(Protocol):
-    """Where a cluster is. Facts that also have `available_nodes` (a number, or None) say how many nodes take work now."""
+    """The facts of a cluster. They may also have `available_nodes`, the number of schedulable ready nodes, or None if unknown."""
 
     name: str
-    """As its provider calls it."""
+    """The name at the provider."""
     region: str
-    """Where it runs."""
+    """The region that it runs in."""
     pools: Sequence[NodePool]
     """Its node pools, the main one first."""
 

@@ -33,7 +33,7 @@ def flatten(facts: Facts) -> Mapping[str, str]:
     try:
         tree = to_jsonable_python(facts, inf_nan_mode="strings", serialize_unknown=True)
     except ValueError as error:  # a cycle, or text that is not Unicode; the check's result is still valid
-        return {"error": f"the facts cannot be displayed ({type(error).__name__})"}
+        return {"error": f"the measurements cannot be displayed ({type(error).__name__})"}
     return {path[:MAX_TEXT]: text[:MAX_TEXT].encode("utf-8", "replace").decode() for path, text in islice(_flat("", tree), MAX_FACTS)}
 
 

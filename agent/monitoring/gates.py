@@ -1,6 +1,6 @@
-"""Keeps this node's gates: takes what the checks of all nodes say, has the core decide, and tells what became of each gate.
+"""Maintain this node's gates: collect the check statuses of all nodes, run the decision core, and report each gate's changes.
 
-Everything that is asked of it is answered from memory. With one node it needs no coordinator.
+All queries are answered from memory. A single node needs no coordinator.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ LOOK_S = 1.0
 
 
 class GateKeeper:
-    """The gates of one node."""
+    """Evaluates the gates of one node."""
 
     def __init__(self, node: str, clock: Clock, coordinator: Coordinator, scheduler: Scheduler, audit: EventLog) -> None:
         self._node = node
@@ -234,7 +234,7 @@ def _told(need: str, state: CheckState, taken: Instant, now: Instant) -> ToldChe
     if known is not None:
         return ToldCheck(known.status, _lasted_s(known.since, now), sentence[:MAX_SENTENCE])
     parts = ", ".join(sorted(state.parts)) or "none"
-    missing = sentence if state.facts is None else f"{check} {NO_PART} {part}; it has: {parts}"
+    missing = sentence if state.facts is None else f"{check} {NO_PART} {part} (available: {parts})"
     return ToldCheck(Status.UNKNOWN, _lasted_s(taken, now), missing[:MAX_SENTENCE])
 
 

@@ -43,7 +43,7 @@ class Prober:
 
     async def run(self, timeout_s: float) -> Outcome:
         if self._stuck is not None:
-            return Outcome(Result(Status.UNKNOWN, "not asked: an earlier run ignores its end"))
+            return Outcome(Result(Status.UNKNOWN, "skipped: the previous probe timed out and is still running"))
         run_log = RunLog()
         probe = asyncio.create_task(self._probe(timeout_s, run_log), name=f"probe {self.check.kind}")
         try:
@@ -58,7 +58,7 @@ class Prober:
                 self.abandoned += 1
                 probe.add_done_callback(self._forget)
         if not probe.done() or probe.cancelled():
-            result = Result(Status.UNHEALTHY, f"no answer within {timeout_s:g} s", timeout_s, log=tuple(run_log.lines))
+            result = Result(Status.UNHEALTHY, f"no response within {timeout_s:g} s", timeout_s, log=tuple(run_log.lines))
             return Outcome(result, timed_out=True)
         if (error := probe.exception()) is not None:
             return failed(error, tuple(run_log.lines))
@@ -84,7 +84,7 @@ class Prober:
 
 def failed(error: BaseException, log: tuple[str, ...] = ()) -> Outcome:
     """The outcome of a run that raised `error`. The status message omits the exception's text, which can contain a secret."""
-    result = Result(Status.UNKNOWN, f"the check itself failed: {type(error).__name__}", log=log)
+    result = Result(Status.UNKNOWN, f"the check failed with an internal error ({type(error).__name__})", log=log)
     if isinstance(error, MemoryError):  # formatting a traceback needs memory
         return Outcome(result, out_of_memory=True)
     lines = [f"{frame.f_code.co_filename}:{line}" for frame, line in traceback.walk_tb(error.__traceback__)]

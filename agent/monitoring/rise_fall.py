@@ -1,9 +1,8 @@
-"""When single answers become a verdict: so many good ones in a row until it is up again, so many bad ones until it is down.
+"""Derive a check's status from its results: `rise` consecutive passes to recover, and `fall` consecutive failures to go down.
 
-Pure. UNKNOWN never counts as down: it ends both rows, and shows as UNKNOWN while it lasts. The first good answer of all counts at once;
-the first bad one does not: nothing is called down on less than `fall` answers.
-
-The parts of what a check asks, such as the node pools of a cluster, each have a verdict, by the check's own rise and fall.
+Pure. UNKNOWN never counts as down: it resets both counts and is shown while it lasts. The very first pass counts at once, but the first
+failure does not: nothing is declared down on fewer than `fall` results. Each component of a check, such as a node pool of a cluster, has
+its own status, with the check's rise and fall.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from checks.base import Result, Status
 
 @dataclass(frozen=True, slots=True)
 class RiseFall:
-    """The verdict so far. `status` is what counts; `is_down` is None until the first verdict."""
+    """The rise and fall state of a check. `status` is the effective status; `is_down` is None until the first verdict."""
 
     rise: int
     fall: int
@@ -34,8 +33,8 @@ class RiseFall:
     def pending(self) -> str:
         """How far the last answers are from changing the verdict; empty: they did not differ from it."""
         if self.is_down and self.good:
-            return f"well {self.good} of {self.rise} times in a row"
-        return f"failed {self.bad} of {self.fall} times in a row" if self.bad and not self.is_down else ""
+            return f"recovering, {self.good} of {self.rise} required passes"
+        return f"{self.bad} of {self.fall} consecutive failures before it is unhealthy" if self.bad and not self.is_down else ""
 
     def step(self, result: Result) -> RiseFall:
         """The verdict after one more answer."""
@@ -60,7 +59,7 @@ class RiseFall:
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One part as it stands. `since`: when its status became what it is; `missed`: runs in a row that brought no facts."""
+    """The state of one component. `since` is when its status last changed; `missed` counts consecutive runs without facts."""
 
     verdict: RiseFall
     since: Instant

@@ -1,10 +1,9 @@
-"""Runs the check catalogue: each check on its own schedule, with a deadline that holds whatever the check does.
+"""Run each configured check on its own schedule, with a deadline that holds whatever the check does.
 
-Promises: no check runs twice at the same time; a probe that ignores its deadline and its cancellation is left alone and counted, and
-holds up nobody else; at most `parallel` probes run at once; nothing here raises for what a check or a listener does. What the checks
-found stays in memory only; whoever wants to know is told of each change and of each run.
-
-A `WorkerCheck` runs in another process, whose pool enforces the deadline and the concurrency limit. Any other check runs in this one.
+No check runs twice at the same time. A probe that ignores its deadline and its cancellation is abandoned and counted, and delays no other.
+At most `parallel` probes run at once, and nothing here raises because of a check or a listener. Results are kept in memory only; listeners
+are notified of every run and every change. A `WorkerCheck` runs in another process, whose pool enforces the deadline and the concurrency
+limit. Any other check runs in this one.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ logger = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class ScheduledCheck:
-    """One check of the catalogue with its schedule. The scheduler owns `check` from the moment it is handed over, and closes it."""
+    """A configured check with its schedule. The scheduler owns `check` once it is handed over, and closes it."""
 
     name: str
     check: AnyCheck | WorkerCheck
@@ -60,7 +59,7 @@ class ScheduledCheck:
 
 @dataclass(frozen=True, slots=True)
 class RunStatus:
-    """One run in short. `status` is what that run said, before rise and fall."""
+    """The summary of one run. `status` is the result of that run, before rise and fall are applied."""
 
     status: Status
     latency_s: float
@@ -68,7 +67,7 @@ class RunStatus:
 
 @dataclass(frozen=True, slots=True)
 class CheckState:
-    """What is known of one check. `status` (the verdict) is what counts; `last` is what the last run said, with its log."""
+    """The state of one check. `status` is the effective status; `last` is the result of the last run, with its log."""
 
     scheduled: ScheduledCheck
     verdict: RiseFall
@@ -103,7 +102,7 @@ class CheckState:
     def sentence(self) -> str:
         """What the last run said, and why that is not its status yet."""
         if self.last is None:
-            return "it was not asked yet"
+            return "the check has not run yet"
         pending = self.verdict.pending
         return f"{self.last.sentence} ({pending})" if pending else self.last.sentence
 
@@ -120,7 +119,7 @@ class _Entry:
 
 
 class Scheduler:
-    """The catalogue in motion."""
+    """Runs the checks and keeps their states."""
 
     def __init__(self, clock: Clock, *, parallel: int = PARALLEL, on_run: Listener | None = None) -> None:
         self._clock = clock
@@ -230,7 +229,7 @@ class Scheduler:
             required = self._entries.get(name)
             if required is not None and required.state.status is Status.UNHEALTHY:
                 said = required.state.last.sentence if required.state.last is not None else ""
-                return Result(Status.UNKNOWN, f"not asked: it requires {name}, which is unhealthy: {said}")
+                return Result(Status.UNKNOWN, f"skipped because the required check {name} is unhealthy: {said}")
         return None
 
     async def _probe(self, entry: _Entry) -> Outcome:

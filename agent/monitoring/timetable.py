@@ -1,7 +1,6 @@
-"""When each check is due: at a fixed rate that never drifts, spread at the start, with a little jitter. Pure; whoever asks brings the time.
+"""Compute when each check is due: at a fixed rate without drift, staggered at start, with a little jitter. Pure; it reads no clock.
 
-Ticks lie on a grid that is fixed when a name is entered. A tick that comes late is done once; those that were missed meanwhile are
-skipped, never made up for.
+Ticks lie on a grid that is fixed when a name is entered. A late tick runs once; ticks missed in the meantime are skipped.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ class _Row:
 
 
 class Timetable:
-    """The ticks of all names."""
+    """The schedule of all checks, by name."""
 
     def __init__(self) -> None:
         self._rows: dict[str, _Row] = {}

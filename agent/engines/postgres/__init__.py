@@ -1,1 +1,1 @@
-"""Postgres with streaming standbys."""
+"""The engine for PostgreSQL with streaming replication."""

@@ -1,4 +1,4 @@
-"""A Postgres as the agent's service: the reader of its facts and the actions that change it, behind the contract of service.py."""
+"""The PostgreSQL adapter: implements engines/contract.py with the status reader and the actions in actions/postgres."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ FLUSH_S = 60.0
 
 
 class PostgresAdapter:
-    """One local instance."""
+    """Controls the local PostgreSQL instance."""
 
     guarded_as = Kind.POSTGRES
 
@@ -116,7 +116,7 @@ class PostgresAdapter:
         try:
             await asyncio.to_thread(renew_passfile, self._instance)
         except (ActionError, OSError) as error:
-            return f"the password of {self._instance.replication.user} cannot be kept for its receiver: {error}"
+            return f"cannot update the password file for replication user {self._instance.replication.user}: {error}"
         return ""
 
     async def _keep_slots(self) -> str:
@@ -131,7 +131,10 @@ class PostgresAdapter:
             if self._instance.kept_slots:
                 await keep_slots(self._instance, session, self._upstreams[follows] if seen.in_recovery and follows else None)
         except (ActionError, psycopg.Error) as error:
-            return f"slots to keep ({', '.join(self._instance.kept_slots)}) are not as on the leader: {words_of(error)}"
+            return (
+                f"cannot synchronise the replication slots in keep_slots ({', '.join(self._instance.kept_slots)}) with the primary: "
+                f"{words_of(error)}"
+            )
         finally:
             await session.drop()
         return ""
@@ -153,7 +156,7 @@ class PostgresAdapter:
             return ""
         for one in follower_doors(self._instance, self._upstreams):
             if why := await refusal(one):
-                return f"it could not follow {one.member}, if that one led ({one.purpose}): {why}"
+                return f"this standby could not follow {one.member} after a failover, because its {one.purpose} login fails there: {why}"
         return ""
 
     async def _ask_archive(self) -> str:
@@ -171,7 +174,7 @@ class PostgresAdapter:
             latest = self._archived_timeline = await latest_timeline(self._instance, command, seen.timeline)
         except ActionError as error:
             hangs = seen.in_recovery and isinstance(error, ActionTimeout)
-            return f"its restore_command gives no answer within {HANGS_S:g} s: a failover would be late by it" if hangs else ""
+            return f"restore_command did not finish within {HANGS_S:g} s, which would delay a failover" if hangs else ""
         if seen.in_recovery or latest == seen.timeline or self._seen is None or self._seen.timeline != seen.timeline:
             return ""
         return (
@@ -241,7 +244,7 @@ class PostgresAdapter:
         try:
             return len(await session.rows(DISCONNECT, (older_than_s, f"{APPLICATION}%")))
         except psycopg.Error as error:
-            raise ActionError(f"Postgres did not disconnect its clients: {words_of(error)}") from None
+            raise ActionError(f"cannot disconnect the clients of Postgres: {words_of(error)}") from None
         finally:
             await session.drop()
 

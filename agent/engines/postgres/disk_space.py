@@ -1,10 +1,12 @@
-"""Whether the file systems that a service writes to have room left. On a full one it will stop, so another member had better lead."""
+"""Detect low disk space on the file systems that a service writes to. A full disk stops the service, so another member should lead."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+
+from agent.toolkit.words import size_text
 
 LEAST_BYTES = 32 * 2**20
 """Two of Postgres' WAL segments, as large as they usually are: when no new one can be made, it panics."""
@@ -15,7 +17,7 @@ ENOUGH = 2
 
 
 class DiskSpace:
-    """Of one service; remembers what was full."""
+    """Monitors the directories of one service. It remembers a shortage, to apply hysteresis."""
 
     def __init__(self, folders: Iterable[Path]) -> None:
         self._folders = tuple(folders)
@@ -26,11 +28,15 @@ class DiskSpace:
         limit = LEAST_BYTES * (ENOUGH if self._was_full else 1)
         short = next(((path, free) for path, free in self._free() if free < limit), None)
         self._was_full = short is not None
-        return "" if short is None else f"the disk of {short[0]} is {'full' if short[1] < BLOCK_BYTES else 'nearly full'}"
+        return (
+            ""
+            if short is None
+            else (f"the file system of {short[0]} is {'full' if short[1] < BLOCK_BYTES else 'nearly full'} ({size_text(short[1])} free)")
+        )
 
     def exhausted(self) -> str:
         """Which folder has nothing left at all, so that writes fail by now; empty: none."""
-        return next((f"the disk of {path} is full" for path, free in self._free() if free < BLOCK_BYTES), "")
+        return next((f"the file system of {path} is full" for path, free in self._free() if free < BLOCK_BYTES), "")
 
     def _free(self) -> Iterator[tuple[Path, int]]:
         for folder in self._folders:

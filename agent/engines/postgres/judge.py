@@ -1,6 +1,6 @@
-"""What running servers say to a configuration before its first start: `quorate config check --node`.
+"""Validate a configuration against the running servers before the first start: `quorate config check --node`.
 
-What is wrong with the node's own server is a fault; what is wrong elsewhere, or cannot be told today, is a caution.
+A problem with this node's own server is an error. A problem elsewhere, or one that cannot be verified now, is a warning.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import ask, connect
 
 JUDGE_S = 5.0
-EMPTIED = "each failover and switchover empties them, unless you ALTER TABLE ... SET LOGGED"
-NOT_REWINDABLE = "neither data checksums nor wal_log_hints are on: a member that went another way gets a whole new copy"
+EMPTIED = "every failover and switchover empties them. To keep their contents, use ALTER TABLE ... SET LOGGED"
+NOT_REWINDABLE = "neither data checksums nor wal_log_hints is enabled, so a diverged member cannot be rewound and needs a new base backup"
 _SUPERUSER = "SELECT current_setting('is_superuser') = 'on'"
 _UNLOGGED = "SELECT count(*) FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'"
 _SLOTS = """
@@ -39,8 +39,8 @@ async def judge(configuration: Configuration, group: str, node: str) -> Findings
     doors = asyncio.gather(*(_knock(one) for one in _doors(configuration, group, node, instance, upstreams)))
     own = await _judge_own(instance)
     refused = [(one, why) for one, why in await doors if why]
-    faults = (*own.faults, *(f"{one.purpose}: {why}" for one, why in refused if one.member == node))
-    cautions = (*own.cautions, *(f"{one.purpose} at {one.member}: {why}" for one, why in refused if one.member != node))
+    faults = (*own.faults, *(f"the {one.purpose} login failed: {why}" for one, why in refused if one.member == node))
+    cautions = (*own.cautions, *(f"the {one.purpose} login to {one.member} failed: {why}" for one, why in refused if one.member != node))
     return Findings(tuple(f"groups.{group}: {line}" for line in faults), tuple(f"group {group}: {line}" for line in cautions))
 
 
@@ -63,10 +63,16 @@ def lost_slots(slots: Iterable[tuple[str, bool]], kept: Collection[str]) -> Iter
     """A sentence for each slot of a primary, logical or not, that no other member would have after a failover."""
     for name, is_logical in slots:
         if is_logical:
-            yield f"the first failover loses the logical slot {name}: only Postgres 17 or later can keep one (`failover`)"
+            yield (
+                f"logical slot {name} will be lost at the first failover. Only PostgreSQL 17 or later can preserve it (slot option "
+                "`failover`)"
+            )
         elif name not in kept and not name.startswith(SLOT_PREFIX):
-            outside = "if a server outside the group uses it, name it in `keep_slots`, or the first failover loses it"
-            yield f"slot {name}: {outside}; if it is a member's, drop it once the group is formed, or it keeps WAL for ever"
+            outside = "If a server outside the group uses it, add it to `keep_slots`, or it will be lost at the first failover"
+            yield (
+                f"replication slot {name} is not managed by quorate. {outside}. If a member uses it, drop it after bootstrap, or it "
+                "will retain WAL indefinitely"
+            )
 
 
 async def _judge_own(instance: PostgresInstance) -> Findings:
@@ -76,15 +82,15 @@ async def _judge_own(instance: PostgresInstance) -> Findings:
             connection = await connect(target_of(instance), Progress(RunLog()))
             async with connection:
                 if not await ask(connection, _SUPERUSER, "Postgres"):
-                    return Findings((f"{instance.admin.user} is no superuser on this node: admin has to be one",))
+                    return Findings((f"the admin role {instance.admin.user} must be a superuser, but is not on this node",))
                 cautions = [] if await ask(connection, _REWINDABLE, "Postgres") else [NOT_REWINDABLE]
                 if number := int(await ask(connection, _UNLOGGED, "Postgres")):
-                    cautions.append(f"{instance.database} has {number} unlogged tables: {EMPTIED}")
+                    cautions.append(f"database {instance.database} has {number} unlogged tables, and {EMPTIED}")
                 cautions += lost_slots(await ask(connection, _SLOTS, "Postgres"), instance.kept_slots)
                 return Findings(await unwise(connection, FIT), (*cautions, *await unwise(connection, RISKY)))
     except ProbeFailed as failed:
         if failed.failure.reason in {Reason.REFUSED, Reason.STARTING, Reason.STOPPING}:
-            return Findings(cautions=("this node's Postgres does not run, so it could not be asked what it is set to",))
-        return Findings((f"admin: {failed.failure.sentence}",))
+            return Findings(cautions=("Postgres is not running on this node, so its settings were not checked",))
+        return Findings((f"the admin login failed: {failed.failure.sentence}",))
     except TimeoutError:
-        return Findings(cautions=(f"this node's Postgres gave no answer within {JUDGE_S:g} s",))
+        return Findings(cautions=(f"Postgres on this node did not respond within {JUDGE_S:g} s",))

@@ -1,4 +1,4 @@
-"""Handing a Postgres back to its operator: `quorate leave`. Nothing is restarted, and no commit waits for anybody any more."""
+"""Return a PostgreSQL server to manual control: `quorate leave`. Nothing is restarted, and synchronous replication is turned off."""
 
 from __future__ import annotations
 
@@ -21,10 +21,12 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
             await change_settings(instance, session, {"synchronous_standby_names": ""})  # of the time when it led
             await drop_kept_slots(instance, session)
             login = f", with the password in {instance.passfile}" if instance.replication.password else ""
-            return f"a standby: it goes on receiving, by primary_conninfo in its postgresql.auto.conf{login}"
+            return f"a standby: it keeps replicating through primary_conninfo in postgresql.auto.conf{login}"
         if is_sealed(instance.data_dir):
-            raise ActionError(f"its next start would be read-only: start the agents again, `quorate pause {group}`, then end them")
+            raise ActionError(
+                f"Postgres would start read-only next time. Start the agents again, run `quorate pause {group}`, then stop them"
+            )
         await SetSyncNames(instance, session, ()).apply(Guard())
-        return "the primary: no commit waits for a standby any more (synchronous_standby_names is empty in postgresql.auto.conf)"
+        return "the primary: commits no longer wait for a standby (synchronous_standby_names is empty in postgresql.auto.conf)"
     finally:
         await session.drop()

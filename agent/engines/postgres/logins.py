@@ -1,7 +1,7 @@
-"""Whether each role gets in where it would have to, asked while all is well.
+"""Test, while the group is healthy, that each role can log in wherever a failover would need it.
 
-A login that a member refuses shows in no statistics: it is missed in the failover that needs it. Who is down, or cannot be reached, says
-nothing of it.
+A login that a member would reject shows in no statistics until the failover that needs it. A member that is down or unreachable gives no
+result.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ REFUSED = frozenset({Reason.LOGIN, Reason.NO_DATABASE, Reason.TLS})
 
 @dataclass(frozen=True, slots=True)
 class Door:
-    """One role at one member's server."""
+    """A login to test: one role on one member's server."""
 
     member: str
     user: str
@@ -64,18 +64,18 @@ async def refusal(one: Door) -> str:
 # ------------------------------------------------------------------ what a server is set to
 
 FIT: Mapping[str, tuple[frozenset[str], str]] = {
-    "wal_level": (frozenset({"minimal"}), "a standby needs wal_level = replica"),
-    "hot_standby": (frozenset({"off"}), "a standby that lets nobody in cannot be led: hot_standby = on"),
-    "max_wal_senders": (frozenset({"0"}), "a standby needs a place: max_wal_senders = 10"),
+    "wal_level": (frozenset({"minimal"}), "replication is impossible; set wal_level = replica"),
+    "hot_standby": (frozenset({"off"}), "the agent cannot connect to a standby; set hot_standby = on"),
+    "max_wal_senders": (frozenset({"0"}), "standbys cannot connect; set max_wal_senders = 10"),
 }
 """What no member may be set to."""
 RISKY: Mapping[str, tuple[frozenset[str], str]] = {
-    "full_page_writes": (frozenset({"off"}), "a member that went another way gets a whole new copy, unless it is on"),
-    "fsync": (frozenset({"off"}), "what was acknowledged may be lost with a host's power, unless it is on"),
+    "full_page_writes": (frozenset({"off"}), "a diverged member cannot be rewound and needs a new base backup; set full_page_writes = on"),
+    "fsync": (frozenset({"off"}), "a power failure can lose acknowledged commits; set fsync = on"),
 }
 
 
 async def unwise(connection: Connection, settings: Mapping[str, tuple[frozenset[str], str]]) -> tuple[str, ...]:
     """What a running server is set to, wherever that stands, and had better not be."""
     own = await read_settings(connection, tuple(settings), LOGIN_S)
-    return tuple(f"{name} is {own[name]}: {sentence}" for name, (wrong, sentence) in settings.items() if own.get(name) in wrong)
+    return tuple(f"{name} is {own[name]}, so {sentence}" for name, (wrong, sentence) in settings.items() if own.get(name) in wrong)

@@ -1,4 +1,4 @@
-"""What an observer sees of another member's Postgres from where it stands: does it take writes? Over the network, as `monitor`."""
+"""Probe another member's PostgreSQL over the network, as the `monitor` role, to see whether it accepts writes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from checks.postgres.client import Target, is_writable, parse_target
 
 
 class PostgresProbe:
-    """Asks the members of one group."""
+    """Probes the members of one group."""
 
     def __init__(self, configuration: Configuration, group: str) -> None:
         section = configuration.groups[group]
@@ -32,7 +32,7 @@ class PostgresProbe:
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """True, False, or None when it cannot be told (a wrong password, a full server, a member only of a newer file); and a sentence."""
         if node not in self._targets:
-            return None, f"{node} is no member of group {self._group} in this node's configuration"
+            return None, f"{node} is not a member of group {self._group} in this node's configuration"
         seen = await is_writable(self.target(node), timeout_s)
         return seen.writable, seen.sentence
 

@@ -1,9 +1,9 @@
-"""The facts of the local Postgres as the core wants them: one question over a connection that stays open, processes, and files.
+"""Read the status of the local PostgreSQL for the decision core, from one query on a persistent connection, processes and files.
 
-Who is asked what: /proc says whether it runs; the server itself says what it is; pg_control and the history files say where it stood when
-it does not run. A server that answered once and answers no more is HUNG; one that never answered is STARTING. What nobody may see (a
-wrong password, no connection left) is UNKNOWN, and never a reason to act. A primary whose WAL disk hangs answers all the same: it is
-unwell.
+/proc shows whether the server is running, and the server itself reports its role. When it is stopped, pg_control and the history files give
+its position. A server that has responded before and no longer does is HUNG; one that has never responded is STARTING. If the agent cannot
+see the status (wrong password, no free connection), it is UNKNOWN, which never triggers an action. A primary whose WAL disk hangs still
+responds, and is reported as unhealthy.
 """
 
 from __future__ import annotations
@@ -53,12 +53,12 @@ LOG_S = 0.1
 STILL_S = 10.0
 """How long nothing reaches the WAL disk while somebody waits for it, before it counts as hanging: one that is only slow takes less."""
 STRANGER = "an unknown server"
-PAUSED = "its replay is paused: SELECT pg_wal_replay_resume() has it go on"
+PAUSED = "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()"
 
 
 @dataclass(frozen=True, slots=True)
 class Offline:
-    """What the files of a stopped server say."""
+    """The status of a stopped server, read from its files."""
 
     position: Position | None
     history: tuple[Branch, ...]
@@ -69,7 +69,7 @@ class Offline:
 
 
 class PostgresReader:
-    """Reads one local instance. `finding`: what somebody should look at, found once in a while beside these facts; empty: nothing."""
+    """Reads the status of the local instance. `finding` returns a warning from the slower background checks, or an empty string."""
 
     def __init__(
         self,
@@ -132,7 +132,7 @@ class PostgresReader:
             elif seen.state is not ServiceState.PRIMARY and (restore := await self._restore.describe(self.main_pid)):
                 seen = replace(seen, pending_restore=restore)
         except PermissionError as error:
-            seen = ServiceView(ServiceState.UNKNOWN, sentence=f"{error.filename} may not be read by the agent's user")
+            seen = ServiceView(ServiceState.UNKNOWN, sentence=f"the agent's user has no permission to read {error.filename}")
         return replace(seen, streams_as=stream_name(self._instance.node))
 
     async def _read(self, timeout_s: float) -> ServiceView:
@@ -150,7 +150,7 @@ class PostgresReader:
         except ProbeFailed as failed:
             return self._silent(life, failed.failure.reason, failed.failure.sentence)
         except TimeoutError:
-            return self._silent(life, Reason.TIMEOUT, f"Postgres gave no answer within {timeout_s:g} s")
+            return self._silent(life, Reason.TIMEOUT, f"Postgres did not respond within {timeout_s:g} s")
         self._answered = life
         return self._view_of(facts, must_restart)
 
@@ -172,10 +172,12 @@ class PostgresReader:
             if facts.is_replay_paused:
                 floors = await self._floors()
                 own = await read_numbers(connection, tuple(floors), timeout_s)
-                low = [f"{name} is {own[name]}, and was {floors[name]} on the leader" for name in floors if own.get(name, 0) < floors[name]]
+                low = [
+                    f"{name} is {own[name]}, lower than the primary's {floors[name]}" for name in floors if own.get(name, 0) < floors[name]
+                ]
                 why = "; ".join(low)
             if not why and was_started_with(life[0], "PGAPPNAME", stream_name(self._instance.node)) is False:
-                why = "somebody else started it: no commit can wait for it"
+                why = "Postgres was not started by the agent, so it cannot be a synchronous standby"
             self._must_restart = (life, facts.is_replay_paused, why)
         return self._must_restart[2]
 
@@ -190,25 +192,27 @@ class PostgresReader:
         elif self._still is None or self._still[0] != facts.lsn:
             self._still = facts.lsn, now
         still_s = 0.0 if self._still is None else observer_elapsed_s(self._still[1], now)
-        return "" if still_s < STILL_S else f"nothing has reached its WAL disk for {STILL_S:g} s, and somebody waits for it"
+        return "" if still_s < STILL_S else f"WAL writes have been stalled for {STILL_S:g} s while sessions are waiting for them"
 
     async def _read_stopped(self) -> ServiceView:
         """Nothing runs, or only what a dead postmaster left."""
         if not (self._data_dir / "PG_VERSION").exists():
-            return ServiceView(ServiceState.DOWN, sentence="there is no data", initialised=False)
+            return ServiceView(ServiceState.DOWN, sentence="the data directory is not initialised", initialised=False)
         oldest_s = await asyncio.to_thread(self._oldest_s)
         if oldest_s is not None:
             # A server in its first instants has no lock file yet: it is no remains of a crash.
             if oldest_s < YOUNG_S:
-                return ServiceView(ServiceState.STARTING, sentence="a process of it has just been started")
-            return ServiceView(ServiceState.CRASHED, sentence="its postmaster is gone; other processes of it are left")
+                return ServiceView(ServiceState.STARTING, sentence="Postgres has just been started")
+            return ServiceView(ServiceState.CRASHED, sentence="the postmaster has exited, but other Postgres processes remain")
         if self._offline is None or self._offline.position is None:
             self._offline = await self._read_files()
         if not self._offline.initialised:
-            return ServiceView(ServiceState.DOWN, sentence="its data was left half done: only a new copy mends that", initialised=False)
+            return ServiceView(
+                ServiceState.DOWN, sentence="the data directory is incomplete and needs a new base backup", initialised=False
+            )
         return ServiceView(
             ServiceState.DOWN,
-            sentence="no process of it runs",
+            sentence="Postgres is not running",
             position=self._at_least(self._offline.position),
             history=self._offline.history,
             system_identifier=self._offline.system_identifier,
@@ -241,7 +245,7 @@ class PostgresReader:
         cause, refusal = self._refusal(facts, stall)
         return ServiceView(
             state=ServiceState.STANDBY if facts.in_recovery else ServiceState.PRIMARY,
-            sentence="answers; takes no writes" if facts.in_recovery else "takes writes",
+            sentence="running read-only" if facts.in_recovery else "accepts writes",
             position=Position(timeline, facts.lsn),
             history=self._history(timeline),
             system_identifier=facts.system_identifier,

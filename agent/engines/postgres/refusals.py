@@ -1,4 +1,4 @@
-"""Why a client's write would fail or hang on a primary that answers. Reported only: none of this causes a failover."""
+"""Detect why a client's write would fail or hang on a responsive primary. This is only reported; it never causes a failover."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from checks.postgres.facts import PostgresFacts
 BLOCKED_S = 3.0
 """A commit that has waited this long for a synchronous standby counts as blocked."""
 READ_ONLY = "default_transaction_read_only is on, so writes fail"
-WRAPAROUND = "it assigns no transaction IDs, to prevent wraparound, so writes fail"
+WRAPAROUND = "Postgres has stopped assigning transaction IDs to prevent wraparound, so writes fail"
 
 Refusal = tuple[str, str]
 """A RefusalCause and its message; both are empty if writes succeed."""

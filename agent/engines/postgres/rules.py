@@ -1,9 +1,9 @@
-"""Postgres: how a member's history relates to the leader's. Pure arithmetic on timelines and LSNs.
+"""The rules for PostgreSQL: how a member's history relates to the leader's. Pure arithmetic on timelines and LSNs.
 
-Facts: a timeline's children begin at a switch LSN of their parent; a standby may follow a leader on a later timeline only if it has
-replayed nothing beyond the switch point. Two promotions can take the same timeline number; pg_rewind then says that no rewind is
-required and both keep their rows (tried on 15). So a node that itself promoted to a number that the record gives to somebody else gets a
-base copy.
+A child timeline begins at a switch LSN of its parent. A standby can follow a leader on a later timeline only if it has replayed nothing
+beyond the switch point. Two promotions can choose the same timeline number; pg_rewind then reports that no rewind is required, and both
+keep their rows (tested on 15). A node that promoted itself to a number that the lease record assigns to another node therefore gets a new
+base backup.
 """
 
 from __future__ import annotations
@@ -50,9 +50,9 @@ class PostgresEngine:
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:
         """A member is a part of the group's history when it is on the newest timeline, or on an ancestor before its end."""
         if record.system_identifier is not None and member.system_identifier != record.system_identifier:
-            return f"its system identifier {member.system_identifier} is not the group's {record.system_identifier}"
+            return f"its system identifier {member.system_identifier} differs from the group's ({record.system_identifier})"
         if member.position is None:
-            return "its position is not known"
+            return "its replication position is unknown"
         newest = newest_promotion(record)
         if newest is None:
             return ""
@@ -62,9 +62,9 @@ class PostgresEngine:
             return ""
         switch = _end_of(member.position.timeline, record)
         if switch is None:
-            return f"timeline {member.position.timeline} is no ancestor of the group's timeline {newest.timeline}"
+            return f"its timeline {member.position.timeline} is not an ancestor of the group's timeline {newest.timeline}"
         if member.position.lsn > switch:
-            return f"it went on after timeline {member.position.timeline} ended"
+            return f"it has diverged: it is past the point where the group left timeline {member.position.timeline}"
         return ""
 
     def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
@@ -88,7 +88,7 @@ def _of_another_branch(member: MemberView, newest: Promotion) -> str:
     """A timeline of the group's number that began elsewhere is another one: somebody promoted by hand."""
     if not member.history or member.history[-1] == Branch(newest.parent_timeline, newest.switch_lsn):
         return ""
-    return f"its timeline {newest.timeline} began elsewhere than the group's"
+    return f"its timeline {newest.timeline} forked at a different point than the group's"
 
 
 def _is_unrecorded(member: MemberView, record: LeaseRecord, newest: Promotion) -> bool:

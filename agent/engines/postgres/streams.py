@@ -1,7 +1,7 @@
-"""Who streams: a name at an upstream becomes a member, or a stranger. Only a member's acknowledgement counts.
+"""Map replication connections to members by their application name. Only a member's acknowledgement counts.
 
-A member's stream bears a name that stands in no file of its data (actions/postgres/instance.py), so that no copy of that data, started by
-whomever, is taken for it. Agents of an older version name a stream as their node, in the data's own settings.
+A member's name is stored in no file of its data directory (actions/postgres/instance.py), so a copy of that data is never mistaken for the
+member, whoever starts it. Older agents use the node name, and store it in the data directory's settings.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ UNKNOWN = "?"
 
 @dataclass(frozen=True, slots=True)
 class Streams:
-    """The members and their streams. `said`: what each node's agent says; empty: it is of an older version; nobody heard: of this one."""
+    """The replication names of the members.
+
+    `said` has the name that each agent reports, which is empty for an older agent. Without a report, this version's name is assumed.
+    """
 
     members: tuple[str, ...]
     said: Mapping[str, str]

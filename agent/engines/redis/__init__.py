@@ -1,1 +1,1 @@
-"""Redis and Valkey without Sentinel."""
+"""The engine for Redis and Valkey without Sentinel."""

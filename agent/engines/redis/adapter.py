@@ -1,4 +1,4 @@
-"""A Redis as the agent's service: the reader of its facts and the actions that change it, behind the contract of service.py."""
+"""The Redis adapter: implements engines/contract.py with the status reader and the actions in actions/redis."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ GONE = frozenset({Reason.REFUSED, Reason.UNREACHABLE, Reason.NO_ROUTE, Reason.TI
 
 
 class Copied(NamedTuple):
-    """What a leader wrote when this replica, the server `life` with the history `own_id`, began to receive from it."""
+    """The leader's timeline when this replica (process `life`, replication ID `own_id`) began to replicate from it."""
 
     life: tuple[int, int] | None
     own_id: str
@@ -56,7 +56,7 @@ class Copied(NamedTuple):
 
 
 class RedisAdapter:
-    """One local instance. `upstreams`: the other members; `observed`: the same servers, each asked as `monitor`."""
+    """Controls the local Redis instance. `upstreams` are the other members; `observed` are the same servers with the `monitor` login."""
 
     guarded_as = Kind.NOTED
 
@@ -153,7 +153,7 @@ class RedisAdapter:
         try:
             await self._receive(Copy(self._instance, self._upstreams[leader]), replace(guard, patience=patience))
         except ActionLeft as left:
-            raise ActionError(f"nothing more can be copied: {left}") from None
+            raise ActionError(f"the full synchronisation was abandoned: {left}") from None
         finally:
             looks.cancel()
 
@@ -190,7 +190,7 @@ class RedisAdapter:
             async with asyncio.timeout(self._instance.query_timeout_s), connected(self._instance.local) as session:
                 return int(str(await session.do("CLIENT", "KILL", "TYPE", "normal")))
         except TimeoutError:
-            raise ActionError("Redis did not disconnect its clients in time") from None
+            raise ActionError("timed out disconnecting the clients of Redis") from None
 
     async def seal(self, guard: Guard) -> None:
         await Seal(self._instance).apply(guard)
@@ -201,7 +201,7 @@ class RedisAdapter:
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
         del guard
         if names:
-            raise ActionError("Redis acknowledges a write before any replica has it: no write can wait for a standby")
+            raise ActionError("Redis does not support synchronous replication: it acknowledges a write before any replica has it")
 
     async def close(self) -> None:
         await self._reader.close()
@@ -215,7 +215,7 @@ async def _why_gone(server: Server, name: str, timeout_s: float) -> str:
         return failed.failure.sentence if failed.failure.reason in GONE else ""
     except (ValueError, KeyError):
         return ""
-    return "" if role is Role.MASTER else f"{name} is no master any more"
+    return "" if role is Role.MASTER else f"{name} is no longer the primary"
 
 
 def redis_service(configuration: Configuration, group: str, node: str) -> RedisAdapter:

@@ -1,4 +1,4 @@
-"""Why another member had better lead than this Redis, said before a failover needs it: what it refuses, and copies that never end."""
+"""Detect, before a failover, why this Redis is not fit to be primary: denied commands, and full synchronisations that never complete."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ Life = tuple[int, int]
 
 
 class Rights:
-    """Asks whether the server would do what quorate needs, without doing it; once in a server's life while all is well."""
+    """Tests with ACL DRYRUN that the server permits the commands that quorate needs. A success is cached for the life of the process."""
 
     def __init__(self, ask: Callable[..., Awaitable[str]], user: str) -> None:
         self._ask = ask
@@ -51,12 +51,18 @@ class Rights:
                 said = await self._ask(timeout_s, "ACL", "DRYRUN", self._user, *command)
             except Refused as refused:
                 if re.search(r"Command '.*' not found", refused.words):
-                    return f"it cannot be led: it knows no {command[0]}; take `rename-command {command[0]}` out of its redis.conf"
+                    return (
+                        f"quorate cannot manage this Redis because {command[0]} is disabled. Remove `rename-command {command[0]}` "
+                        "from redis.conf"
+                    )
             except ProbeFailed:
                 return ""
             else:
                 if said != "OK":
-                    return f"it cannot be led: it refuses {name} to quorate's user {self._user} (`admin`), who needs the right to it"
+                    return (
+                        f"quorate cannot manage this Redis because user {self._user} (`admin`) may not run {name}. Grant it in the "
+                        "user's ACL"
+                    )
         self._fine = life
         return ""
 
@@ -79,7 +85,7 @@ async def refused_writes(ask: Callable[..., Awaitable[str]], facts: RedisFacts, 
 
 @dataclass(slots=True)
 class Copies:
-    """The whole copies that a replica has begun of one upstream."""
+    """Counts the full synchronisations that a replica has started from one upstream."""
 
     _upstream: tuple[str, int] | None = None
     _begun: int = 0
@@ -101,6 +107,6 @@ class Copies:
         if self._begun < IN_VAIN:
             return ""
         return (
-            f"its copy of {link.host}:{link.port} was begun {self._begun} times and never ended: raise client-output-buffer-limit (replica)"
-            " and repl-backlog-size there, or see its log"
+            f"the full synchronisation from {link.host}:{link.port} has started {self._begun} times without completing. Raise "
+            "client-output-buffer-limit (replica) and repl-backlog-size on the primary, or see its log"
         )

@@ -1,6 +1,6 @@
-"""When a Redis notes how far its append-only file has come, and which note holds after a restart.
+"""Record the replication position that the append-only file has reached, and find the valid record after a restart.
 
-A note may wait for a slow disk, and whoever reads the facts does not wait for it: one is written at a time, the next after NOTED_EVERY_S.
+Writing a record may wait for a slow disk, so the status reader does not wait for it. One is written at a time, at most every NOTED_EVERY_S.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Life = tuple[int, int]
 
 
 class Dates:
-    """Of one instance. `note` (timeline, offset, bytes that the file still lacks) and `last` block."""
+    """Tracks the append-only file of one instance. `note(timeline, offset, unwritten bytes)` and `last` are blocking calls."""
 
     def __init__(self, note: Callable[[int, int, int], None], last: Callable[[], Date | None], clock: Clock) -> None:
         self._note = note

@@ -1,4 +1,4 @@
-"""What an observer sees of another member's Redis from where it stands: does it take writes? Over the network, as `monitor`."""
+"""Probe another member's Redis over the network, as the `monitor` user, to see whether it accepts writes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from checks.redis.asking import is_writable
 
 
 class RedisProbe:
-    """Asks the members of one group."""
+    """Probes the members of one group."""
 
     def __init__(self, configuration: Configuration, group: str) -> None:
         self._group, section = group, configuration.groups[group]
@@ -21,5 +21,5 @@ class RedisProbe:
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """True, False, or None when it cannot be told (a wrong password, a full server, a member only of a newer file); and a sentence."""
         if node not in self._addresses:
-            return None, f"{node} is no member of group {self._group} in this node's configuration"
+            return None, f"{node} is not a member of group {self._group} in this node's configuration"
         return await is_writable(server_of(self._addresses[node]), timeout_s)

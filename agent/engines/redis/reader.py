@@ -1,11 +1,9 @@
-"""The facts of the local Redis as the core wants them: one INFO over a connection that is kept, and processes.
+"""Read the status of the local Redis for the decision core, from one INFO on a persistent connection and from its processes.
 
-A position is the group's timeline and the offset in the stream of its replication id. Which timeline an id is, `learn` finds out once; an
-id that nobody knows (a server that was started without its history) is timeline 0, which is no part of the group's history. One that found
-its data in its append-only file has the position that was noted of that file.
-
-Who is asked what: /proc says whether it runs; the server itself says what it is. What lay in a killed server's memory nobody can ask: a
-service that is down has a position only when it was stopped in order.
+A position is the group's timeline and the offset in the stream of its replication ID. `learn` maps an ID to a timeline once. An unknown ID
+(a server started without its history) is timeline 0, which is not part of the group's history. A server that loaded its append-only file
+has the position recorded for that file. /proc shows whether the server is running, and the server itself reports its role. The memory of a
+killed server is lost, so a stopped service has a position only after a clean shutdown.
 """
 
 from __future__ import annotations
@@ -47,7 +45,7 @@ FULL = frozenset({Reason.FULL, Reason.CLOSED})
 
 
 class RedisReader:
-    """Reads one local instance. `nodes`: which member has which address; `learn`: which timeline a replication id is, if known."""
+    """Reads the status of the local instance. `nodes` maps addresses to members; `learn` maps a replication ID to its timeline."""
 
     def __init__(
         self,
@@ -84,12 +82,12 @@ class RedisReader:
         except ProbeFailed as failed:
             return self._silent(life, failed)
         except (ValueError, KeyError):
-            return ServiceView(ServiceState.UNKNOWN, sentence="it does not answer as Redis: its INFO makes no sense")
+            return ServiceView(ServiceState.UNKNOWN, sentence="the server did not send a valid Redis response to INFO")
         self._answered, self.fault = life, ""
         in_vain = self._copies.hear(facts.link if _follows(facts) else None, self._clock.now())
         if facts.is_loading and facts.role is Role.REPLICA:
             left = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
-            loading = f"it is loading its data and serves nothing yet{left}"
+            loading = f"Redis is loading its dataset and cannot serve requests yet{left}"
             return ServiceView(ServiceState.STARTING, sentence=loading, error=loading)
         try:
             known = await self._timeline_of(facts)
@@ -111,11 +109,11 @@ class RedisReader:
         """Nothing runs, or only what a dead server forked."""
         oldest_s = await asyncio.to_thread(self._oldest_s)
         if oldest_s is None:
-            sentence, sealed = "no process of it runs", self._is_sealed()
+            sentence, sealed = "Redis is not running", self._is_sealed()
             return ServiceView(ServiceState.DOWN, sentence=sentence, position=self.ended_at, sealed=sealed, unwell=self.fault)
         if oldest_s < YOUNG_S:
-            return ServiceView(ServiceState.STARTING, sentence="a process of it has just been started")
-        return ServiceView(ServiceState.CRASHED, sentence="its server is gone; other processes of it are left")
+            return ServiceView(ServiceState.STARTING, sentence="Redis has just been started")
+        return ServiceView(ServiceState.CRASHED, sentence="the Redis server has exited, but its child processes remain")
 
     def _silent(self, life: tuple[int, int], failed: ProbeFailed) -> ServiceView:
         reason, sentence = failed.failure.reason, failed.failure.sentence
@@ -188,12 +186,12 @@ def _follows(facts: RedisFacts) -> bool:
 def _sentence(facts: RedisFacts) -> str:
     """What it is, and what ails it: each ailment its own sentence."""
     memory = facts.memory
-    notes = [f"{way} could not be written to disk, so that it may refuse writes (MISCONF)" for way in facts.failed_saves]
+    notes = [f"{way} could not be written to disk, so Redis may reject writes (MISCONF)" for way in facts.failed_saves]
     if memory.limit_bytes and not memory.evicts and memory.used_bytes >= memory.limit_bytes:
-        notes.append("its memory is full (maxmemory), so that it refuses what needs more")
+        notes.append("Redis has reached maxmemory and rejects commands that need more memory")
     if facts.link is not None and facts.link.is_syncing:
-        notes.append("it is taking a whole copy of its upstream")
+        notes.append("a full synchronisation from the upstream is in progress")
     elif facts.link is not None and facts.link.is_up and facts.earlier_id:
-        notes.append("it took up its upstream's stream where it was (partial resync)")
-    standing = "answers; takes no writes" if facts.role is Role.REPLICA else "takes writes"
+        notes.append("replication continued with a partial resync")
+    standing = "running read-only" if facts.role is Role.REPLICA else "accepts writes"
     return "; ".join((standing, *notes))

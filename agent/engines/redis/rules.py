@@ -1,14 +1,15 @@
-"""Redis: how a member's history relates to the leader's, and what a restart loses. Pure.
+"""The rules for Redis: how a member's history relates to the leader's, and what a restart loses. Pure.
 
-Facts: a master writes one stream under a replication id; a promotion begins a new id at an offset of the old one, which it remembers, so
-that a replica which went no farther takes up the stream (partial resync). All others are copied whole; Redis finds that out by itself.
-Which of the group's timelines an id is, the reader says; timeline 0 is an id that the group never had.
+A primary writes one stream under a replication ID. A promotion starts a new ID at an offset of the old one and remembers it, so a replica
+that is not past that offset continues with a partial resync. All others need a full synchronisation, which Redis detects itself. The reader
+maps each ID to one of the group's timelines; timeline 0 is an ID that the group never had.
 
-A server that ends by force has lost what it had not saved, all of it where nothing is saved. Started anew and made master it would have its
-replicas throw away what they still have. So a holder that was started anew lets whoever has more lead.
+A killed server loses whatever it had not saved, which is everything without persistence. If it were restarted and promoted, its replicas
+would discard the data that they still have. A restarted lease holder therefore yields to a member that has more.
 
-With an append-only file it has everything but the last moment, and no replication id: how far it had come at least, its agent noted before.
-Of several that came back that way the holder's own file is the best, for the others received from it; if it loads.
+With an append-only file, a server has all but the last moment of its data, but no replication ID; its agent recorded a lower bound for its
+position beforehand. If several members restart this way, the holder's own file is the best, provided that it loads, because the others
+replicated from it.
 """
 
 from __future__ import annotations
@@ -24,10 +25,9 @@ from agent.toolkit.instant import observer_elapsed_s
 NOTHING = Position(0, 0)
 """Of a server without a key and without a history: it is empty."""
 UNDATED = (
-    "its data cannot be dated (Redis keeps no replication id with appendonly, and no note of it fits): start the last leader's host;"
-    " if that is gone for good,"
-    " keep only this member in the file, give the group a new name, and delete the old one's mark"
-    " where a DNS name or a proxy follows the leader (alerts/README.md, QuorateSignpostElsewhere)"
+    "the position of its data is unknown (Redis keeps no replication ID with appendonly, and no recorded position matches). "
+    "Start the last primary's host. If that is permanently lost, keep only this member in the configuration, rename the group, "
+    "and delete the old group's marker from any DNS record or proxy (alerts/README.md, QuorateSignpostElsewhere)"
 )
 
 
@@ -67,7 +67,7 @@ class RedisEngine:
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:
         """A member is a part of the group's history when its replication id is the newest one, or an ancestor before its end."""
         if member.position is not None and member.position.timeline == 0 and newest_promotion(record) is not None:
-            return UNDATED if _is_undated(member) else "it is empty: it was started without its history, or never followed a leader"
+            return UNDATED if _is_undated(member) else "it is empty: Redis started without its data, or has never replicated from a primary"
         return self._timelines.divergence(member, record)
 
     def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
@@ -84,19 +84,22 @@ class RedisEngine:
         alive = {name: m for name, m in others.items() if m is not None and _may_lead_instead(own, m) and not self.divergence(m, record)}
         more = next((name for name, member in alive.items() if (member.position or NOTHING) > mine), None)
         if more is not None and own.state is ServiceState.DOWN:
-            return Loss(f"its service ended, and {more} has what it may not have saved")
+            return Loss(f"Redis stopped, and {more} has data that it may not have saved")
         if more is not None:
-            return Loss(f"it was started anew without what {more} still has")
+            return Loss(f"Redis restarted without data that {more} still has")
         if own.since is not None and own.seen is not None and observer_elapsed_s(own.since, own.seen) < record.terms.ttl_s / 2:
-            return Loss("it was started anew, and the others are heard first: they may have more", may_pass=True)
+            return Loss("Redis restarted; waiting for the other members to report, because they may have more data", may_pass=True)
         if own.is_reloaded:
             return None
         led = [0 if newest is None else newest.timeline, *(timeline for epoch, timeline in own.own_timelines if epoch == record.epoch)]
         doubts = [name for name, member in others.items() if _may_have_more(member, mine, is_old=mine.timeline < max(led))]
         if not doubts:
             return None
-        back = f"it came back {'empty' if mine == NOTHING else 'with what it had saved'}"
-        return Loss(f"{back}, and {', '.join(doubts)} may have more (to do without that, take it out of the file)", may_pass=True)
+        back = f"Redis restarted {'empty' if mine == NOTHING else 'from its saved data'}"
+        return Loss(
+            f"{back}, and {', '.join(doubts)} may have more data (to continue without a member's data, remove it from the configuration)",
+            may_pass=True,
+        )
 
 
 def _may_lead_instead(own: ServiceView, member: MemberView) -> bool:

@@ -1,6 +1,6 @@
-"""Who receives from a Redis: an address at the master becomes a member, or a stranger. Redis knows its replicas by nothing else.
+"""Map the replicas of a Redis primary to members by address, which is the only identity that Redis reports.
 
-It shows them as numbers, and with the port that they themselves listen on, whatever the group's file calls them.
+Redis shows a numeric address and the replica's own listening port, whatever name the configuration uses.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Redis that Sentinel fails over: all else follows its choice."""
+"""The engine for Redis with Sentinel. Sentinel performs the failover, and quorate updates client routing."""

@@ -1,8 +1,8 @@
-"""What follows the leader of a group that Sentinel fails over: it stands on the master's host, and nowhere else.
+"""Keep the VIPs and other client routing of a Sentinel group on the master's host, and nowhere else.
 
-There is no lease. Permission is Sentinel's choice, as a majority names it, for `hold_s` after enough Sentinels were last asked; what is
-raised has what is left of that as its lifetime, so that it falls by itself when the agent dies or is cut off. Whoever is not the master
-drops it at once; whoever cannot tell touches nothing. Hooks run beside all this: a slow one holds up no renewal.
+There is no lease. A node may hold them while a majority of Sentinels reports it as the master, for `hold_s` after enough Sentinels were
+last queried. A VIP is assigned with the remainder of that time as its lifetime, so it expires if the agent dies or is partitioned. A node
+that is not the master removes it at once; a node that cannot tell changes nothing. Hooks run concurrently, so a slow one delays no renewal.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ MAX_FAILED_HOOKS = 3
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Whose followers these are. `hold_s`: how long a choice stands; `every_s`: how often all is looked at."""
+    """The group and node being managed. `hold_s` is how long Sentinel's choice stays valid, and `every_s` the polling interval."""
 
     group: str
     node: str
@@ -47,9 +47,10 @@ class Place:
 
 
 class SentinelFollower:
-    """All of one group's, on this node.
+    """Manages the client routing and hooks of one group on this node.
 
-    `everything_points_here` is told once for each epoch in which that came true; `hooks_ended` the epoch, what was done, what went wrong.
+    `everything_points_here` is called once per epoch when all routing points to this node. `hooks_ended` receives the epoch, a success
+    message and an error message.
     """
 
     def __init__(
@@ -91,10 +92,10 @@ class SentinelFollower:
     def left_s(self) -> float:
         """How long this node may still count as the master's host. Raises ActionTooLate when it may not."""
         if self._choice is None or self._leader != self._place.node:
-            raise ActionTooLate("the sentinels do not name this node as master")
+            raise ActionTooLate("the Sentinels do not report this node as the master")
         left_s = self._place.hold_s - holder_elapsed_s(self._choice.dated, self._clock.now())
         if left_s <= 0:
-            raise ActionTooLate(f"the sentinels have not been heard for {self._place.hold_s:g} s")
+            raise ActionTooLate(f"too few Sentinels have confirmed the master in the last {self._place.hold_s:g} s")
         return left_s
 
     def _permit(self) -> None:
@@ -212,5 +213,5 @@ class SentinelFollower:
             self._failures[role, epoch] = self._failures.get((role, epoch), 0) + 1
             self._hooks_ended(epoch, "", str(error))
         else:
-            self._hooks_ended(epoch, f"hooks were told: {role.value}", "")
+            self._hooks_ended(epoch, f"ran the hooks for {role.value}", "")
             self._changed.set()  # it may have become something else meanwhile

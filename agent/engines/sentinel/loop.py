@@ -1,7 +1,7 @@
-"""One group that Sentinel fails over, on one node: listen to the Sentinels -> judge -> have everything else follow -> tell.
+"""The loop of one Sentinel group on one node: poll the Sentinels, determine the master, update client routing, and report.
 
-No lease, no votes, no fences, and nothing of it in the coordinator but its history: Sentinel is the one owner of this group's failover. The
-face towards status, metrics and the API is that of any other group. An operator's switchover is handed to a Sentinel, which may refuse it.
+There are no leases, votes or fences, and the coordinator stores only the history: Sentinel alone performs this group's failover. Status,
+metrics and the API see the same interface as for any other group. A switchover request is passed to a Sentinel, which may refuse it.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class _Order:
 
 
 class SentinelLoop:
-    """The loop of one such group. `routes_changed` is for whoever makes its routes."""
+    """The loop of one Sentinel group. `routes_changed` is the callback for the code that builds its VIPs."""
 
     def __init__(
         self,
@@ -139,11 +139,11 @@ class SentinelLoop:
         self.follower.take(self.verdict)
         after = self.verdict
         if after.situation is not before.situation:
-            self._note(EventKind.SITUATION_CHANGED, f"{before.situation.value} -> {after.situation.value}: {after.sentence}")
+            self._note(EventKind.SITUATION_CHANGED, f"{after.sentence} (state: {before.situation.value} -> {after.situation.value})")
         if after.choice is not None and after.choice.address != self._told_master:
             self._told_master = after.choice.address
-            who = after.leader or "no member"
-            self._note(EventKind.LEADER_CHANGED, f"Sentinel's master is {after.choice.address}: {who}")
+            who = after.leader or "not a member"
+            self._note(EventKind.LEADER_CHANGED, f"Sentinel reports {after.choice.address} ({who}) as the master")
         self._settle_orders()
         self._writes = step(self._writes, writes_of(self._sight(), self._clock.now()))
         self.judged(after)
@@ -156,14 +156,14 @@ class SentinelLoop:
         """One says that the master has moved: the others are asked at once, too."""
         if self._news is None or self._news[0] != address:
             self._news = address, self._clock.now()
-            self._note(EventKind.SENTINEL_SPOKE, f"{sentinel}: +switch-master to {address}")
+            self._note(EventKind.SENTINEL_SPOKE, f"Sentinel {sentinel} announced +switch-master to {address}")
         self.wake()
 
     def _arrived(self, epoch: int) -> None:
         choice, news = self.verdict.choice, self._news
         is_news = news is not None and choice is not None and news[0] == choice.address
         after = f", {holder_elapsed_s(news[1], self._clock.now()):.3f} s after +switch-master" if news is not None and is_news else ""
-        self._audit.note(EventKind.LEADER_FOLLOWED, self._group, epoch, f"everything points to {self._node}{after}")
+        self._audit.note(EventKind.LEADER_FOLLOWED, self._group, epoch, f"all client routing points to {self._node}{after}")
 
     def _hooks_ended(self, epoch: int, done: str, problem: str) -> None:
         self._audit.note(EventKind.COMMAND_FAILED if problem else EventKind.HOOKS_RUN, self._group, epoch, problem or done)
@@ -218,18 +218,18 @@ class SentinelLoop:
     async def submit(self, kind: IntentKind, node: str | None, who: str, why: str) -> str:
         """Have a Sentinel begin a failover; the order's identity. Raises CoordinationRefused with a clear line, CoordinationError."""
         if kind is not IntentKind.SWITCHOVER:
-            raise CoordinationRefused(f"{self._group} is failed over by Sentinel, which knows no {kind.value}")
+            raise CoordinationRefused(f"{kind.value} is not available for {self._group}, because Sentinel manages its failover")
         if node is not None:
-            raise CoordinationRefused("Sentinel chooses the new master itself, by replica-priority: leave --to out")
+            raise CoordinationRefused("Sentinel chooses the new master itself, by replica-priority; omit --to")
         choice, leader = self.verdict.choice, self.verdict.leader
         if choice is None or leader is None:
-            raise CoordinationRefused(f"nobody can tell who is to be relieved: {self.verdict.sentence}")
+            raise CoordinationRefused(f"cannot switch over because the current master is unknown: {self.verdict.sentence}")
         able = tuple(view.name for view in self._views if view.master == choice.address and not view.is_tilted and not view.problem)
         asked = await ask_for_failover(self.settings, able)
         identity = self._clock.nonce()
         intent = StoredIntent(kind, None, choice.epoch, who, why, self._clock.wall_s())
         self._orders = dict([*self._orders.items(), (identity, _Order(intent, leader, self._clock.now()))][-KEPT_ORDERS:])
-        self._note(EventKind.INTENT_SUBMITTED, f"{kind.value} by {who}: {why}; sentinel {asked} has begun it")
+        self._note(EventKind.INTENT_SUBMITTED, f"{kind.value} requested by {who} ({why}); Sentinel {asked} has started it")
         self.wake()
         return identity
 
@@ -244,13 +244,18 @@ class SentinelLoop:
             if order.intent.outcome is not None:
                 continue
             if self.verdict.leader not in (None, order.leader):
-                self._finish(identity, order, IntentOutcome.DONE, f"{self.verdict.leader} leads now")
+                self._finish(identity, order, IntentOutcome.DONE, f"{self.verdict.leader} is now the primary")
             elif observer_elapsed_s(order.began, self._clock.now()) > SWITCHOVER_S:
-                self._finish(identity, order, IntentOutcome.EXPIRED, f"{order.leader} still leads: the sentinels' logs say why")
+                self._finish(
+                    identity,
+                    order,
+                    IntentOutcome.EXPIRED,
+                    f"{order.leader} is still the primary after {SWITCHOVER_S:g} s. See the logs of the Sentinels",
+                )
 
     def _finish(self, identity: str, order: _Order, outcome: IntentOutcome, sentence: str) -> None:
         self._orders[identity] = replace(order, intent=replace(order.intent, outcome=outcome, sentence=sentence))
-        self._note(EventKind.INTENT_FINISHED, f"{order.intent.kind.value}: {outcome.value}: {sentence}")
+        self._note(EventKind.INTENT_FINISHED, f"{order.intent.kind.value} {outcome.value}: {sentence}")
 
 
 def members_of(configuration: Configuration, group: str) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Whose address a Sentinel means: it may name a host as it was told to watch it at first, and by its number after a failover."""
+"""Map the addresses that a Sentinel reports to members. It may use the configured host name at first and an IP address after a failover."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ PATIENCE_S = 0.3
 
 
 class MemberNames:
-    """The members' addresses as the configuration file writes them."""
+    """Translates addresses to the form in which the configuration lists the members."""
 
     def __init__(self, members: Iterable[str], resolver: LastKnown | None = None) -> None:
         self._members = {address: host_and_port(address) for address in members}

@@ -1,6 +1,6 @@
-"""Each change of master that Sentinel decided, for `quorate history` and the metrics of failovers. It only listens to verdicts.
+"""Record each change of master by Sentinel, for `quorate history` and the failover metrics. It only observes verdicts.
 
-Every agent writes the entry, the same for all but for its times: with a coordinator of its own on each host, each has the whole history.
+Every agent writes the entry, identical except for its times, so each host has the full history even with its own coordinator.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
 class SentinelReporter:
-    """The listener of one group on one node."""
+    """Records the failovers of one group on one node."""
 
     def __init__(self, group: str, node: str, clock: Clock, audit: EventLog, metrics: Metrics, coordinator: Coordinator) -> None:
         self._group, self._node = group, node
@@ -52,7 +52,7 @@ class SentinelReporter:
         if leader == self._node:
             self._metrics.failover_ended(self._group, HistoryReason.SENTINEL, FailoverOutcome.DONE, duration_s)
         wall_s = self._clock.wall_s()
-        sentence = f"Sentinel chose {leader} in the place of {before}"
+        sentence = f"Sentinel promoted {leader} to replace {before}"
         entry = HistoryEntry(epoch, leader, before, HistoryReason.SENTINEL, wall_s - duration_s, wall_s, duration_s, None, None, sentence)
         task = asyncio.create_task(self._write(entry), name="write history")
         self._writing.add(task)
@@ -62,5 +62,5 @@ class SentinelReporter:
         try:
             await append(self._coordinator, self._group, entry)
         except QuorateError as error:
-            sentence = f"history of epoch {entry.epoch} was not written: {error}"
+            sentence = f"cannot write the history of epoch {entry.epoch}: {error}"
             self._audit.note(EventKind.COMMAND_FAILED, self._group, entry.epoch, sentence)

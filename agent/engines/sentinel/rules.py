@@ -1,9 +1,9 @@
-"""Sentinel: which master it has chosen, told from what several Sentinels say. Pure; quorate elects nobody here and fences nothing.
+"""Determine the master from the reports of several Sentinels. Pure; quorate elects and fences nothing here.
 
-A choice counts when a majority of the Sentinels names it. It goes on counting until so many of them are silent, or name another one, that
-they could have agreed on another without this node hearing of it: a majority, and n - majority + 1 that stand by the old choice, cannot
-both exist. One that refuses us (a wrong password, a process that is gone on a host that answers) is not beyond a cut, and is not counted
-as silent: a mistake with a password must not take an address from a healthy master.
+A choice is valid once a majority of the Sentinels reports it. It stays valid until so many are unreachable or report another master that
+they could have agreed on a new one without this node's knowledge: a majority, and n - majority + 1 Sentinels that keep the old choice,
+cannot both exist. A Sentinel that rejects the agent (a wrong password, or a stopped process on a reachable host) is not behind a partition
+and does not count as unreachable, so that a password mistake cannot remove the VIP from a healthy master.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ REFUSAL_HOLDS_S = 300.0
 
 
 class Hearing(StrEnum):
-    """What became of the last question to a Sentinel."""
+    """The outcome of the last query to a Sentinel."""
 
     ANSWERS = "answers"
     REFUSES = "refuses"
@@ -51,7 +51,7 @@ class RedisView:
 
 @dataclass(frozen=True, slots=True)
 class SentinelView:
-    """One Sentinel, as it was heard last. `asked`: when the question was SENT; `since`: since when it names this master."""
+    """The last report of one Sentinel. `asked` is when the query was sent, and `since` when it first reported this master."""
 
     name: str
     hearing: Hearing
@@ -73,7 +73,7 @@ class SentinelView:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """The master that Sentinel has chosen. `dated`: up to this moment nobody can have agreed on another one."""
+    """The master that Sentinel has chosen. No other master can have been agreed on before `dated`."""
 
     address: str
     epoch: int
@@ -84,7 +84,7 @@ class Choice:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What follows from what the Sentinels say. `choice` None: nobody can tell; what points to the leader falls by its lifetime."""
+    """The conclusion from all Sentinels' reports. If `choice` is None, the master is unknown and VIPs expire with their lifetime."""
 
     situation: SentinelSituation
     sentence: str
@@ -137,35 +137,39 @@ def _named(views: tuple[SentinelView, ...], choice: Choice | None, leader: str |
     answers, needed = [view for view in views if view.hearing is Hearing.ANSWERS], majority_of(len(views))
     if len(answers) < needed:
         silent = "; ".join(view.problem for view in views if view.hearing is not Hearing.ANSWERS)
-        goes_on = "nobody can tell who is master" if choice is None else f"{choice.address} stays master: nobody can have chosen another"
-        return SentinelSituation.UNHEARD, f"{len(answers)} of {len(views)} sentinels answer, {needed} are needed; {goes_on} ({silent})"
+        goes_on = (
+            "the master is unknown" if choice is None else (f"{choice.address} remains the master, because no other can have been elected")
+        )
+        return SentinelSituation.UNHEARD, f"only {len(answers)} of {len(views)} Sentinels respond ({needed} required); {goes_on} ({silent})"
     others = [view for view in answers if choice is None or view.master != choice.address]
     if others and any(observer_elapsed_s(view.since, now) > SPREAD_S for view in others):
-        said = ", ".join(f"{view.name} names {view.master}" for view in answers)
-        return SentinelSituation.DISAGREED, f"the sentinels name different masters: {said}"
+        said = ", ".join(f"{view.name} reports {view.master}" for view in answers)
+        return SentinelSituation.DISAGREED, f"the Sentinels report different masters: {said}"
     if choice is None or others or any(view.is_down or view.is_failing_over for view in answers):
         newest = max(answers, key=lambda view: view.epoch)
-        return SentinelSituation.SWITCHING, f"a failover is under way; the newest word is {newest.master}, epoch {newest.epoch}"
+        return SentinelSituation.SWITCHING, (
+            f"a failover is in progress; the latest reported master is {newest.master} (epoch {newest.epoch})"
+        )
     if leader is None:
-        sentence = f"the sentinels agree on {choice.address}, which is the address of no member: nothing points to it"
+        sentence = f"the Sentinels report {choice.address} as the master, but no member has this address, so clients are not routed to it"
         return SentinelSituation.UNKNOWN_MASTER, sentence
-    return _cautioned(answers, len(views), f"{len(answers)} of {len(views)} sentinels name {leader} ({choice.address})")
+    return _cautioned(answers, len(views), f"{len(answers)} of {len(views)} Sentinels report {leader} ({choice.address}) as the master")
 
 
 def _cautioned(answers: list[SentinelView], listed: int, agreed: str) -> tuple[SentinelSituation, str]:
     """All agree on a member: what is wrong all the same."""
     refused = [view for view in answers if view.refusal]
     if len(answers) - len(refused) < majority_of(listed):
-        return SentinelSituation.NO_QUORUM, f"{agreed}; no failover could be agreed upon: {refused[0].refusal}"
+        return SentinelSituation.NO_QUORUM, f"{agreed}; a failover cannot be authorised: {refused[0].refusal}"
     tilted = [view.name for view in answers if view.is_tilted]
     if tilted:
-        return SentinelSituation.TILTED, f"{agreed}; in TILT, and for 30 s without a part in failovers: {', '.join(tilted)}"
+        return SentinelSituation.TILTED, f"{agreed}; Sentinels in TILT mode take no part in failovers for 30 s: {', '.join(tilted)}"
     known = max(view.sentinels for view in answers)
     if known != listed:
-        forget = "; of dead ones SENTINEL RESET rids them" if known > listed else ""
-        return SentinelSituation.UNLISTED, f"{agreed}; the file lists {listed} sentinels, and they know of {known}{forget}"
+        forget = ". Run SENTINEL RESET to remove dead ones" if known > listed else ""
+        return SentinelSituation.UNLISTED, f"{agreed}; the configuration lists {listed} Sentinels, but they know of {known}{forget}"
     if listed % 2 == 0:
-        return SentinelSituation.EVEN, f"{agreed}; {listed} sentinels survive no more losses than {listed - 1}: have an odd number"
+        return SentinelSituation.EVEN, f"{agreed}; {listed} Sentinels tolerate no more failures than {listed - 1}. Use an odd number"
     return SentinelSituation.AGREED, agreed
 
 
@@ -198,9 +202,9 @@ def heirs(views: tuple[SentinelView, ...], choice: Choice | None, members: Mappi
 
 def _unfit(replica: RedisView | None) -> str:
     if replica is None:
-        return "no sentinel knows it as a replica of this master"
+        return "no Sentinel lists it as a replica of this master"
     if replica.is_down:
-        return "the sentinels do not reach it"
+        return "the Sentinels cannot reach it"
     if replica.is_stale:
         return "its link to the master has been down for too long"
     return "" if replica.priority else "its replica-priority is 0"
@@ -210,8 +214,8 @@ def _obstacles(views: tuple[SentinelView, ...], choice: Choice | None, members: 
     answers, needed = [view for view in views if view.hearing is Hearing.ANSWERS], majority_of(len(views))
     able = [view for view in answers if not view.refusal and not view.is_tilted]
     if len(answers) < needed:
-        yield f"{len(answers)} of {len(views)} sentinels answer, {needed} are needed"
+        yield f"only {len(answers)} of {len(views)} Sentinels respond ({needed} required)"
     elif len(able) < needed:
-        yield next((view.refusal for view in answers if view.refusal), "too many sentinels are in TILT")
+        yield next((view.refusal for view in answers if view.refusal), "too many Sentinels are in TILT mode")
     if choice is not None and not heirs(views, choice, members)[0]:
-        yield "no replica could take over"
+        yield "no replica is eligible for promotion"

@@ -1,4 +1,4 @@
-"""A group that Sentinel fails over, as the status document, `explain` and load balancers see it. Pure."""
+"""Present a Sentinel group in the status document, in `explain` and to load balancers. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class Sight:
-    """All that one node knows of the group. `members`: the node at each address. `left_s`: how long it counts as the master's host yet."""
+    """One node's view of the group. `members` maps addresses to nodes; `left_s` is how long this node still counts as the master's host."""
 
     group: str
     node: str
@@ -128,14 +128,14 @@ def _state(redis: RedisView | None, *, leads: bool) -> ServiceState:
 
 def _problem(redis: RedisView | None, routes: tuple[VipView, ...], *, leads: bool, led: bool) -> str:
     if redis is None:
-        return "no sentinel knows it as a part of this master's group"
+        return "no Sentinel lists it as the master or one of its replicas"
     if redis.is_down:
-        return "the sentinels do not reach it"
+        return "the Sentinels cannot reach it"
     if leads:
-        return next((route.sentence or f"{route.name} is not raised" for route in routes if route.state is not VipState.PRESENT), "")
+        return next((route.sentence or f"{route.name} is not assigned" for route in routes if route.state is not VipState.PRESENT), "")
     held = [route.name for route in routes if route.present]
     if held and led:
-        return f"it has {', '.join(held)} and is not the master's host"
+        return f"it holds {', '.join(held)} but is not the master's host"
     return "" if redis.is_linked else "its link to the master is down"
 
 
@@ -163,7 +163,7 @@ def explanation_of(sight: Sight) -> Explanation:
         group=sight.group,
         node=sight.node,
         situation=verdict.situation.value,
-        rules=(RuleHeld("leader", "follow-sentinel", f"Sentinel decides who leads; {verdict.sentence}"),),
+        rules=(RuleHeld("leader", "follow-sentinel", f"Sentinel manages the failover; {verdict.sentence}"),),
         failover_possible=not verdict.obstacles,
         heirs=order,
         rejected=tuple(sorted(rejected.items())),
@@ -175,8 +175,8 @@ def serves_of(sight: Sight) -> ServesAs:
     """As what this node's Redis may be used: the master by Sentinel's choice while that lasts, a replica while its link is up."""
     own = next((member for member in _members(sight) if member.name == sight.node), None)
     if _serving_s(sight) is not None:
-        return ServesAs(leader=True, replica=False, sync=False, lag_bytes=None, sentence="the sentinels name it as master")
+        return ServesAs(leader=True, replica=False, sync=False, lag_bytes=None, sentence="the Sentinels report this node as the master")
     if own is None or sight.verdict.leader is None or own.state is not ServiceState.STANDBY or not own.receiving:
-        why = "it runs no Redis of this group" if own is None else own.problem or "the sentinels have not been heard"
+        why = "this node runs no Redis of this group" if own is None else own.problem or "the Sentinels have not reported a master"
         return ServesAs(leader=False, replica=False, sync=False, lag_bytes=None, sentence=why)
-    return ServesAs(leader=False, replica=True, sync=False, lag_bytes=None, sentence=f"it is a replica of {sight.verdict.leader}")
+    return ServesAs(leader=False, replica=True, sync=False, lag_bytes=None, sentence=f"this node is a replica of {sight.verdict.leader}")

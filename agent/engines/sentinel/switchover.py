@@ -1,4 +1,4 @@
-"""An operator's switchover, handed to a Sentinel: it is asked whether a failover could be agreed upon, and then for one."""
+"""Pass an operator's switchover to a Sentinel: SENTINEL CKQUORUM first, then SENTINEL FAILOVER."""
 
 from __future__ import annotations
 
@@ -31,12 +31,14 @@ async def ask_for_failover(settings: Sentinel, sentinels: tuple[str, ...]) -> st
             silent.append(failed.failure.sentence)
             continue
         except OSError as error:  # a deadline is one, too
-            silent.append(explain_os_error(error, f"sentinel {name}").sentence)
+            silent.append(explain_os_error(error, f"Sentinel {name}").sentence)
             continue
         if refused:
-            raise CoordinationRefused(f"sentinel {name} refuses a failover: {refused}")
+            raise CoordinationRefused(f"Sentinel {name} refused the failover: {refused}")
         return name
-    raise CoordinationError(f"no sentinel answers ({'; '.join(silent) or 'none names the master that the others name'})")
+    raise CoordinationError(
+        f"no Sentinel is available for the failover ({'; '.join(silent) or 'none reports the master that the majority reports'})"
+    )
 
 
 async def _ask_one(settings: Sentinel, name: str) -> str:

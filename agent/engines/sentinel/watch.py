@@ -1,7 +1,7 @@
-"""One Sentinel, listened to: asked each period, at once when it publishes something of its masters, and more often during a failover.
+"""Poll one Sentinel: periodically, at once when it publishes an event about its masters, and more often during a failover.
 
-Two connections: Redis' protocol does not let one that has subscribed ask questions. What it publishes only brings the next question
-forward; what counts is its answer. Never raises, never gives up; each step has a deadline.
+Two connections are needed, because a subscribed Redis connection cannot send commands. An event only triggers the next query; the query's
+reply is what counts. The watch never raises or gives up, and every step has a deadline.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ TIMEOUT_S = 1.0
 
 
 class SentinelWatch:
-    """One of a group's. `changed` is called after each answer and each failure; `pause_s`: how long to leave it alone now.
+    """Watches one Sentinel of a group. `changed` is called after every reply and failure; `pause_s` returns the current polling interval.
 
-    `switched` is called when it publishes that its master is another one now: its name, and the address of the new one.
+    `switched` is called with the Sentinel's name and the new master's address when it publishes +switch-master.
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class SentinelWatch:
         self._names = names
         self._woken = asyncio.Event()
         self._asked = clock.now()
-        self.view = SentinelView(name, Hearing.SILENT, self._asked, self._asked, "it was not asked yet")
+        self.view = SentinelView(name, Hearing.SILENT, self._asked, self._asked, "not queried yet")
 
     def wake(self) -> None:
         """Ask it now."""
@@ -80,7 +80,7 @@ class SentinelWatch:
             except ProbeFailed as failed:
                 self._fail(failed.failure)
             except TimeoutError:
-                self._fail(Failure(Reason.TIMEOUT, f"{self._target.name} gave no answer within {TIMEOUT_S:g} s"))
+                self._fail(Failure(Reason.TIMEOUT, f"{self._target.name} did not respond within {TIMEOUT_S:g} s"))
             except OSError as error:
                 self._fail(explain_os_error(error, self._target.name))
             await self._rest(self._settings.every)
@@ -103,7 +103,7 @@ class SentinelWatch:
                 ear = await both.enter_async_context(connected(self._target, login, context, progress))
                 (heard,) = await ear.ask_together(("SUBSCRIBE", *CHANNELS))
             if isinstance(heard, Refused):
-                log.warning("sentinel.not_heard", reason=f"{heard}; it is asked each {self._settings.every:g} s all the same")
+                log.warning("sentinel.not_heard", reason=f"{heard}; polling every {self._settings.every:g} s without a subscription")
             listener = asyncio.create_task(self._listen(ear), name=f"hears {self.view.name}")
             try:
                 while not listener.done():

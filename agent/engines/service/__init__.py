@@ -1,1 +1,1 @@
-"""Anything of which one instance is active."""
+"""The engine for any service with one active instance."""

@@ -1,11 +1,12 @@
-"""Anything of which one instance is active, as the agent's service, behind the contract of service.py.
+"""The adapter for any service with one active instance. It implements engines/contract.py.
 
-What `runs: leader` is active while a process of it lives: it stands by when it does not run, and is down after it ended by itself until it
-is made ready again, so that a crash is told from standing by. What `runs: everywhere` is active while this node was promoted, which a mark
-in the state folder keeps for an agent that restarts; a fence takes the mark away and kills nothing: the address goes.
+With `runs: leader`, the service is active while one of its processes is running. Otherwise it is on standby, or down if it exited by itself
+and has not been made ready again, so that a crash can be told from standby. With `runs: everywhere`, it is active while this node is
+promoted. A marker file in the state directory keeps that across agent restarts; fencing removes the marker and the VIP, and kills nothing.
 
-systemd keeps a start that nobody waits for any more, and may do it after a fence has found no process. So from before such a start until it
-ended well, or systemd has stopped the unit since, an empty control group proves nothing: of a unit on the leader alone the mark says that.
+systemd keeps a start job that nothing waits for any more, and may run it after fencing has found no process. An empty control group
+therefore proves nothing from before such a start until it succeeds or systemd has stopped the unit. For a unit with `runs: leader`, the
+marker file records this.
 """
 
 from __future__ import annotations
@@ -51,9 +52,9 @@ LOOKS = 3
 
 
 class ServiceAdapter:
-    """One local instance. `place`: where its processes are found; None: nobody can tell, and its health alone says how it is.
+    """Controls the local instance. `place` identifies its processes; if it is None, only the health checks determine its state.
 
-    `container`: what it runs in; None: in none.
+    `container` is the container that it runs in, if any.
     """
 
     def __init__(self, section: Section, place: Target | None, mark: Path, clock: Clock, container: ServiceContainer | None = None) -> None:
@@ -103,9 +104,11 @@ class ServiceAdapter:
         if self._is_led and not runs and not self._is_everywhere:
             self._is_led = False
             if self._is_young():
-                self._health.failed(self._clock.now(), "it ended right after its start")
+                self._health.failed(self._clock.now(), "the service exited immediately after starting")
         if self._may_come and not runs:  # it is fenced, and so called off
-            return ServiceView(ServiceState.CRASHED, position=NOWHERE, sealed=True, sentence="systemd may yet start it")
+            return ServiceView(
+                ServiceState.CRASHED, position=NOWHERE, sealed=True, sentence="systemd may still have a start job pending for the service"
+            )
         if runs is not self._is_everywhere:  # it ended by itself, or somebody started it
             self._is_ready = False
         is_active = runs and (not self._is_everywhere or self._leads())
@@ -140,7 +143,10 @@ class ServiceAdapter:
 
     def _lose(self) -> None:
         where = self._section.unit or self._section.directory
-        self._astray = f"it does not run in {where}, where a fence would find it: end it by hand, mend that, then restart this agent"
+        self._astray = (
+            f"the service is running outside {where}, where fencing cannot find it. Stop it manually, correct the configuration, "
+            "then restart this agent"
+        )
 
     def _is_young(self) -> bool:
         return self._begun is not None and observer_elapsed_s(self._begun, self._clock.now()) < YOUNG_S
@@ -202,7 +208,7 @@ class ServiceAdapter:
         """There is nothing to receive."""
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:  # noqa: ARG002
-        raise ActionError("a service without data has nothing to bring back")
+        raise ActionError("a service without data cannot be rewound or reinitialised")
 
     async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
         guard.permit()
@@ -265,14 +271,14 @@ class ServiceAdapter:
             log_file = log_of(section.directory)
             self._children.append(await asyncio.to_thread(begin, section.program, section.directory, log_file, rights))
         else:
-            raise ActionError("it does not run, and nothing is configured that could start it")
+            raise ActionError("the service is not running, and no way to start it is configured")
         if not await self._appears():
             await self._end_unseen()
-            raise ActionError(self._astray or "it was started and does not run")
+            raise ActionError(self._astray or "the service was started but is not running")
         if section.port is not None:
             await until_open("127.0.0.1", section.port, section.start_timeout)
             if not self._runs():
-                raise ActionError("it was started and runs no more")
+                raise ActionError("the service was started but has exited")
         self._health.started(self._clock.now())
 
     async def _start_unit(self, unit: str) -> None:
@@ -281,11 +287,11 @@ class ServiceAdapter:
             await tell(command, self._section.start_timeout, {})
             return
         if not await asyncio.to_thread(is_known, unit):
-            raise ActionError("systemd does not answer")  # nothing was asked of it, so nothing may come
+            raise ActionError("systemd is not responding")  # nothing was asked of it, so nothing may come
         try:
             self._mark.write_text(boot_id(), encoding="ascii")
         except OSError as error:
-            raise ActionError(f"{self._mark} cannot be written: {error.strerror}") from None
+            raise ActionError(f"cannot write {self._mark}: {error.strerror}") from None
         try:
             await tell(command, self._section.start_timeout, {})
         except BaseException:  # a fence that goes first cancels it
@@ -352,10 +358,10 @@ class ServiceAdapter:
                             await self._container.engine.kill(self._container.name)
                     await asyncio.sleep(POLL_S / 5)
         except TimeoutError:
-            raise ActionError(f"processes of it survive SIGKILL: {', '.join(map(str, self._pids()))}") from None
+            raise ActionError(f"processes of the service are still running after SIGKILL: {', '.join(map(str, self._pids()))}") from None
         except OSError as error:
             await asyncio.sleep(VAIN_S)
-            raise ActionError(f"processes of it cannot be killed: {error.strerror}") from None
+            raise ActionError(f"cannot kill the processes of the service: {error.strerror}") from None
         self._pids()
         try:
             if self._container is not None:

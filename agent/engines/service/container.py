@@ -1,8 +1,8 @@
-"""A plain service in a Docker container: what its engine says of it, and where this host's kernel has its processes.
+"""A plain service in a Docker container: its state according to Docker, and its processes according to this host's kernel.
 
-Whether it runs the kernel says, by the container's control group: so it is known, and can be ended, without Docker. Where that group is
-stands in a symbolic link that the watchdog is told of once: a container that is made anew gets another group, and the link follows it.
-Docker is asked beside each look, and nobody waits for a daemon that hangs.
+The container's control group shows whether it is running, so it can be observed and killed without Docker. A symbolic link, registered once
+with the watchdog, points to that group; a recreated container gets a new group, and the link is updated. Docker is queried concurrently
+with each poll, and a hung daemon is never waited for.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ UNUSABLE = frozenset({ContainerState.DEAD, ContainerState.REMOVING})
 
 
 class ServiceContainer:
-    """One container by its name. `link`: where the symbolic link to its control group is kept; `is_alone`: it runs on the leader alone."""
+    """One container, by name. `link` is the symbolic link to its control group; `is_alone` means that it runs only on the leader."""
 
     def __init__(self, name: str, engine: DockerEngine, link: Path, fence_budget_s: float, *, is_alone: bool) -> None:
         self.name = name
@@ -68,26 +68,26 @@ class ServiceContainer:
         if seen is None:
             return self._silence
         if seen.state is ContainerState.MISSING:
-            return f"docker has no container {name}: create it, without starting it"
+            return f"container {name} does not exist. Create it without starting it"
         if seen.state in UNUSABLE:
-            return f"container {name} is {seen.state}: remove it and create it anew"
+            return f"container {name} is {seen.state}. Remove it and create it again"
         if not self._is_alone:
             return ""
         if seen.restart_policy not in NO_POLICY:
-            cause = f"container {name} has the restart policy {seen.restart_policy}, so that it would come back after a fence"
-            return f"{cause}: docker update --restart=no {name}"
+            cause = f"container {name} has restart policy {seen.restart_policy}, so Docker would restart it after fencing"
+            return f"{cause}. Run: docker update --restart=no {name}"
         if seen.is_removed_at_end:
-            return f"container {name} was made with --rm, so that it would be gone after its first end: create it anew without"
+            return f"container {name} was created with --rm, so it would be removed when it first stops. Create it again without --rm"
         if self._elsewhere:
             return self._elsewhere
         if not may_kill(self.place):
-            return f"no fence can end container {name}: give quorate's agent and watchdog CAP_KILL, or run them as root"
+            return f"container {name} cannot be fenced. Give the agent and the watchdog CAP_KILL, or run them as root"
         return ""
 
     def unwell(self, *, is_active: bool) -> str:
         """Why another member had better lead; empty: nothing. Without Docker what runs goes on running, and nothing can be started."""
         if self._seen is not None and self._seen.state is ContainerState.PAUSED:
-            return f"container {self.name} is paused: docker unpause {self.name}"
+            return f"container {self.name} is paused. To resume it, run: docker unpause {self.name}"
         if is_active and self._seen is None:
             return self._usurper
         return self._usurper or self.fault or ("" if is_active else self._silence)
@@ -112,7 +112,7 @@ class ServiceContainer:
             self._silence = str(error)
             raise
         except OSError as error:
-            self._silence = f"{self._link} cannot be kept: {error.strerror}"
+            self._silence = f"cannot update {self._link}: {error.strerror}"
             raise ActionError(self._silence) from None
         self._seen, self._silence = seen, ""
 
@@ -153,7 +153,7 @@ class ServiceContainer:
         await strike_during(self.place, self.engine.kill(self.name))  # Docker spares, and waits for, what it is just starting again
         await self.ask()
         if self.runs_unseen:
-            raise ActionError(f"docker says that {self.name} still runs")
+            raise ActionError(f"Docker reports that {self.name} is still running")
 
     # ------------------------------------------------------------------ its place
 
@@ -165,8 +165,8 @@ class ServiceContainer:
             self._shown = seen.identity
         elif seen.has_processes and seen.identity != self._shown and await self._still_runs(seen):
             self._elsewhere = (
-                f"docker runs container {self.name} where this host does not show its processes (another host, or a control group of the "
-                "agent's own), so that no watchdog could end it: run agent, watchdog and docker on one host"
+                f"the watchdog cannot fence container {self.name} because its processes are not visible here (Docker is on "
+                "another host, or the agent has its own cgroup namespace). Run the agent, the watchdog and Docker on one host"
             )
         if wanted is None and here is not None and seen.identity in str(here):
             return
@@ -174,7 +174,7 @@ class ServiceContainer:
             wanted = usual_group(seen, has_systemd=await self.engine.has_systemd_cgroups())
         self._usurper = ""
         if wanted != here and pids_of(self.place):
-            self._usurper = f"another container has the name {self.name} now, and the one before still runs: end one of them"
+            self._usurper = f"a new container is named {self.name}, but the previous one is still running. Stop one of them"
         elif wanted != here:
             fresh = self._link.with_name(f"{self._link.name}.new")
             fresh.unlink(missing_ok=True)

@@ -1,8 +1,8 @@
-"""Whether a service is well, by the verdicts of the checks that its group names. Pure: verdicts and moments in, one sentence out.
+"""Derive a service's health from the checks that its group names. Pure: statuses and times go in, and one message comes out.
 
-A check of something that runs on the leader alone says nothing elsewhere. So there it counts only while the service is active, and not
-before it was once well or `settle_s` have gone by; whoever was unwell then rests for `rest_s`, and twice as long each further time, until
-it was well for as long as that. Else two members that are both unwell, because of something outside every host, pass the lead to and fro.
+If the service runs only on the leader, its checks are meaningless elsewhere. They then count only while it is active, and only after it has
+been healthy once or `settle_s` has passed. A node that was unhealthy is ineligible for `rest_s`, doubled on each repetition, until it has
+been healthy for that long. Otherwise the lease would flap between two members that are both unhealthy for an external reason.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ MOST_DOUBLINGS = 6
 
 @dataclass(slots=True)
 class Health:
-    """One service's. `only_active`: its checks can tell something only while it is active."""
+    """The health of one service. `only_active` means that its checks are meaningful only while it is active."""
 
     checks: tuple[str, ...]
     only_active: bool = False
@@ -73,9 +73,9 @@ class Health:
         if self._failed is not None:
             rest_s = self.rest_s * 2 ** min(max(0, self._failures - FEW), MOST_DOUBLINGS)
             if observer_elapsed_s(self._failed[0], now) < rest_s:
-                return f"its start keeps failing: {self._failed[1]}"
+                return f"the service keeps failing to start: {self._failed[1]}"
         if self._rests is not None and observer_elapsed_s(self._rests[0], now) < self.rest_s * 2 ** min(self._bouts - 1, MOST_DOUBLINGS):
-            return f"it was unwell when it led: {self._rests[1]}"
+            return f"the service was unhealthy when it was last active here ({self._rests[1]})"
         return ""
 
     def _unwell_where_it_runs(self, said: str, now: Instant) -> str:

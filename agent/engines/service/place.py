@@ -1,4 +1,4 @@
-"""Where the processes of a plain service are found, and why this node must not run it: what cannot be ended is not started."""
+"""Locate the processes of a plain service, and decide whether this node may run it. A service that cannot be fenced is not started."""
 
 from __future__ import annotations
 
@@ -48,15 +48,18 @@ def fault_of(section: Section, place: Target | None) -> str:
     if place is None or (section.unit is not None and not facts):
         return ""
     if _place_by(section, place.fence_budget_s, facts) != place:
-        return "its user or its control group is another one than when this agent started: restart the agent"
+        return "the user or control group of the service has changed since the agent started. Restart the agent"
     if section.unit is None or section.runs == "everywhere":
         return ""
     if facts["LoadState"] == "not-found":
-        return f"there is no unit {section.unit}"
+        return f"unit {section.unit} does not exist"
     if facts["Restart"] != "no":
-        return f"{section.unit} has Restart={facts['Restart']}, so that it would come back after a fence: set Restart=no"
+        return f"{section.unit} has Restart={facts['Restart']}, so systemd would restart it after fencing. Set Restart=no"
     if not may_kill(place):
-        return f"no fence can end {section.unit}, which is another user's: give quorate's agent and watchdog CAP_KILL, or its user"
+        return (
+            f"{section.unit} cannot be fenced because it runs as another user. Give the agent and the watchdog CAP_KILL, or run "
+            "them as that user"
+        )
     return ""
 
 

@@ -1,10 +1,8 @@
-"""What an observer sees of another member's service from where it stands: whether it is the active one.
+"""Probe whether another member runs the active instance of a plain service.
 
-What runs on the leader alone and has a port is asked there: a connection is enough. Of anything else only its own agent can tell; where
-that is dead nobody has said that it leads, and its address falls by itself.
-
-One whose name is gone is asked where it was last: all nodes may share a name service, and while that is away their votes must not end a
-healthy leader.
+A service that runs only on the leader and has a port is probed there; an accepted connection is enough. Otherwise only the member's agent
+can tell. If that agent is dead, nothing claims to be active, and its VIP expires by itself. If a name no longer resolves, its last known
+address is probed: all nodes may share a name service, and its failure must not make their votes depose a healthy leader.
 """
 
 from __future__ import annotations
@@ -29,7 +27,7 @@ DOES_NOT = 503
 
 
 class ServiceProbe:
-    """Asks the members of one group."""
+    """Probes the members of one group."""
 
     def __init__(self, configuration: Configuration, group: str) -> None:
         section, tls = configuration.groups[group], configuration.api.tls
@@ -43,7 +41,7 @@ class ServiceProbe:
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """True, False, or None when it cannot be told; and a sentence."""
         if node not in self._urls:
-            return None, f"{node} is no member of group {self._group} in this node's configuration"
+            return None, f"{node} is not a member of group {self._group} in this node's configuration"
         port = self._ports[node]
         return await (self._ask_agent(node, timeout_s) if port is None else self._ask_port(node, port, timeout_s))
 
@@ -54,7 +52,7 @@ class ServiceProbe:
                 await reach(self._hosts[node], port, timeout_s, progress, look)
         except (ProbeFailed, OSError) as error:  # a timeout is one, too
             return _silent(f"{node} on port {port}", error, progress)
-        return look.vouch(f"{node} answers on port {port}")
+        return look.vouch(f"{node} accepts connections on port {port}")
 
     async def _ask_agent(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """One connection a question: a connection that was cut says nothing about a new one."""
@@ -69,21 +67,21 @@ class ServiceProbe:
             ):
                 status = answer.status
         except (aiohttp.ClientSSLError, aiohttp.ServerFingerprintMismatch) as error:  # it is there, and certificates are no service
-            return None, f"the agent of {node} cannot be asked by TLS: {type(error).__name__}"
+            return None, f"the TLS connection to the agent of {node} failed ({type(error).__name__})"
         except (ProbeFailed, aiohttp.ClientError, OSError) as error:
             return _silent(f"the agent of {node}", error, progress)
         if status == LEADS:
-            return look.vouch(f"the agent of {node} says that it leads")
+            return look.vouch(f"the agent of {node} reports that it is the leader")
         if status == DOES_NOT:
-            return False, f"the agent of {node} says that it does not lead"
-        return None, f"the agent of {node} answered {status}"
+            return False, f"the agent of {node} reports that it is not the leader"
+        return None, f"the agent of {node} returned HTTP {status}"
 
 
 def _silent(who: str, error: Exception, progress: Progress) -> tuple[bool | None, str]:
     """What it means that there was no answer: nothing where that may be this host's own fault."""
     if progress.ours is not None:
-        return None, f"{who} cannot be asked: its name cannot be resolved"
+        return None, f"cannot probe {who}: its name cannot be resolved"
     words = (error.strerror if isinstance(error, OSError) else None) or type(error).__name__
     if isinstance(error, OSError) and error.errno in OURS:
-        return None, f"{who} cannot be asked from here: {words}"
-    return False, f"{who} does not answer: {words}"
+        return None, f"cannot probe {who} from this host: {words}"
+    return False, f"{who} is not responding: {words}"

@@ -1,6 +1,6 @@
-"""Anything with one active instance: a pair of proxies behind an address, a scheduler, a cron leader. It has no data.
+"""The rules for a service with one active instance and no data, such as a pair of proxies behind a VIP or a scheduler.
 
-So every member's history is the group's, positions are equal by nature, and whoever stands by may always follow: choice is by health,
+Every member shares the group's history, all positions are equal, and a standby can always follow. The candidate is chosen by health,
 priority and name.
 """
 

@@ -42,7 +42,7 @@ def test_each_engine_has_parts() -> None:
 
 def test_a_client_library_that_is_not_there_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "agent.engines.redis.probe", None)
-    with pytest.raises(ConfigurationError, match=r"^engine redis needs the Python package .*: pip install 'quorate\[redis\]'$"):
+    with pytest.raises(ConfigurationError, match=r"^engine redis requires the Python package .*: pip install 'quorate\[redis\]'$"):
         ENGINES["redis"]()
 
 

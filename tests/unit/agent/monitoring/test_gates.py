@@ -173,7 +173,7 @@ async def test_one_node_needs_no_coordinator_and_without_ha_no_secondary(tmp_pat
 
 async def test_a_changed_file_is_taken_as_it_runs(tmp_path: Path) -> None:
     async with keeping("n1", tmp_path, ALONE, east=EAST, west=west(FIRST)) as node:
-        await node.clock.advance_until(lambda: node.gate().needs[0].sentence == "n1 says unknown: west has no part other; it has: first")
+        await node.clock.advance_until(lambda: "other (available: first)" in node.gate().needs[0].sentence)
         assert node.gate().state == "unknown"
         await node.keeper.take(parse(ALONE.replace("west/other", "west/first"), "f", {}))
         await node.clock.advance_until(lambda: node.gate().is_open)

@@ -78,4 +78,10 @@ def test_answers_that_do_not_count_yet_say_how_many_it_takes() -> None:
     for status in (Status.HEALTHY, Status.UNHEALTHY, Status.UNHEALTHY, Status.UNHEALTHY, Status.HEALTHY, Status.HEALTHY):
         state = state.step(Result(status, ""))
         told.append(state.pending)
-    assert told == ["", "failed 1 of 3 times in a row", "failed 2 of 3 times in a row", "", "well 1 of 2 times in a row", ""]
+    assert told == [
+        "",
+        *(f"{n} of 3 consecutive failures before it is unhealthy" for n in (1, 2)),
+        "",
+        "recovering, 1 of 2 required passes",
+        "",
+    ]

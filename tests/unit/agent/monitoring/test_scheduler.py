@@ -101,7 +101,7 @@ async def test_a_hung_check_holds_up_nobody_and_is_never_run_twice_at_once() -> 
         assert scheduler.states()["well"].runs > state.runs
     assert state.status is Status.UNHEALTHY
     assert state.last is not None
-    assert state.last.sentence == "no answer within 0.01 s"
+    assert state.last.sentence == "no response within 0.01 s"
     assert state.skipped > 0
     assert hung.most_running == 1
 
@@ -127,7 +127,10 @@ async def test_a_check_that_ignores_its_cancellation_is_left_alone_and_counted(m
             state = scheduler.states()["stuck"]
             assert (state.abandoned, stuck.runs) == (1, 1)
             assert state.last is not None
-            assert (state.last.status, state.last.sentence) == (Status.UNKNOWN, "not asked: an earlier run ignores its end")
+            assert (state.last.status, state.last.sentence) == (
+                Status.UNKNOWN,
+                "skipped: the previous probe timed out and is still running",
+            )
             await clock.advance_until(lambda: scheduler.states()["well"].runs >= 3)
             released.set()
             await clock.advance_until(lambda: scheduler.states()["stuck"].status is Status.HEALTHY)
@@ -164,7 +167,9 @@ async def test_a_check_that_raises_is_unknown_and_goes_on() -> None:
     async with running(clock := ShiftedClock(), scheduled("a", ScriptedCheck(stumble))) as scheduler:
         await clock.advance_until(lambda: scheduler.states()["a"].runs >= 2)
         state = scheduler.states()["a"]
-    assert state.last == Result(Status.UNKNOWN, "the check itself failed: KeyError", log=state.last.log if state.last else ())
+    assert state.last == Result(
+        Status.UNKNOWN, "the check failed with an internal error (KeyError)", log=state.last.log if state.last else ()
+    )
     assert state.status is Status.UNKNOWN
     assert state.failures == state.runs
 
@@ -211,7 +216,7 @@ async def test_a_check_that_requires_an_unhealthy_one_is_unknown_and_never_down(
     assert (await run_now(scheduler, "target")).status is Status.UNHEALTHY  # the gateway has no verdict yet
     await run_now(scheduler, "gateway")
     result = await run_now(scheduler, "target")
-    assert (result.status, result.sentence) == (Status.UNKNOWN, "not asked: it requires gateway, which is unhealthy: bad")
+    assert (result.status, result.sentence) == (Status.UNKNOWN, "skipped because the required check gateway is unhealthy: bad")
     assert target.runs == 1
     await scheduler.close()
 

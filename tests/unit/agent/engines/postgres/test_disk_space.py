@@ -17,9 +17,9 @@ def test_a_folder_without_room_is_named_until_there_is_room_for_a_while(monkeypa
     room = DiskSpace((Path("/data"), Path("/wal")))
     assert room.shortage() == ""
     free["/wal"] -= 1
-    assert room.shortage() == "the disk of /wal is nearly full"
+    assert room.shortage() == "the file system of /wal is nearly full (32.0 MiB free)"
     free["/wal"] = 2 * LEAST_BYTES - 1
-    assert room.shortage() == "the disk of /wal is nearly full"
+    assert room.shortage() == "the file system of /wal is nearly full (64.0 MiB free)"
     free["/wal"] += 1
     assert room.shortage() == ""
     free["/wal"] = LEAST_BYTES
@@ -32,7 +32,8 @@ def test_only_one_without_a_block_left_is_said_to_fail_writes(monkeypatch: pytes
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=free, f_frsize=1))
     assert DiskSpace((Path("/data"),)).exhausted() == ""
     free = 0
-    assert DiskSpace((Path("/data"),)).exhausted() == DiskSpace((Path("/data"),)).shortage() == "the disk of /data is full"
+    assert DiskSpace((Path("/data"),)).exhausted() == "the file system of /data is full"
+    assert DiskSpace((Path("/data"),)).shortage() == "the file system of /data is full (0 B free)"
 
 
 def test_what_cannot_be_asked_is_no_reason_to_step_aside(tmp_path: Path) -> None:

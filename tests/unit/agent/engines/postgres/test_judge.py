@@ -21,4 +21,4 @@ async def test_servers_that_do_not_run_are_no_fault(tmp_path: Path) -> None:
     file.write_text(FILE.format(folder=tmp_path))
     found = await judge(load(file, {}), "main", "pg1")
     assert found.faults == ()
-    assert found.cautions == ("group main: this node's Postgres does not run, so it could not be asked what it is set to",)
+    assert found.cautions == ("group main: Postgres is not running on this node, so its settings were not checked",)

@@ -12,5 +12,5 @@ async def test_a_server_that_does_not_run_is_not_handed_back(tmp_path: Path) -> 
     """What a running one is left as: tests/lab/scenarios/quorate_leaves.yaml."""
     file = tmp_path / "quorate.yaml"
     file.write_text(FILE.format(folder=tmp_path))
-    with pytest.raises(ActionError, match="takes no connection"):
+    with pytest.raises(ActionError, match="cannot connect to"):
         await hand_back(load(file, {}), "main", "pg1")

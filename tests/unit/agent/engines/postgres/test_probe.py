@@ -76,7 +76,7 @@ async def test_a_silent_one_ends_in_time(tmp_path: Path, silent: socket.socket) 
 async def test_of_a_member_that_this_file_does_not_name_nobody_can_tell(tmp_path: Path) -> None:
     """The lease names its holder; this node's file may be older than the group."""
     writable, sentence = await probe_of(tmp_path, 5433).ask("pg9", 1.0)
-    assert (writable, sentence) == (None, "pg9 is no member of group pg-main in this node's configuration")
+    assert (writable, sentence) == (None, "pg9 is not a member of group pg-main in this node's configuration")
 
 
 def test_a_password_that_cannot_be_read_is_one_line(tmp_path: Path) -> None:

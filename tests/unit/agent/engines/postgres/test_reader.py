@@ -184,7 +184,7 @@ async def test_files_that_could_not_be_read_are_asked_again(server: Server) -> N
 async def test_an_empty_folder_holds_no_data(server: Server, tmp_path: Path) -> None:
     (tmp_path / "PG_VERSION").unlink()
     seen = await server.reader.read(1.0)
-    assert (seen.state, seen.initialised, seen.sentence) == (ServiceState.DOWN, False, "there is no data")
+    assert (seen.state, seen.initialised, seen.sentence) == (ServiceState.DOWN, False, "the data directory is not initialised")
     assert server.offline_asked == 0
 
 
@@ -223,7 +223,7 @@ async def test_a_folder_that_may_not_be_read_is_unknown(tmp_path: Path) -> None:
         seen = await one.reader.read(1.0)
         assert one.reader.main_pid() is None
     inner.chmod(0o700)
-    assert (seen.state, "may not be read" in seen.sentence) == (ServiceState.UNKNOWN, True)
+    assert (seen.state, "no permission" in seen.sentence) == (ServiceState.UNKNOWN, True)
 
 
 async def test_a_postmaster_that_may_not_be_looked_at_is_not_taken_for_none() -> None:
@@ -251,7 +251,7 @@ async def test_a_standby_is_what_it_says(server: Server, tmp_path: Path) -> None
 
 async def test_a_full_disk_is_told_whether_it_runs_or_not(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=1, f_frsize=4096))
-    full = f"the disk of {server.data_dir} is full"
+    full = f"the file system of {server.data_dir} is full (4.0 KiB free)"
     assert (await server.reader.read(1)).unwell == full
     server.run()
     assert (await server.reader.read(1)).unwell == full
@@ -347,11 +347,11 @@ async def test_a_standby_whose_settings_are_too_low_has_to_be_started_anew(serve
     server.run()
     server.answer, server.settings["max_connections"] = replace(FACTS, is_replay_paused=True), 50
     seen = await server.reader.read(1.0)
-    assert seen.must_restart == seen.unwell == "max_connections is 50, and was 100 on the leader"
+    assert seen.must_restart == seen.unwell == "max_connections is 50, lower than the primary's 100"
     server.settings["max_connections"] = 100
     server.run()
     seen = await server.reader.read(1.0)
-    assert (seen.must_restart, seen.unwell) == ("", "its replay is paused: SELECT pg_wal_replay_resume() has it go on")
+    assert (seen.must_restart, seen.unwell) == ("", "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()")
 
 
 @pytest.mark.parametrize(("is_ours", "must"), [(True, False), (False, True), (None, False)])
@@ -414,7 +414,7 @@ async def test_no_answer_in_time_is_told_with_the_time(server: Server) -> None:
     await server.reader.read(1.0)
     server.answer = TimeoutError()
     seen = await server.reader.read(0.02)
-    assert (seen.state, seen.sentence) == (ServiceState.HUNG, "Postgres gave no answer within 0.02 s")
+    assert (seen.state, seen.sentence) == (ServiceState.HUNG, "Postgres did not respond within 0.02 s")
 
 
 WAITS = replace(FACTS, in_recovery=False, receiver=None, awaits_wal=True)
@@ -434,7 +434,7 @@ async def test_a_primary_whose_wal_disk_hangs_had_better_not_lead(server: Server
     server.run()
     assert await stalls(server, (0, WAITS), (5, WAITS), (4.9, WAITS), (0.1, WAITS), (1, WAITS)) == [False, False, False, True, True]
     seen = await server.reader.read(1.0)
-    assert (seen.state, seen.unwell) == (ServiceState.PRIMARY, "nothing has reached its WAL disk for 10 s, and somebody waits for it")
+    assert (seen.state, seen.unwell) == (ServiceState.PRIMARY, "WAL writes have been stalled for 10 s while sessions are waiting for them")
     assert await stalls(server, (0, replace(WAITS, lsn=501)), (9, replace(WAITS, lsn=501))) == [False, False], "it goes on"
 
 

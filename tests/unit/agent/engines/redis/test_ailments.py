@@ -26,7 +26,7 @@ def after(*links: LinkFacts | None) -> str:
 
 
 def test_one_copy_after_another_is_in_vain() -> None:
-    assert "begun 3 times and never ended" in after(*(COPYING, DOWN) * IN_VAIN)
+    assert "started 3 times" in after(*(COPYING, DOWN) * IN_VAIN)
     assert "begun 3 times" in after(*(COPYING, UP) * IN_VAIN), "the link is up for a moment in between"
     assert "begun 3 times" in after(*(COPYING, None) * (IN_VAIN - 1), COPYING), "it was told again to follow"
 
@@ -58,7 +58,7 @@ async def test_a_server_is_asked_once_in_its_life_while_it_refuses_nothing() -> 
 
     rights = Rights(ask, "quorate-admin")
     answers["SHUTDOWN"] = "User quorate-admin has no permissions to run the 'shutdown' command"
-    assert "it refuses SHUTDOWN to quorate's user quorate-admin" in await rights.refusal((1, 1), 1.0)
+    assert "user quorate-admin (`admin`) may not run SHUTDOWN" in await rights.refusal((1, 1), 1.0)
     answers["SHUTDOWN"] = ProbeFailed(Reason.TIMEOUT, "it is late")
     assert await rights.refusal((1, 1), 1.0) == ""
     answers["SHUTDOWN"] = Refused(Failure(Reason.LOGIN, "no"), "NOPERM", "no permissions to run the 'acl|dryrun' command")

@@ -27,4 +27,4 @@ async def test_whom_it_can_ask(tmp_path: Path) -> None:
     file.write_text("hunter2\n")
     probe = RedisProbe(parse(text, "f", {}), "cache")
     assert await probe.ask("r1", 1.0) == (False, "Redis at 127.0.0.1:1 refuses connections")
-    assert await probe.ask("r9", 1.0) == (None, "r9 is no member of group cache in this node's configuration")
+    assert await probe.ask("r9", 1.0) == (None, "r9 is not a member of group cache in this node's configuration")

@@ -128,7 +128,7 @@ async def test_a_replica() -> None:
 async def test_a_master_and_its_replicas() -> None:
     server = Server(MASTER)
     seen = await server.reader.read(1.0)
-    assert (seen.state, seen.position, seen.sentence) == (ServiceState.PRIMARY, Position(0, 0), "takes writes")
+    assert (seen.state, seen.position, seen.sentence) == (ServiceState.PRIMARY, Position(0, 0), "accepts writes")
     assert [(r.name, r.streaming, r.flushed_lsn) for r in seen.replicas] == [("r1", True, 490)]
     assert seen.strangers == ("[::1]:1",), "no member: it is told, and never counted"
     server.known["bb"] = Line("bb", 4, 3, 400)
@@ -175,11 +175,11 @@ async def test_a_replica_of_nobody_has_no_upstream() -> None:
 @pytest.mark.parametrize(
     ("change", "sentence"),
     [
-        (("loading:0", "loading:0\nrdb_last_bgsave_status:err"), "its snapshot could not be written to disk, so that it may refuse"),
-        (("loading:0", "loading:0\naof_last_write_status:err"), "its append-only file could not be written to disk"),
-        (("loading:0", "loading:0\nmaxmemory:900\nmaxmemory_policy:noeviction"), "its memory is full (maxmemory)"),
-        (("sync_in_progress:0", "sync_in_progress:1"), "it is taking a whole copy of its upstream"),
-        (("loading:0", "loading:0\nmaster_replid2:ab"), "it took up its upstream's stream where it was (partial resync)"),
+        (("loading:0", "loading:0\nrdb_last_bgsave_status:err"), "RDB snapshot could not be written"),
+        (("loading:0", "loading:0\naof_last_write_status:err"), "append-only file could not be written"),
+        (("loading:0", "loading:0\nmaxmemory:900\nmaxmemory_policy:noeviction"), "maxmemory"),
+        (("sync_in_progress:0", "sync_in_progress:1"), "full synchronisation"),
+        (("loading:0", "loading:0\nmaster_replid2:ab"), "partial resync"),
     ],
 )
 async def test_each_ailment_has_its_own_sentence(change: tuple[str, str], sentence: str) -> None:
@@ -189,7 +189,10 @@ async def test_each_ailment_has_its_own_sentence(change: tuple[str, str], senten
 
 async def test_one_that_loads_is_on_its_way() -> None:
     seen = await Server(REPLICA.replace("loading:0", "loading:1\nloading_eta_seconds:9")).reader.read(1.0)
-    assert (seen.state, seen.sentence) == (ServiceState.STARTING, "it is loading its data and serves nothing yet (about 9 s left)")
+    assert (seen.state, seen.sentence) == (
+        ServiceState.STARTING,
+        "Redis is loading its dataset and cannot serve requests yet (about 9 s left)",
+    )
 
 
 def failed(reason: Reason) -> Callable[[], Exception]:

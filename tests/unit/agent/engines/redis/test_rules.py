@@ -49,11 +49,11 @@ def test_how_a_member_becomes_the_leaders_standby(change: Mapping[str, Any], rej
     [
         ([3, 9], LINE, ""),
         ([2, 3000], LINE, ""),
-        ([2, 3001], LINE, "it went on after timeline 2 ended"),
-        ([0, 0], LINE, "it is empty: it was started without its history, or never followed a leader"),
+        ([2, 3001], LINE, "it has diverged: it is past the point where the group left timeline 2"),
+        ([0, 0], LINE, "it is empty: Redis started without its data, or has never replicated from a primary"),
         ([0, 9], LINE, UNDATED),
         ([0, 9], [], ""),
-        ("none", LINE, "its position is not known"),
+        ("none", LINE, "its replication position is unknown"),
     ],
 )
 def test_whose_history_is_part_of_the_groups(position: object, promotions: list[Any], sentence: str) -> None:
@@ -66,9 +66,9 @@ ANEW = {"stopped_for_epoch": None, "history": [], "since": -9}
 """Of a service that was started anew a while ago: it was not chosen by where it stands now."""
 EMPTY = {**ANEW, "position": [0, 0]}
 RELOADED = {**ANEW, "is_reloaded": True}
-MORE = "it was started anew without what pg3 still has"
-EMPTY_DOUBT = "it came back empty, and pg3 may have more (to do without that, take it out of the file)"
-DOUBT = EMPTY_DOUBT.replace("empty", "with what it had saved")
+MORE = "Redis restarted without data that pg3 still has"
+EMPTY_DOUBT = "Redis restarted empty, and pg3 may have more data (to continue without a member's data, remove it from the configuration)"
+DOUBT = EMPTY_DOUBT.replace("empty", "from its saved data")
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ DOUBT = EMPTY_DOUBT.replace("empty", "with what it had saved")
         ({**RELOADED, "position": [3, 4999]}, {"is_reloaded": True}, LINE, ""),
         ({**ANEW, "position": [3, 4999]}, {"is_reloaded": True}, LINE, MORE),
         ({**ANEW, "position": "none", "state": "down"}, {"is_reloaded": True}, LINE, EMPTY_DOUBT),
-        ({**ANEW, "position": "none", "state": "down"}, {}, LINE, "its service ended, and pg3 has what it may not have saved"),
+        ({**ANEW, "position": "none", "state": "down"}, {}, LINE, "Redis stopped, and pg3 has data that it may not have saved"),
         # Who led last and takes its own lease again was not chosen by its position.
         ({**ANEW, "position": [3, 4999], "stopped_for_epoch": 6, "own_timelines": [[7, 3]]}, {}, LINE, MORE),
         # What a member that is not heard any more had when it was.
@@ -103,7 +103,7 @@ DOUBT = EMPTY_DOUBT.replace("empty", "with what it had saved")
         (EMPTY, {"position": [0, 0]}, LINE, ""),
         (EMPTY, {"position": [0, 0], "state": "unknown"}, LINE, EMPTY_DOUBT),
         (EMPTY, {"position": [0, 9]}, LINE, EMPTY_DOUBT),
-        ({**ANEW, "since": -0.5}, {}, LINE, "it was started anew, and the others are heard first: they may have more"),
+        ({**ANEW, "since": -0.5}, {}, LINE, "Redis restarted; waiting for the other members to report, because they may have more data"),
     ],
 )
 def test_what_a_restart_has_lost(service: Mapping[str, Any], other: Mapping[str, Any], promotions: list[Any], sentence: str) -> None:

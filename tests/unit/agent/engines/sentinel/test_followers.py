@@ -94,7 +94,7 @@ async def test_all_of_it_goes_with_the_choice(tmp_path: Path) -> None:
         await one.hears("r1", 2)
         assert (one.route.here, one.it.leads, one.arrived, one.posts.said) == (True, True, [2], [2])
         assert all(0 < left_s <= HOLD_S for left_s in one.route.lifetimes_s if left_s is not None)
-        await eventually_async(lambda: one.ended == ["hooks were told: elected"])
+        await eventually_async(lambda: one.ended == ["ran the hooks for elected"])
         await one.hears("r1", 2)
         assert (one.arrived, one.posts.said) == ([2], [2])
         await one.hears("r2", 3)
@@ -109,7 +109,7 @@ async def test_whoever_cannot_tell_touches_nothing_and_renews_nothing(tmp_path: 
         await one.cannot_tell()
         assert (one.route.here, len(one.route.lifetimes_s), one.it.leads) == (True, renewed, False)
         assert one.posts.guard is not None
-        with pytest.raises(ActionTooLate, match="do not name this node"):
+        with pytest.raises(ActionTooLate, match="do not report this node"):
             one.posts.guard.permit()
 
 
@@ -119,7 +119,7 @@ async def test_permission_ends_when_the_sentinels_were_not_heard_for_long(tmp_pa
         one.clock.shift_s += HOLD_S - 1
         assert 0 < one.it.left_s() < 1.01
         one.clock.shift_s += 1
-        with pytest.raises(ActionTooLate, match="not been heard for 5 s"):
+        with pytest.raises(ActionTooLate, match="in the last 5 s"):
             one.it.left_s()
 
 

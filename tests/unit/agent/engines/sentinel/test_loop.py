@@ -77,8 +77,8 @@ def test_it_tells_what_changes_once(played: Played) -> None:
     assert played.loop.status().situation == "unheard"
     played.say(R1, R1, R1)
     played.say(R1, R1, R1)
-    assert played.told(EventKind.LEADER_CHANGED) == [f"Sentinel's master is {R1}: r1"]
-    assert [sentence.partition(":")[0] for sentence in played.told(EventKind.SITUATION_CHANGED)] == ["unheard -> agreed"]
+    assert played.told(EventKind.LEADER_CHANGED) == [f"Sentinel reports {R1} (r1) as the master"]
+    assert [sentence.rpartition("state: ")[2] for sentence in played.told(EventKind.SITUATION_CHANGED)] == ["unheard -> agreed)"]
     assert played.loop.serves().leader
     assert played.loop.explain().situation == "agreed"
 
@@ -99,7 +99,7 @@ def test_it_says_how_long_everything_took_to_follow(played: Played) -> None:
     played.loop._arrived(1)
     (sentence,) = played.told(EventKind.LEADER_FOLLOWED)
     where, _, took = sentence.partition(", ")
-    assert (where, float(took.removesuffix(" s after +switch-master")) >= 0.25) == ("everything points to r1", True)
+    assert (where, float(took.removesuffix(" s after +switch-master")) >= 0.25) == ("all client routing points to r1", True)
     assert len(played.told(EventKind.SENTINEL_SPOKE)) == 1
 
 
@@ -111,7 +111,7 @@ def test_each_change_of_a_route_is_an_event(played: Played) -> None:
 
 
 async def test_a_switchover_needs_somebody_to_relieve(played: Played) -> None:
-    with pytest.raises(CoordinationRefused, match="nobody can tell who is to be relieved"):
+    with pytest.raises(CoordinationRefused, match="master is unknown"):
         await played.loop.submit(IntentKind.SWITCHOVER, None, "me", "")
 
 

@@ -52,7 +52,7 @@ def test_all_agree() -> None:
     verdict = judge((names(A), names(A), names(A)), MEMBERS, None, NOW)
     assert (verdict.situation, verdict.leader, verdict.obstacles) == (SentinelSituation.AGREED, "redis1", ())
     assert verdict.choice == Choice(A, 1, NOW.after(-0.1), NOW)
-    assert verdict.sentence == "3 of 3 sentinels name redis1 (192.0.2.1:6379)"
+    assert verdict.sentence == "3 of 3 Sentinels report redis1 (192.0.2.1:6379) as the master"
 
 
 def test_a_refusal_speaks_for_the_master_of_before_only_for_a_while() -> None:
@@ -79,7 +79,7 @@ def test_what_lasts_is_no_failover_but_a_disagreement() -> None:
     late = names(B, 2, since=NOW.after(-SPREAD_S - 1))
     verdict = judge((late, names(A), names(A)), MEMBERS, BEFORE, NOW)
     assert (verdict.situation, verdict.leader) == (SentinelSituation.DISAGREED, "redis1")
-    assert "s names 192.0.2.2:6379" in verdict.sentence
+    assert "s reports 192.0.2.2:6379" in verdict.sentence
     assert judge((late, names(A), names(C)), MEMBERS, BEFORE, NOW).choice is None
 
 
@@ -91,8 +91,8 @@ def test_a_failover_is_under_way(flag: str) -> None:
 def test_without_a_majority_nobody_new_is_believed() -> None:
     verdict = judge((names(A), mute(), mute()), MEMBERS, None, NOW)
     assert (verdict.situation, verdict.choice) == (SentinelSituation.UNHEARD, None)
-    assert "1 of 3 sentinels answer, 2 are needed; nobody can tell who is master" in verdict.sentence
-    assert verdict.obstacles == ("1 of 3 sentinels answer, 2 are needed",)
+    assert "only 1 of 3 Sentinels respond (2 required); the master is unknown" in verdict.sentence
+    assert verdict.obstacles == ("only 1 of 3 Sentinels respond (2 required)",)
 
 
 @pytest.mark.parametrize(
@@ -130,7 +130,7 @@ def test_a_majority_and_those_that_keep_a_choice_exclude_each_other(listed: int)
 def test_a_master_that_is_no_member() -> None:
     verdict = judge((names(ELSEWHERE),) * 3, MEMBERS, None, NOW)
     assert (verdict.situation, verdict.leader) == (SentinelSituation.UNKNOWN_MASTER, None)
-    assert "192.0.2.9:6379, which is the address of no member" in verdict.sentence
+    assert "192.0.2.9:6379 as the master, but no member" in verdict.sentence
 
 
 def test_what_keeps_a_failover_from_being_agreed_upon() -> None:
@@ -141,7 +141,7 @@ def test_what_keeps_a_failover_from_being_agreed_upon() -> None:
 
 def test_tilt() -> None:
     verdict = judge((names(A, is_tilted=True), names(A, is_tilted=True), names(A)), MEMBERS, None, NOW)
-    assert (verdict.situation, verdict.obstacles) == (SentinelSituation.TILTED, ("too many sentinels are in TILT",))
+    assert (verdict.situation, verdict.obstacles) == (SentinelSituation.TILTED, ("too many Sentinels are in TILT mode",))
     assert verdict.leader == "redis1"
 
 
@@ -168,10 +168,10 @@ def test_heirs_in_sentinels_order() -> None:
 @pytest.mark.parametrize(
     ("change", "why"),
     [
-        ({"is_down": True}, "the sentinels do not reach it"),
+        ({"is_down": True}, "the Sentinels cannot reach it"),
         ({"is_stale": True}, "its link to the master has been down for too long"),
         ({"priority": 0}, "its replica-priority is 0"),
-        ({"address": ELSEWHERE}, "no sentinel knows it as a replica of this master"),
+        ({"address": ELSEWHERE}, "no Sentinel lists it as a replica of this master"),
     ],
 )
 def test_who_would_not_be_chosen(change: dict[str, object], why: str) -> None:
@@ -181,7 +181,7 @@ def test_who_would_not_be_chosen(change: dict[str, object], why: str) -> None:
 
 def test_nobody_could_take_over() -> None:
     verdict = judge((names(A, instances=REPLICAS[:1]),) * 3, MEMBERS, None, NOW)
-    assert verdict.obstacles == ("no replica could take over",)
+    assert verdict.obstacles == ("no replica is eligible for promotion",)
 
 
 def test_whose_sight_counts() -> None:

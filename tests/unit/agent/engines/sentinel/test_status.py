@@ -47,22 +47,22 @@ def test_a_sentinel_without_an_answer_says_why_and_nothing_else() -> None:
 
 def test_what_is_wrong_with_a_member() -> None:
     down = replace(VIEW, instances=(REDIS[0], replace(REDIS[1], is_down=True)))
-    assert told(sight(down), NOW).members[1].problem == "the sentinels do not reach it"
+    assert told(sight(down), NOW).members[1].problem == "the Sentinels cannot reach it"
     unlinked = replace(VIEW, instances=(REDIS[0], replace(REDIS[1], is_linked=False)))
     assert told(sight(unlinked), NOW).members[1].problem == "its link to the master is down"
     unknown = replace(VIEW, instances=REDIS[:1])
-    assert "no sentinel knows it" in told(sight(unknown), NOW).members[1].problem
+    assert "no Sentinel lists it" in told(sight(unknown), NOW).members[1].problem
     stray = sight(node="r2", left_s=None, routes=(VipView("vip x", present=True),))
-    assert told(stray, NOW).members[1].problem == "it has vip x and is not the master's host"
+    assert told(stray, NOW).members[1].problem == "it holds vip x but is not the master's host"
     missing = sight(routes=(VipView("vip x", present=False),))
-    assert told(missing, NOW).members[0].problem == "vip x is not raised"
+    assert told(missing, NOW).members[0].problem == "vip x is not assigned"
 
 
 def test_whom_sentinel_would_choose() -> None:
     explained = explanation_of(sight())
     assert (explained.failover_possible, explained.heirs, explained.rejected) == (True, ("r2",), ())
     down = explanation_of(sight(replace(VIEW, instances=REDIS[:1])))
-    assert (down.failover_possible, down.blocking) == (False, ("no replica could take over",))
+    assert (down.failover_possible, down.blocking) == (False, ("no replica is eligible for promotion",))
 
 
 def test_as_what_a_redis_may_be_used() -> None:
@@ -83,5 +83,5 @@ def test_whether_the_master_takes_writes() -> None:
     assert well.verdict.sentence == "cache takes writes on r1"
     dead = told(sight(replace(VIEW, instances=(replace(REDIS[0], is_down=True), REDIS[1])))).verdict
     assert dead is not None
-    assert dead.line.startswith("cache has taken no writes for 0 s: r1: the sentinels do not reach it")
+    assert dead.line.startswith("cache has taken no writes for 0 s: r1: the Sentinels cannot reach it")
     assert told(sight(GONE)).writes.taken is None  # type: ignore[union-attr]

@@ -13,13 +13,13 @@ SETTINGS = Sentinel(sentinels=("127.0.0.1:1",))
 async def test_the_first_that_answers_decides() -> None:
     async with answering(b"-NOQUORUM 1 usable Sentinels.\r\n") as port, answering(b"+OK\r\n+OK\r\n") as other:
         with refused() as dead:
-            with pytest.raises(CoordinationRefused, match=f"sentinel 127.0.0.1:{port} refuses a failover: NOQUORUM 1 usable"):
+            with pytest.raises(CoordinationRefused, match=f"Sentinel 127.0.0.1:{port} refused the failover: NOQUORUM 1 usable"):
                 await ask_for_failover(SETTINGS, (f"127.0.0.1:{dead}", f"127.0.0.1:{port}"))
             assert await ask_for_failover(SETTINGS, (f"127.0.0.1:{dead}", f"127.0.0.1:{other}")) == f"127.0.0.1:{other}"
 
 
 async def test_nobody_answers() -> None:
-    with refused() as dead, pytest.raises(CoordinationError, match=r"no sentinel answers \(sentinel .* refuses connections"):
+    with refused() as dead, pytest.raises(CoordinationError, match=r"no Sentinel is available .*\(Sentinel .* refuses connections"):
         await ask_for_failover(SETTINGS, (f"127.0.0.1:{dead}",))
-    with pytest.raises(CoordinationError, match="none names the master"):
+    with pytest.raises(CoordinationError, match="none reports the master"):
         await ask_for_failover(SETTINGS, ())

@@ -76,7 +76,7 @@ async def test_a_process_that_is_gone_refuses() -> None:
 
 async def test_whoever_says_nothing_is_silent() -> None:
     async with hung() as port, watched(port) as watch:
-        await eventually_async(lambda: "gave no answer within" in watch.view.problem)
+        await eventually_async(lambda: "did not respond within" in watch.view.problem)
         assert watch.view.hearing is Hearing.SILENT
 
 

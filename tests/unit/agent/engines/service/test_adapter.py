@@ -127,13 +127,13 @@ async def test_it_says_what_its_checks_say(tmp_path: Path, made: list[ServiceAda
     service = service_of(tmp_path, made, "everywhere", health=["edge"], program=None, directory=None)
     assert isinstance(service, Judged)
     await service.start(GUARD)
-    service.hear("edge", Status.UNHEALTHY, "answered 502")
-    assert (await read(service)).unwell == "edge: answered 502"
+    service.hear("edge", Status.UNHEALTHY, "returned HTTP 502")
+    assert (await read(service)).unwell == "edge: returned HTTP 502"
 
 
 async def test_what_nobody_can_start_says_so(tmp_path: Path, made: list[ServiceAdapter]) -> None:
     service = service_of(tmp_path, made, "everywhere", program=None)
-    with pytest.raises(ActionError, match="nothing is configured that could start it"):
+    with pytest.raises(ActionError, match="no way to start it"):
         await service.start(GUARD)
 
 
@@ -156,10 +156,10 @@ async def test_what_no_fence_finds_is_never_called_over(
         await service.promote(None, (), GUARD)
     eventually(lambda: service.main_pid() is None)
     seen = await read(service)
-    assert (seen.state, "where a fence would find it" in seen.unwell) == (ServiceState.PRIMARY, True), "nobody else may begin another one"
-    with pytest.raises(ActionError, match="where a fence would find it"):
+    assert (seen.state, "fencing cannot find it" in seen.unwell) == (ServiceState.PRIMARY, True), "nobody else may begin another one"
+    with pytest.raises(ActionError, match="fencing cannot find it"):
         await service.fence(GUARD)
-    with pytest.raises(ActionError, match="where a fence would find it"):
+    with pytest.raises(ActionError, match="fencing cannot find it"):
         await service.stop(GUARD)
     assert len(strays()) <= 1
 
@@ -188,19 +188,19 @@ async def test_who_ends_right_after_the_start_rests(tmp_path: Path, made: list[S
     with contextlib.suppress(ActionError):  # it may be seen to run before it ends
         await service.promote(None, (), GUARD)
     eventually(lambda: service.main_pid() is None)
-    assert (await read(service)).unwell.startswith("its start keeps failing")
+    assert (await read(service)).unwell.startswith("the service keeps failing to start")
     await service.fence(GUARD)
     await service.start(GUARD)
     seen = await read(service)
-    assert (seen.state, seen.unwell.partition(":")[0]) == (ServiceState.STANDBY, "its start keeps failing")
+    assert (seen.state, seen.unwell.partition(":")[0]) == (ServiceState.STANDBY, "the service keeps failing to start")
 
 
 async def test_a_user_that_is_not_there_is_said_and_ends_no_agent(tmp_path: Path, made: list[ServiceAdapter]) -> None:
     service = service_of(tmp_path, made, "leader", os_user="no-such-user")
-    with pytest.raises(ActionError, match="no system user no-such-user"):
+    with pytest.raises(ActionError, match="user no-such-user does not exist"):
         await service.start(GUARD)
     seen = await read(service)
-    assert (seen.state, seen.unwell) == (ServiceState.DOWN, "there is no system user no-such-user")
+    assert (seen.state, seen.unwell) == (ServiceState.DOWN, "system user no-such-user does not exist")
 
 
 async def test_a_fence_that_is_not_permitted_says_so(tmp_path: Path, made: list[ServiceAdapter], monkeypatch: pytest.MonkeyPatch) -> None:
@@ -209,5 +209,5 @@ async def test_a_fence_that_is_not_permitted_says_so(tmp_path: Path, made: list[
 
     service = service_of(tmp_path, made, "leader")
     monkeypatch.setattr("agent.engines.service.adapter.strike_place", refuse)
-    with pytest.raises(ActionError, match="cannot be killed: Operation not permitted"):
+    with pytest.raises(ActionError, match=r"cannot kill .*: Operation not permitted"):
         await service.fence(GUARD)

@@ -63,7 +63,7 @@ async def test_a_start_that_did_not_end_well_is_over_only_when_systemd_has_calle
     for life in (service, make()):
         assert (await life.read(1.0)).state is ServiceState.CRASHED, "no process, and no proof"
     (tmp_path / "denied").touch()
-    with pytest.raises(ActionError, match="systemctl ended with 1"):
+    with pytest.raises(ActionError, match="systemctl exited with code 1"):
         await service.fence(GUARD)
     assert (await service.read(1.0)).state is ServiceState.CRASHED
     (tmp_path / "denied").unlink()
@@ -95,7 +95,7 @@ async def test_who_may_not_even_start_it_is_not_held_up_by_a_stop_that_is_denied
 ) -> None:
     service = make()
     (tmp_path / "denied").touch()
-    with pytest.raises(ActionError, match="systemctl ended with 4"):
+    with pytest.raises(ActionError, match="systemctl exited with code 4"):
         await service.promote(None, (), GUARD)
     await service.fence(GUARD)
     assert (await service.read(1.0)).state is ServiceState.DOWN
@@ -105,7 +105,7 @@ async def test_a_systemd_that_cannot_be_reached_has_nothing_to_call_off(tmp_path
     """Each fence waited for its word, in vain, and the lease could not be given up."""
     service = make()
     (tmp_path / "systemctl").write_text("#!/bin/sh\nexit 1\n", encoding="ascii")
-    with pytest.raises(ActionError, match="systemd does not answer"):
+    with pytest.raises(ActionError, match="systemd is not responding"):
         await service.promote(None, (), GUARD)
     await service.fence(GUARD)
     assert (await service.read(1.0)).state is ServiceState.DOWN

@@ -70,7 +70,7 @@ async def test_what_no_watchdog_here_could_end_is_ended_and_refused(tmp_path: Pa
     engine = Afar()
     container = ServiceContainer("job", engine, tmp_path / "link", 0.5, is_alone=True)
     for _ in range(2):
-        with pytest.raises(ActionError, match="where this host does not show its processes"):
+        with pytest.raises(ActionError, match="processes are not visible"):
             await container.start(1.0)
         assert not engine.runs
     engine.runs = True
@@ -93,6 +93,6 @@ async def test_what_leads_is_not_unwell_because_docker_says_nothing(tmp_path: Pa
 
 async def test_a_link_that_cannot_be_kept_is_said(tmp_path: Path) -> None:
     container = ServiceContainer("job", Afar(), tmp_path / "nowhere" / "link", 0.5, is_alone=True)
-    with pytest.raises(ActionError, match="link cannot be kept: No such file"):
+    with pytest.raises(ActionError, match="link: No such file"):
         await container.ask()
     assert not container.is_known

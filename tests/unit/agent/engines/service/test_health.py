@@ -24,9 +24,9 @@ def test_nothing_is_held_against_one_that_was_just_started() -> None:
     health = Health(("a",))
     health.hear("a", Status.UNHEALTHY, "refuses")
     health.started(at(0))
-    health.hear("a", Status.UNHEALTHY, "answered 404")
+    health.hear("a", Status.UNHEALTHY, "returned HTTP 404")
     assert health.unwell(at(YOUNG_S - 0.1), is_active=True) == ""
-    assert health.unwell(at(YOUNG_S), is_active=True) == "a: answered 404"
+    assert health.unwell(at(YOUNG_S), is_active=True) == "a: returned HTTP 404"
 
 
 def test_what_runs_alone_is_judged_where_it_runs_once_it_had_its_time() -> None:
@@ -47,7 +47,7 @@ def test_what_was_well_needs_no_time_and_then_rests() -> None:
     assert health.unwell(at(1.8), is_active=True) == ""
     health.hear("a", Status.UNHEALTHY, "refuses")
     assert health.unwell(at(2), is_active=True) == "a: refuses"
-    assert health.unwell(at(61), is_active=False) == "it was unwell when it led: a: refuses"
+    assert health.unwell(at(61), is_active=False) == "the service was unhealthy when it was last active here (a: refuses)"
     assert health.unwell(at(62), is_active=False) == ""
 
 
@@ -55,7 +55,7 @@ def test_who_fails_to_start_rests_and_longer_each_time_after_the_first_few() -> 
     health = Health((), only_active=True, rest_s=60.0)
     for _ in range(3):
         health.failed(at(0.0), "exit 1")
-    assert health.unwell(at(59.0), is_active=False) == "its start keeps failing: exit 1"
+    assert health.unwell(at(59.0), is_active=False) == "the service keeps failing to start: exit 1"
     assert health.unwell(at(60.0), is_active=False) == ""
     health.failed(at(100.0), "exit 1")
     assert health.unwell(at(219.0), is_active=False)

@@ -53,9 +53,9 @@ FACTS = {"LoadState": "loaded", "ControlGroup": "", "Slice": "jobs-night.slice",
     ("facts", "euid", "said"),
     [
         ({}, 0, ""),
-        ({}, 4242, "no fence can end job.service"),
+        ({}, 4242, "job.service cannot be fenced"),
         ({"Restart": "always"}, 0, "has Restart=always"),
-        ({"LoadState": "not-found"}, 0, "there is no unit job.service"),
+        ({"LoadState": "not-found"}, 0, "unit job.service does not exist"),
     ],
 )
 async def test_a_unit_that_cannot_be_fenced_never_stands_by(

@@ -39,7 +39,7 @@ async def test_a_port_that_answers_is_active() -> None:
     server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     asker = probe("leader", port=port)
-    assert await asker.ask("a", 1.0) == (True, f"a answers on port {port}")
+    assert await asker.ask("a", 1.0) == (True, f"a accepts connections on port {port}")
     server.close()
     await server.wait_closed()
     assert (await asker.ask("a", 1.0))[0] is False
@@ -110,7 +110,7 @@ async def test_without_a_name_service_nobody_calls_a_leader_down(monkeypatch: py
         names.is_away = True
         seen += [await asker.ask("a", 5.0) for asker in (known, never)]
     assert [leads for leads, _ in seen] == [True, None, None]
-    assert all("cannot be resolved" in sentence for _, sentence in seen[1:])
+    assert all("resolve" in sentence for _, sentence in seen[1:])
 
 
 @pytest.mark.parametrize("runs", ["leader", "everywhere"])

@@ -1,8 +1,8 @@
-"""What all actions share. Each changes one watched system, so that doing it twice is harmless.
+"""The base of all actions. An action changes one monitored system and is idempotent.
 
-An action knows its system and nothing of leases, rules or the agent. Whoever runs it journals its steps and looks at the system again. It
-raises ActionError, and never leaves something half-done that a repeat would not mend. Adding a system is one file beside this one, or a
-folder.
+An action knows its own system and nothing about leases, rules or the agent. The caller journals its steps and reads the system's state
+again. An action raises ActionError, and never leaves a partial change that a retry would not complete. To add a system, add a module or a
+package to this directory.
 """
 
 from __future__ import annotations
@@ -17,27 +17,27 @@ Lifetime = Callable[[], float | None]
 
 
 class ActionError(Exception):
-    """The action could not be done. Its text is one sentence for a person; what was begun is harmless to begin again."""
+    """The action failed. The text is a one-line message for the operator. It is safe to retry."""
 
 
 class ActionTimeout(ActionError):
-    """The deadline passed; programs that were begun were ended by force. What the service itself goes on doing, the sentence says."""
+    """The deadline passed, and any programs that were started were killed. The message says what the service itself is still doing."""
 
 
 class ActionTooLate(ActionError):
-    """The permission ended before the irreversible step: that step was not done."""
+    """The permission expired before the irreversible step, so that step was not performed."""
 
 
 class ActionStranded(ActionError):
-    """The upstream no longer has what this instance needs next: only a new copy brings it back."""
+    """The upstream no longer has the WAL that this instance needs next. It must be reinitialised from a new base backup."""
 
 
 class ActionLeft(ActionError):
-    """What it still waited for is wanted no more. What it had changed until then stands."""
+    """The action's wait was cancelled because its result is no longer needed. Changes already made remain."""
 
 
 class Patience:
-    """How long an action may wait for another host when its own part is done: until `end`, or its own deadline."""
+    """A cancellable wait for another host, after the action's own part is done. It lasts until `end` or the action's deadline."""
 
     def __init__(self) -> None:
         self._why = ""
@@ -73,11 +73,11 @@ async def _no_step(_: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Guard:
-    """What whoever runs an action lends it: permission for the irreversible, a place to note its steps, and patience.
+    """The context that the caller gives an action: permission for irreversible steps, a journal for its steps, and a cancellable wait.
 
-    `permit` raises ActionTooLate when the permission has ended; an action calls it right before and right after an irreversible step.
-    `step` makes a step's name durable BEFORE the step is done; a crash between any two steps must be harmless. Without them everything is
-    permitted, and nothing is noted.
+    `permit` raises ActionTooLate once the permission has expired; an action calls it immediately before and after an irreversible step.
+    `step` makes a step's name durable BEFORE the step is performed; a crash between any two steps must be harmless. By default, everything
+    is permitted and nothing is recorded.
     """
 
     permit: Callable[[], None] = lambda: None

@@ -1,8 +1,8 @@
-"""A fixed command of the operator's, run to its end. Never a shell, never without an end.
+"""Run a configured command to completion, without a shell and always with a timeout.
 
-It is a list of words from the configuration file: nothing is put together, nothing is expanded. It gets a small environment of its own,
-with no secret of the agent's; it runs in a session of its own, so that its whole process group is ended when its time is over; of what it
-prints the last line is kept. It may be run again after a crash, so it had better be idempotent.
+The command is an argument list from the configuration file; nothing is concatenated or expanded. It gets a minimal environment without the
+agent's secrets, and its own session, so that its whole process group can be killed on timeout. The last line of its output is kept. It may
+be run again after a crash, so it should be idempotent.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ KEPT_ENVIRONMENT = ("PATH", "LANG", "LC_ALL", "TZ")
 
 
 class Ended(NamedTuple):
-    """How a command ended by itself. `code`: negative for a signal. `last_words`: the last line that it printed, bounded and printable."""
+    """The outcome of a command. `code` is negative for a signal; `last_words` is its last line of output, truncated and printable."""
 
     code: int
     last_words: str
@@ -39,9 +39,9 @@ async def run_command(
     try:
         code = await run_to_end(command, environment, timeout_s, said, **rights)
     except TimeoutError:  # an OSError, too: it goes first
-        raise ActionTimeout(f"{known_as} took longer than {timeout_s:g} s and was ended{_after(_last_words(said))}") from None
+        raise ActionTimeout(f"{known_as} was killed after the timeout of {timeout_s:g} s{_after(_last_words(said))}") from None
     except OSError as error:
-        raise ActionError(f"{known_as} cannot be run: {error.strerror}") from None
+        raise ActionError(f"cannot run {known_as}: {error.strerror}") from None
     return Ended(code, _last_words(said))
 
 
@@ -58,12 +58,12 @@ async def run_well(
 async def run_program(command: tuple[str, ...], timeout_s: float) -> str:
     """The same of one that is known by its own name; a sentence."""
     said = await run_well(command[0], command, kept_environment(), timeout_s)
-    return f"{command[0]} ended well{_after(said)}"
+    return f"{command[0]} succeeded{_after(said)}"
 
 
 def ended_badly(known_as: str, ended: Ended) -> ActionError:
     """An exit code that it should not have had, as a sentence."""
-    how = f"was ended by signal {-ended.code}" if ended.code < 0 else f"ended with {ended.code}"
+    how = f"was killed by signal {-ended.code}" if ended.code < 0 else f"exited with code {ended.code}"
     return ActionError(f"{known_as} {how}{_after(ended.last_words)}")
 
 

@@ -1,7 +1,7 @@
-"""A Docker Engine's containers over its API, by a Unix socket (`unix:///path`) or TCP (`tcp://host:port`).
+"""A client for the Docker Engine's container API, over a Unix socket (`unix:///path`) or TCP (`tcp://host:port`).
 
-Each request has a deadline; an engine that is away, hangs or answers nonsense raises ActionError, and never means that a container is down.
-Docker's own Python package would take 6 MB in each agent, and blocks: a call to an engine that hangs would hold up the renewal of a lease.
+Every request has a deadline. An engine that is unreachable, hangs or sends an invalid response raises ActionError, which never means that a
+container is down. Docker's own Python package would add 6 MB to each agent, and it blocks, so a hung engine would delay a lease renewal.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ NOT_RUNNING = 409
 
 
 class ContainerState(StrEnum):
-    """The engine's own words, and `missing`."""
+    """Docker's container states, and `missing`."""
 
     CREATED = "created"
     RUNNING = "running"
@@ -46,7 +46,7 @@ class ContainerState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """What the engine says of one container at one moment."""
+    """A snapshot of one container's state."""
 
     state: ContainerState
     identity: str = ""
@@ -74,7 +74,7 @@ class Container:
 
 
 class DockerEngine:
-    """One engine. `timeout_s`: of each request, where it is not told otherwise."""
+    """The client for one Docker Engine. `timeout_s` is the default timeout of a request."""
 
     def __init__(self, host: str, timeout_s: float) -> None:
         scheme, _, rest = host.partition("://")
@@ -92,7 +92,9 @@ class DockerEngine:
         try:
             return _container(json.loads(answer.text))
         except (ValueError, KeyError, TypeError, AttributeError):
-            raise ActionError(f"docker does not say whether {name} runs: it answered {answer.status}") from None
+            raise ActionError(
+                f"cannot read the state of container {name}: Docker sent an invalid response (HTTP {answer.status})"
+            ) from None
 
     async def has_systemd_cgroups(self) -> bool:
         """Whether systemd keeps the containers' control groups. Raises ActionError."""
@@ -100,7 +102,7 @@ class DockerEngine:
         try:
             return bool(json.loads(answer.text)["CgroupDriver"] == "systemd")
         except (ValueError, KeyError, TypeError):
-            raise ActionError(f"docker does not say how it keeps control groups: it answered {answer.status}") from None
+            raise ActionError(f"cannot read the cgroup driver: Docker sent an invalid response (HTTP {answer.status})") from None
 
     async def start(self, name: str, timeout_s: float) -> None:
         """Have it run; it may already. Raises ActionError."""
@@ -120,9 +122,9 @@ class DockerEngine:
         """SIGKILL, also to a paused one; a sentence. One that does not run, or is not there, is no failure. Raises ActionError."""
         answer = await self._ask("POST", f"{_path(name)}/kill")
         if answer.status in GOOD:
-            return f"docker killed {name}"
+            return f"Docker killed {name}"
         if answer.status == NO_SUCH_CONTAINER:
-            return f"docker has no container {name}"
+            return f"container {name} does not exist"
         if answer.status == NOT_RUNNING and "is not running" in answer.text:
             return f"{name} was not running"
         raise _refused(answer, "kill", name)
@@ -143,7 +145,7 @@ class DockerEngine:
 
     async def _send(self, method: str, path: str, timeout_s: float | None = None) -> Answer:
         connector = None if self._socket is None else aiohttp.UnixConnector(path=self._socket)
-        return await exchange("docker", Request(method, f"{self._base}{path}"), {}, timeout_s or self._timeout_s, connector)
+        return await exchange("Docker", Request(method, f"{self._base}{path}"), {}, timeout_s or self._timeout_s, connector)
 
 
 def _path(name: str) -> str:
@@ -177,4 +179,4 @@ def _refused(answer: Answer, verb: str, name: str) -> ActionError:
         said = str(json.loads(answer.text)["message"])
     except (ValueError, KeyError, TypeError):
         said = answer.text
-    return ActionError(f"docker did not {verb} {name}: it answered {answer.status}{quoted(said)}")
+    return ActionError(f"Docker failed to {verb} {name} (HTTP {answer.status}){quoted(said)}")

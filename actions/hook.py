@@ -1,4 +1,4 @@
-"""What a hook is told: a command of the operator's that runs when this node was elected or defeated, or failed."""
+"""Run hooks: the operator's commands for when this node is elected, is defeated or fails."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PERMIT_EVERY_S = 0.2
 
 
 class Role(StrEnum):
-    """What this node has become, as QUORATE_ROLE says it."""
+    """The node's new role, as passed in QUORATE_ROLE."""
 
     ELECTED = "elected"
     DEFEATED = "defeated"
@@ -23,7 +23,7 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Occasion:
-    """What a hook is told: the group, the epoch, what this node has become in it, and the node's name."""
+    """The event passed to a hook: the group, the epoch, this node's new role and its name."""
 
     group: str
     epoch: int

@@ -1,6 +1,6 @@
-"""One HTTP request and its answer: within a deadline, bounded, every failure a sentence. No redirects, no proxy from the environment.
+"""Send one HTTP request, with a deadline, a bounded response and a message for every failure. No redirects or environment proxies.
 
-The headers of a request may be secrets and appear in no sentence.
+Request headers may be secrets and never appear in messages.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """One answer of the other side: its status and the beginning of its body."""
+    """An HTTP response: its status code and the beginning of its body."""
 
     status: int
     text: str
@@ -36,7 +36,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What is sent where. `headers_file` holds `Name: value` lines; read at each use, so that it may change."""
+    """An HTTP request. `headers_file` contains `Name: value` lines and is read on every use, so it can be changed."""
 
     method: str
     url: str
@@ -49,8 +49,8 @@ async def send(whom: str, request: Request, timeout_s: float) -> str:
     answer = await exchange(whom, request, headers_of(request.headers_file), timeout_s)
     if answer.status not in GOOD:
         words = quoted(answer.text) if request.headers_file is None else ""  # an answer may quote what it was sent
-        raise ActionError(f"{whom} answered {answer.status}{words}")
-    return f"{whom} answered {answer.status}"
+        raise ActionError(f"{whom} returned HTTP {answer.status}{words}")
+    return f"{whom} returned HTTP {answer.status}"
 
 
 async def exchange(
@@ -92,11 +92,11 @@ async def _failures_named(whom: str, timeout_s: float) -> AsyncIterator[None]:
         async with asyncio.timeout(timeout_s):
             yield
     except TimeoutError:
-        raise ActionTimeout(f"{whom} gave no answer within {timeout_s:g} s") from None
+        raise ActionTimeout(f"{whom} did not respond within {timeout_s:g} s") from None
     except aiohttp.ClientConnectorError as error:
-        raise ActionError(f"{whom} cannot be reached: {reason_of(error.os_error)}") from None
+        raise ActionError(f"{whom} is unreachable: {reason_of(error.os_error)}") from None
     except (aiohttp.ClientError, ValueError) as error:  # a ValueError: what stands in a headers file is no header
-        raise ActionError(f"{whom} cannot be asked: {type(error).__name__}") from None
+        raise ActionError(f"the request to {whom} failed ({type(error).__name__})") from None
 
 
 def headers_of(path: Path | None) -> Mapping[str, str]:
@@ -107,7 +107,7 @@ def headers_of(path: Path | None) -> Mapping[str, str]:
         with path.open(encoding="utf-8-sig") as file:
             lines = file.read(HEADERS_LIMIT_BYTES).splitlines()
     except (OSError, UnicodeDecodeError) as error:
-        raise ActionError(f"{path} cannot be read: {getattr(error, 'strerror', None) or 'it is no text'}") from None
+        raise ActionError(f"cannot read {path}: {getattr(error, 'strerror', None) or 'not a text file'}") from None
     pairs = [line.partition(":") for line in lines if line.strip()]
     if any(not colon or HEADER_NAME.fullmatch(name.strip()) is None or not value.strip().isprintable() for name, colon, value in pairs):
         raise ActionError(f"{path}: expected lines of `Name: value`")

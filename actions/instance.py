@@ -1,4 +1,4 @@
-"""What is configured of every database's instance, and how to log in there: plain frozen values. Passwords are in no repr."""
+"""The configuration and credentials common to all database instances, as frozen values. Passwords appear in no repr."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """How to log in as one user. Without a password: Postgres has other ways (peer, trust, a certificate), Redis lets nobody in."""
+    """The credentials of one user. Without a password, PostgreSQL may use peer, trust or certificate authentication; Redis gets no AUTH."""
 
     user: str
     secret: str | Callable[[], str | None] | None = field(default=None, repr=False)
@@ -25,7 +25,7 @@ class Login:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Instance:
-    """One instance. Timeouts are total, in seconds."""
+    """The configuration of one instance. Timeouts are totals, in seconds."""
 
     node: str
     data_dir: Path

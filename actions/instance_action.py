@@ -1,6 +1,6 @@
-"""What all changes of a database instance share: one total deadline, and every failure told as an ActionError in one sentence.
+"""The base of all actions on a database instance: one overall deadline, and every failure as an ActionError with a one-line message.
 
-Only a promotion makes a service writable, so only a promotion undoes itself when it fails; the others leave it read-only.
+Only a promotion makes a service writable, so only a promotion undoes itself when it fails. The others leave the service read-only.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ ResultT = TypeVar("ResultT")
 
 
 class InstanceAction(abc.ABC, Generic[ResultT]):
-    """One change of one instance, and what is learnt by it. Subclasses say what in `_apply`; deadline and errors are kept here."""
+    """One change to one instance, with its result. Subclasses implement `_apply`; this class handles the deadline and errors."""
 
     instance: Instance
     _limit: asyncio.Timeout | None = None
@@ -45,7 +45,7 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
 
     @abc.abstractmethod
     async def _apply(self, guard: Guard) -> ResultT:
-        """Do it. Any await may be cancelled; a repeat mends."""
+        """Perform the action. Any await may be cancelled; a retry completes the work."""
 
     @abc.abstractmethod
     def _processes(self) -> tuple[int, ...]:
@@ -63,7 +63,7 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
         """Kill it and see that nothing is left. Raises ActionError when something is after the budget."""
         await asyncio.to_thread(self._strike, budget_s)
         if left := await asyncio.to_thread(self._processes):
-            raise ActionError(f"processes survive SIGKILL: {', '.join(map(str, left))}")
+            raise ActionError(f"processes are still running after SIGKILL: {', '.join(map(str, left))}")
 
     def lateness(self) -> str:
         """Why it may have taken too long, if something is known; empty: nothing."""
@@ -77,8 +77,8 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
                 return await self._apply(guard)
         except TimeoutError:
             why = self.lateness()
-            raise ActionTimeout(f"{self.name} took longer than {self.timeout_s:g} s{': ' if why else ''}{why}") from None
+            raise ActionTimeout(f"{self.name} timed out after {self.timeout_s:g} s{': ' if why else ''}{why}") from None
         except OSError as error:
-            raise ActionError(f"{self.name}: {error.strerror or error} ({error.filename})") from None
+            raise ActionError(f"{self.name} failed: {error.strerror or error} ({error.filename})") from None
         finally:
             self._stop_counting()

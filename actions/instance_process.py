@@ -1,6 +1,6 @@
-"""The processes of a database's server as the kernel knows them. A pid alone is never believed: by now it may be somebody else's.
+"""Inspect and signal the processes of a database server. A pid alone is never trusted, because it may have been reused.
 
-It is signalled through a pidfd that is checked after it was opened.
+Signals are sent through a pidfd that is verified after it is opened.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ ENDED = (b"Z", b"X")
 
 
 class Process(NamedTuple):
-    """One life of a server: its first process' pid and when that began, in clock ticks of this boot. Together they are nobody else's."""
+    """One run of a server: the pid of its main process and its start time in clock ticks since boot. Together they are unique."""
 
     pid: int
     start_ticks: int

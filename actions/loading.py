@@ -1,6 +1,6 @@
-"""Finds the kinds of signposts by name, and imports a kind only when it is asked for: nobody pays for one that is not used.
+"""Find client routing types by name and import each only on demand, so that unused ones cost nothing.
 
-Kinds are the classes in the files of `proxies/` (keys of `follows_leader`) and of `dns/` (providers of `dns`) that say their `kind`.
+A type is a class that declares its `kind`, in a module of `proxies/` (keys of `follows_leader`) or `dns/` (providers of `dns`).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _NAMES_ITSELF = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILIN
 
 
 class Folder(StrEnum):
-    """Where kinds stand."""
+    """The packages that contain the types."""
 
     PROXIES = "proxies"
     DNS = "dns"
@@ -37,4 +37,4 @@ def load_kind(folder: Folder, kind: str) -> type[AnySignpost]:
     for value in vars(importlib.import_module(known_kinds(folder)[kind])).values():
         if isinstance(value, type) and issubclass(value, Signpost) and getattr(value, "kind", "") == kind:
             return value
-    raise LookupError(f"{known_kinds(folder)[kind]} has no signpost of kind {kind}")
+    raise LookupError(f"{known_kinds(folder)[kind]} defines no client routing type {kind}")

@@ -1,11 +1,12 @@
-"""The packet filter's own language: nf_tables messages over a netlink socket, with nothing but the standard library.
+"""Encode nf_tables messages and send them over a netlink socket, with only the standard library.
 
-Why not pyroute2: its batches wait for no acknowledgement of their parts, each call turns an event loop of its own, and its import costs
-23 MB and 0.2 s. A port's lease is armed at each renewal, in a process that has to stay small. Why not the program `nft`: no renewal may
-wait for a fork. This module must never know what a lease or a service is: only tables, chains, sets and rules of the family `inet`.
+pyroute2 is not used because its batches do not wait for the acknowledgement of their parts, each call runs its own event loop, and
+importing it costs 10 MB and 0.2 s. A port's lease is armed at every renewal, in a process that must stay small. The program `nft` is not
+used because no renewal may wait for a fork. This module must never know about leases or services, only about tables, chains, sets and rules
+of the family `inet`.
 
-A batch is one change: all of it or nothing, in force between two packets. The kernel works it off while it is sent, so its answers are
-there when the sending returns: nothing here waits for one.
+A batch is atomic and takes effect between two packets. The kernel processes it while it is sent, so the replies are available when the send
+returns, and nothing here waits for one.
 """
 
 from __future__ import annotations
@@ -35,11 +36,11 @@ Address = IPv4Address | IPv6Address
 
 
 class NetfilterError(OSError):
-    """The kernel refused; nothing of the batch happened. `errno` says why."""
+    """The kernel rejected the batch, and none of it was applied. `errno` gives the reason."""
 
 
 class Kind(IntEnum):
-    """What a message asks for."""
+    """The nf_tables message types."""
 
     NEW_TABLE = 0
     GET_TABLE = 1
@@ -57,7 +58,7 @@ class Kind(IntEnum):
 
 
 class Hook(IntEnum):
-    """Where a chain sits in the way of a packet."""
+    """The netfilter hook that a chain is attached to."""
 
     INPUT = 1
     OUTPUT = 3
@@ -74,7 +75,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class Element:
-    """An element that is alive. `left_ms`: until it expires; None: it never does."""
+    """A set element that has not expired. `left_ms` is the time until it expires, or None if it never does."""
 
     left_ms: int | None
 
@@ -250,9 +251,9 @@ def _verdict(code: int) -> bytes:
 
 
 class Netfilter:
-    """A line to the packet filter of the network namespace that it was opened in. For one thread at a time.
+    """A netlink connection to the packet filter of the network namespace in which it was opened. Not thread-safe.
 
-    The line stays open: when one is closed, the kernel first waits until all that was removed is freed (16 ms and more).
+    The connection stays open, because closing one makes the kernel wait until all removed objects are freed (16 ms or more).
     """
 
     def __init__(self) -> None:
@@ -309,7 +310,7 @@ class Netfilter:
             if -struct.unpack_from("=i", data)[0] == errno.ENOENT:
                 return None
             _raise_for(data)
-        raise NetfilterError(errno.EIO, "the kernel gave no answer")
+        raise NetfilterError(errno.EIO, "the kernel did not reply")
 
     def _exchange(self, request: bytes, first: int) -> list[tuple[int, int, bytes]]:
         """Send; then each answer since sequence `first`: its kind, its sequence, what it says. Older ones were for somebody who left."""

@@ -1,7 +1,7 @@
-"""Files that are made for somebody else: what root makes becomes theirs. The only place that gives anything away, never through a link.
+"""Create files for another user when running as root. This is the only module that changes ownership, and it never follows a link.
 
-A `chown` of a path goes where its last link leads, which may be a device that the whole machine needs. So what is given is opened first,
-and looked at.
+`chown` on a path follows its last link, which may lead to a device that the whole machine needs. Each file is therefore opened and
+inspected first.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def give(handle: int, uid: int, gid: int, mode: int | None = None) -> None:
     """Give an open file or folder away, and set its mode, if one is named. -1: it stays as it is. Raises ActionError for anything else."""
     kind = os.fstat(handle).st_mode
     if not (stat.S_ISREG(kind) or stat.S_ISDIR(kind)):
-        raise ActionError(f"{os.readlink(f'/proc/self/fd/{handle}')} is no plain file and no folder: it is given to nobody")  # noqa: PTH115
+        raise ActionError(f"cannot change the owner of {os.readlink(f'/proc/self/fd/{handle}')}: not a regular file or directory")  # noqa: PTH115
     os.fchown(handle, uid, gid)
     if mode is not None:
         os.fchmod(handle, mode)
@@ -85,7 +85,7 @@ def _finish(file: BinaryIO, *, durable: bool) -> None:
 def give_path(path: Path, uid: int, gid: int = -1, mode: int | None = None) -> None:
     """The same of a path. Raises OSError for a link. Nothing is opened that does not seem plain: to open a device may do something."""
     if not (path.is_file() or path.is_dir()):
-        raise ActionError(f"{path} is no plain file and no folder: it is given to nobody")
+        raise ActionError(f"cannot change the owner of {path}: not a regular file or directory")
     handle = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     try:
         give(handle, uid, gid, mode)

@@ -1,16 +1,16 @@
-"""The packet filter's door to a service's port: closed to clients unless a lease in the kernel holds it open.
+"""Fence a service's port with the packet filter: it is closed to clients unless a lease in the kernel keeps it open.
 
-The lease is an element of an nf_tables set, with a timeout in milliseconds. When nobody renews it, it expires by itself: the kernel cuts
-even established connections, with every process of ours dead or frozen. Clients are told at once by a TCP reset. What the service sends is
-held back as well, so that a commit which was asked for before the end is not acknowledged after it.
+The lease is an element of an nf_tables set with a timeout in milliseconds. If it is not renewed, it expires, and the kernel cuts even
+established connections, although every quorate process may be dead or frozen. Clients get a TCP reset at once. Outgoing packets are blocked
+too, so a commit that was requested before the expiry is not acknowledged after it.
 
-Never shut out: other ports; the loopback interface (the agent, its checks; an application on this very host is cut by the watchdog, not by
-this door); the group's other nodes, for replication and observers, but not at an address that clients are sent to (a VIP). This module must
-never decide when the door opens, and it reads no clock: whoever calls it says how many milliseconds are left.
+These are never blocked: other ports; the loopback interface (the agent and its checks; an application on this host is cut off by the
+watchdog instead); and the group's other nodes, for replication and probes, except at an address that clients are routed to (a VIP). This
+module must never decide when the port opens, and it reads no clock: the caller passes the milliseconds that are left.
 
-No connection tracking: each packet is judged alone. Each node has chains and a set of its own in the group's table, so that two members in
-one network namespace do not meet. Table, set and rules are put right with each opening and closing: whatever an earlier life left is
-adopted, whatever somebody flushed comes back.
+There is no connection tracking; each packet is filtered on its own. Each node has its own chains and set in the group's table, so two
+members in one network namespace do not interfere. The table, set and rules are reconciled on every open and close: those left by an earlier
+run are adopted, and flushed ones are restored.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ SHORTEST_MS = 20
 
 
 class DoorState(StrEnum):
-    """How the door stands."""
+    """The state of the port filter."""
 
     MISSING = "missing"
     """The filter is not, or not wholly, in place: nothing keeps clients out."""
@@ -43,7 +43,7 @@ class DoorState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Door:
-    """The door as the kernel has it. `left_ms`: of a lease; else None."""
+    """The port filter as the kernel has it. `left_ms` is the remaining time of a lease, otherwise None."""
 
     state: DoorState
     left_ms: int | None = None
@@ -55,11 +55,11 @@ class Door:
 
 
 class PortExpired(ActionError):
-    """There is no living lease to renew. Opening anew is another action, and another decision."""
+    """There is no unexpired lease to renew. Reopening the port is a separate action and a separate decision."""
 
 
 class Port:
-    """One service's port in one network namespace. Nothing here waits or retries; each call takes well under a millisecond."""
+    """The filter for one service's port in one network namespace. Nothing waits or retries; each call takes well under a millisecond."""
 
     def __init__(self, group: str, node: str, port: int, peers: tuple[Address, ...], client_addresses: tuple[Address, ...] = ()) -> None:
         """`peers`: the group's other nodes. `client_addresses`: addresses of this host at which peers are clients like any other."""
@@ -121,7 +121,7 @@ class Port:
             self._filter.change((netfilter.delete_port(self.table, self._set, self.port), self._add(left_ms)))
         except OSError as error:
             if error.errno == errno.ENOENT:
-                raise PortExpired(f"the kernel's lease of port {self.port} has expired: nothing was renewed") from None
+                raise PortExpired(f"cannot renew the kernel lease of port {self.port}: it has expired") from None
             raise _refused(error) from error
 
     def undo(self) -> None:
@@ -158,13 +158,13 @@ class Port:
 
 def _refuse_too_short(left_ms: int) -> None:
     if left_ms < SHORTEST_MS:
-        raise ActionTooLate(f"too little of the lease is left ({left_ms} ms) to lease the port to the kernel")
+        raise ActionTooLate(f"too little of the lease is left ({left_ms} ms) to open the port")
 
 
 def _refused(error: OSError) -> ActionError:
     """Why the packet filter is not at our command, for a person."""
     if error.errno in (errno.EPERM, errno.EACCES):
-        return ActionError("no right to change the packet filter (it takes CAP_NET_ADMIN)")
+        return ActionError("no permission to change the packet filter (CAP_NET_ADMIN is required)")
     if error.errno in (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EAFNOSUPPORT, errno.ENOENT, errno.EINVAL):
-        return ActionError(f"this kernel's packet filter cannot do it (nf_tables: {error.strerror})")
-    return ActionError(f"the packet filter refused: {error.strerror}")
+        return ActionError(f"this kernel lacks the required packet filter features (nf_tables: {error.strerror})")
+    return ActionError(f"the packet filter rejected the change: {error.strerror}")

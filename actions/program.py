@@ -1,7 +1,7 @@
-"""Runs one program to its end: within a deadline, in a session of its own that is killed whole when it passes, its output kept bounded.
+"""Run one program to completion, with a deadline and bounded output, in its own session that is killed on timeout.
 
-Never a shell. What a program left running when it ended by itself it left on purpose; that is not touched, and not waited for. Shared by
-all actions that run programs; what a program is for, and what its end means, they know.
+No shell is used. Processes that a program leaves running when it exits normally are intentional; they are not touched or waited for. All
+actions that run programs share this module, and interpret the exit code themselves.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _KILL_S = 0.5
 
 
 class Rights(TypedDict, total=False):
-    """As whom it runs; empty: as this process."""
+    """The user and groups to run as. Empty means those of this process."""
 
     user: int
     group: int
@@ -25,9 +25,9 @@ class Rights(TypedDict, total=False):
 
 
 class Tail:
-    """The end of what a program printed, both streams: at most `most` bytes. Whoever made it may read it even after a cancel.
+    """The last `most` bytes of a program's output (both streams). The creator may read it even after a cancellation.
 
-    `heard` is called whenever there is more.
+    `heard` is called whenever there is more output.
     """
 
     def __init__(self, most: int, heard: Callable[[], None] = lambda: None) -> None:

@@ -1,7 +1,7 @@
-"""A service as programs: one that is begun and left running, or commands that start and stop it and end. Never a shell.
+"""Run a service as a long-running program, or with start and stop commands. No shell is used.
 
-What is begun lives in a session of its own, works in its own folder and writes to its own log, so that it outlives whoever began it and
-is found by where it works. It gets a small environment, with no secret of the agent's.
+A started program has its own session, working directory and log, so it outlives the agent and is found by its working directory. It gets a
+minimal environment without the agent's secrets.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def rights_of(os_user: str | None) -> Rights:
     try:
         found = pwd.getpwnam(os_user)
     except KeyError:
-        raise ActionError(f"there is no system user {os_user}") from None
+        raise ActionError(f"system user {os_user} does not exist") from None
     if found.pw_uid == os.geteuid():
         return {}
     return {"user": found.pw_uid, "group": found.pw_gid, "extra_groups": os.getgrouplist(os_user, found.pw_gid)}
@@ -45,7 +45,7 @@ def begin(program: tuple[str, ...], folder: Path, log_file: Path, rights: Rights
                 **rights,
             )
     except OSError as error:
-        raise ActionError(f"{program[0]} cannot be run: {error.strerror} ({error.filename})") from None
+        raise ActionError(f"cannot run {program[0]}: {error.strerror} ({error.filename})") from None
 
 
 async def tell(command: tuple[str, ...], timeout_s: float, rights: Rights) -> None:
@@ -66,4 +66,4 @@ async def until_open(host: str, port: int, timeout_s: float) -> None:
                     writer.close()
                     return
     except TimeoutError:
-        raise ActionTimeout(f"nothing answers on port {port} within {timeout_s:g} s") from None
+        raise ActionTimeout(f"port {port} did not accept connections within {timeout_s:g} s") from None

@@ -1,12 +1,12 @@
-"""The contract of a signpost: something elsewhere that sends clients to the leader. A DNS name, a Consul service, a proxy's route.
+"""The contract for external client routing: a DNS record, Consul service or proxy route that sends clients to the leader.
 
-A signpost is no fence and no promise: whoever follows an old one reaches a host that takes no writes. So it never holds up a failover, and
-a provider that is away costs nobody else anything. It is level-triggered: whoever leads looks again and again, and turns what points
-elsewhere.
+A route is neither a fence nor a guarantee: a client that follows a stale one reaches a host that does not accept writes. It therefore never
+delays a failover, and an unreachable provider affects nothing else. Routing is level-triggered: the leader polls it and corrects whatever
+points elsewhere.
 
-Adding a kind is one file, in `proxies/` or (a provider of DNS names) in `dns/`: its options, and a class with these methods and an example.
-It is found by its `kind`. Whoever judges a configuration file imports the kinds that it names, so none of these files imports a client
-library: what needs one stands in a module beside it, or in a function.
+To add a type, add one module to `proxies/`, or to `dns/` for a DNS provider, with its options and a class with these methods and an
+example. It is found by its `kind`. Validating a configuration imports the types that it names, so these modules must not import a client
+library at the top level; put that in a separate module or inside a function.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from actions.base import ActionError, Guard
 
 @dataclass(frozen=True, slots=True)
 class Leader:
-    """Whom clients are to be sent to."""
+    """The leader that clients are to be routed to."""
 
     group: str
     epoch: int
@@ -36,7 +36,7 @@ class Leader:
 
 @dataclass(frozen=True, slots=True)
 class Direction:
-    """Where a signpost points. `here` is True only when ALL of it points to the asked leader (each authoritative server, each record)."""
+    """The current target of a route. `here` is True only if ALL of it (every authoritative server and record) points to the leader."""
 
     here: bool
     epoch: int | None = None
@@ -46,11 +46,11 @@ class Direction:
 
 
 class Overtaken(Exception):
-    """A newer epoch has turned it meanwhile: this leader has nothing to say any more. Its text is one sentence."""
+    """A newer epoch has updated the route, so this leader must not change it. The text is a one-line message."""
 
 
 class AskedToWait(ActionError):
-    """The provider does not refuse, but wants to be left alone for `wait_s` seconds: a rate limit."""
+    """The provider is rate limiting requests and asks for a delay of `wait_s` seconds."""
 
     def __init__(self, sentence: str, wait_s: float) -> None:
         super().__init__(sentence)
@@ -61,18 +61,18 @@ OptionsT = TypeVar("OptionsT", bound=BaseModel)
 
 
 class Signpost(abc.ABC, Generic[OptionsT]):
-    """One of them. `look` and `turn` raise `ActionError` (one sentence, without secrets) when the provider cannot be asked or refuses.
+    """One route to the leader. `look` and `turn` raise `ActionError`, without secrets, if the provider is unreachable or refuses.
 
-    To make one may raise ImportError: where the library that it needs is not installed.
+    The constructor may raise ImportError if a required library is not installed.
     """
 
     kind: ClassVar[str]
-    """Its key in `follows_leader`; of a DNS name its `provider`."""
+    """The key in `follows_leader`, or the `provider` of a DNS entry."""
     options_model: ClassVar[type[BaseModel]]
     leads_by: ClassVar[str] = ""
-    """What it turns, in some words for the manual."""
+    """A short description of what it updates, for the manual."""
     example: ClassVar[str] = ""
-    """An entry of `follows_leader`, as YAML, with every option and a word on each. config/quorate.yaml has it from here."""
+    """A YAML example of a `follows_leader` entry with a comment on every option. It is copied into config/quorate.yaml."""
 
     def __init__(self, options: OptionsT) -> None:
         self._options = options
@@ -80,29 +80,29 @@ class Signpost(abc.ABC, Generic[OptionsT]):
     @property
     @abc.abstractmethod
     def name(self) -> str:
-        """As people and metrics know it: a kind and what is unique, `dns db.example.test`."""
+        """The name in messages and metrics: the type and a unique identifier, such as `dns db.example.test`."""
 
     @abc.abstractmethod
     async def look(self, leader: Leader) -> Direction:
-        """Where it points now, asked of the system itself. Reads only."""
+        """Read the current target from the system itself. Changes nothing."""
 
     @abc.abstractmethod
     async def turn(self, leader: Leader, guard: Guard) -> None:
-        """Have it point to `leader`. Harmless to repeat, and mends what was left half done.
+        """Point the route to `leader`. Idempotent; completes a partial update.
 
-        `guard.permit()` right before each write. Where the system can compare and set, the write carries the leader's epoch and fails when
-        a newer one stands there: then `Overtaken`.
+        Call `guard.permit()` immediately before each write. If the system supports compare-and-set, the write carries the leader's epoch
+        and raises `Overtaken` if a newer epoch is stored there.
         """
 
     async def close(self) -> None:
-        """Free connections that are kept between looks."""
+        """Close the connections that are kept between polls."""
 
 
 AnySignpost = Signpost[Any]
 
 
 class Happening(StrEnum):
-    """What can become of a signpost."""
+    """The kinds of events of a route."""
 
     TURNED = "turned"
     """All of it points here, for the first time in this epoch or again."""
@@ -118,7 +118,7 @@ class Happening(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SignpostNews:
-    """Something happened to the signpost `name` in `epoch`."""
+    """An event of the route `name` in `epoch`."""
 
     happening: Happening
     name: str

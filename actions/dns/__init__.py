@@ -1,1 +1,1 @@
-"""DNS names that follow the leader."""
+"""DNS providers for records that point to the leader."""

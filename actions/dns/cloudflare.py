@@ -1,6 +1,7 @@
-"""Names in a zone at Cloudflare, by its HTTP API. One batch is one transaction of its database, but compares nothing.
+"""Update DNS records at Cloudflare through its HTTP API. A batch is one database transaction, but has no compare-and-set.
 
-As with PowerDNS the record that holds the epoch is read right before a change. A proxied name has no TTL of its own: the API calls it 1.
+As with PowerDNS, the record that holds the epoch is read immediately before a change. A proxied record has no TTL of its own; the API
+reports 1.
 """
 
 from __future__ import annotations
@@ -21,37 +22,37 @@ AUTOMATIC_TTL = 1
 
 
 class CloudflareOptions(ZonedOptions):
-    """Cloudflare's DNS."""
+    """Options for Cloudflare DNS."""
 
     provider: Literal["cloudflare"]
     zone_id: Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")]
-    """The zone's id, as its overview page shows it."""
+    """The zone ID, as shown on the zone's overview page."""
     ttl: Annotated[int, Field(ge=60, le=86400)] = 60
-    """Seconds that resolvers may keep an answer; Cloudflare takes no less than 60."""
+    """The TTL of the records in seconds. Cloudflare's minimum is 60."""
     proxied: bool = False
-    """Clients (HTTP only) reach Cloudflare, which asks the leader: a change counts in seconds, whatever resolvers keep."""
+    """Route clients (HTTP only) through Cloudflare's proxy. A change then takes effect within seconds, regardless of DNS caches."""
     token_file: AbsolutePath | None = None
-    """File that holds an API token with the right DNS Write; the variable CLOUDFLARE_API_TOKEN if not given."""
+    """A file that contains an API token with the DNS Write permission. Defaults to the variable CLOUDFLARE_API_TOKEN."""
     url: BaseUrl = "https://api.cloudflare.com/client/v4"
-    """Address of the API."""
+    """The URL of the API."""
 
 
 class Cloudflare(DnsSignpost[CloudflareOptions]):
-    """One zone of one account."""
+    """Updates the records of one Cloudflare zone."""
 
     kind: ClassVar[str] = "cloudflare"
     options_model: ClassVar[type[BaseModel]] = CloudflareOptions
-    leads_by: ClassVar[str] = "a DNS name at Cloudflare"
+    leads_by: ClassVar[str] = "a DNS record at Cloudflare"
     example: ClassVar[str] = """\
 - dns:
     provider: cloudflare        # Cloudflare
-    name: db                    # as for rfc2136, like what follows here without a word
+    name: db                    # this key, and those below without a comment, work as for rfc2136
     zone: example.test
     ttl: 60                     # at least 60
     addresses: {}
     zone_id: 0123456789abcdef0123456789abcdef
-    proxied: false              # true (HTTP only): clients reach Cloudflare, which asks the leader
-    token_file: /etc/quorate/cloudflare.token   # without it: the variable CLOUDFLARE_API_TOKEN
+    proxied: false              # true (HTTP only): clients connect through Cloudflare's proxy
+    token_file: /etc/quorate/cloudflare.token   # default: the variable CLOUDFLARE_API_TOKEN
     url: https://api.cloudflare.com/client/v4
 """
 
@@ -63,7 +64,7 @@ class Cloudflare(DnsSignpost[CloudflareOptions]):
     def _headers(self) -> Mapping[str, str]:
         token = secret_of(self._options.token_file, "CLOUDFLARE_API_TOKEN", "token_file")
         if token is None:
-            raise ActionError("Cloudflare wants an API token: token_file, or the variable CLOUDFLARE_API_TOKEN")
+            raise ActionError("Cloudflare requires an API token; set token_file or the variable CLOUDFLARE_API_TOKEN")
         return {"Authorization": f"Bearer {token}"}
 
     async def read(self, places: tuple[Place, ...]) -> Found:
@@ -71,7 +72,7 @@ class Cloudflare(DnsSignpost[CloudflareOptions]):
         for name in dict.fromkeys(place.name for place in places):
             said = await self._api.want("GET", self._records, query={"name": name, "per_page": "100"})
             if not isinstance(said, dict) or not isinstance(said.get("result"), list):
-                raise ActionError("Cloudflare answered with something that makes no sense")
+                raise ActionError("Cloudflare sent an invalid response")
             for record in said["result"]:
                 if record["type"] in set(RecordType):
                     place = Place(record["name"].lower(), RecordType(record["type"]))

@@ -1,7 +1,8 @@
-"""Names that Consul answers for: a service (NAME.service.consul), and a prepared query over it that has a TTL (NAME.query.consul).
+"""DNS names served by Consul: a service (NAME.service.consul), and a prepared query for it that has a TTL (NAME.query.consul).
 
-The service stands on a node of its own, `quorate`, which no agent of Consul's looks after; so it has one place whoever leads, and moves in
-one transaction. That compares the index of what was read: an old leader's change fails as a whole. The epoch is in the service's meta data.
+The service is registered on its own node, `quorate`, which no Consul agent manages. It therefore has one location whichever node leads, and
+is updated in one transaction. The transaction compares the index that was read, so an old leader's change fails completely. The epoch is
+stored in the service's metadata.
 """
 
 from __future__ import annotations
@@ -31,13 +32,13 @@ CONFLICT = 409
 
 
 class ConsulOptions(DnsOptions):
-    """A service and a prepared query in Consul's catalogue: NAME.query.consul and NAME.service.consul."""
+    """Options for a service and a prepared query in Consul's catalogue: NAME.query.consul and NAME.service.consul."""
 
     provider: Literal["consul"]
     url: BaseUrl = "http://127.0.0.1:8500"
-    """Address of a Consul agent or server."""
+    """The URL of a Consul agent or server."""
     token_file: AbsolutePath | None = None
-    """File that holds an ACL token; the variable CONSUL_HTTP_TOKEN if not given."""
+    """A file that contains an ACL token. Defaults to the variable CONSUL_HTTP_TOKEN."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,19 +54,19 @@ class Instance:
 
 
 class ConsulName(Signpost[ConsulOptions]):
-    """One or several names."""
+    """Updates one or more names in Consul's DNS."""
 
     kind: ClassVar[str] = "consul"
     options_model: ClassVar[type[BaseModel]] = ConsulOptions
-    leads_by: ClassVar[str] = "a DNS name that Consul answers for: NAME.query.consul and NAME.service.consul"
+    leads_by: ClassVar[str] = "a name in Consul's DNS: NAME.query.consul and NAME.service.consul"
     example: ClassVar[str] = """\
 - dns:
     provider: consul            # NAME.query.consul and NAME.service.consul
-    name: db                    # as for rfc2136, like what follows here without a word
-    ttl: 5                      # of NAME.query.consul
+    name: db                    # this key, and those below without a comment, work as for rfc2136
+    ttl: 5                      # the TTL of NAME.query.consul
     addresses: {}
     url: http://127.0.0.1:8500
-    token_file: /etc/quorate/consul-dns.token   # node quorate, service NAME and query NAME: write; or CONSUL_HTTP_TOKEN
+    token_file: /etc/quorate/consul-dns.token   # or CONSUL_HTTP_TOKEN; needs write on node quorate, service and query NAME
 """
 
     def __init__(self, options: ConsulOptions) -> None:
@@ -88,9 +89,9 @@ class ConsulName(Signpost[ConsulOptions]):
             found = await self._instances(name)
             epochs += [each.epoch for each in found if each.epoch is not None]
             if _places(found) != _places(self._wanted(name, leader)):
-                wrong = wrong or f"{name} is {', '.join(each.address for each in found) or 'not there'}, not {leader.node}"
+                wrong = wrong or f"{name} points to {', '.join(each.address for each in found) or 'nothing'} instead of {leader.node}"
             elif not self._is_right(queries.get(name), name):
-                wrong = wrong or f"the prepared query {name} is {'another one' if name in queries else 'not there'}"
+                wrong = wrong or f"the prepared query {name} {'has a different definition' if name in queries else 'does not exist'}"
         return Direction(not wrong, max(epochs, default=None), wrong or f"{self.name} points to {leader.node}")
 
     async def turn(self, leader: Leader, guard: Guard) -> None:
@@ -103,9 +104,9 @@ class ConsulName(Signpost[ConsulOptions]):
             said = await self._api.ask("PUT", "/v1/txn", [node, *operations])
             if said.status == CONFLICT:
                 _refuse_older(self.name, leader, {name: await self._instances(name) for name in found})
-                raise ActionError(f"{self.name} was changed by somebody else at the same moment, or the token may not change it")
+                raise ActionError(f"cannot update {self.name}: another client changed it concurrently, or the token lacks write permission")
             if not isinstance(said.body, dict) or said.body.get("Errors"):
-                raise ActionError(f"Consul did not take the change: it answered {said.status}")
+                raise ActionError(f"Consul rejected the update with HTTP {said.status}")
         await self._mend_queries(guard)
 
     async def close(self) -> None:
@@ -116,7 +117,7 @@ class ConsulName(Signpost[ConsulOptions]):
     async def _instances(self, name: str) -> tuple[Instance, ...]:
         said = await self._api.want("GET", f"/v1/catalog/service/{name}", query={"consistent": ""})
         if not isinstance(said, list):
-            raise ActionError("Consul answered with something that makes no sense")
+            raise ActionError("Consul sent an invalid response")
         return tuple(_instance(each) for each in said if each["Node"] == NODE)
 
     def _wanted(self, name: str, leader: Leader) -> tuple[Instance, ...]:
@@ -188,4 +189,6 @@ def _operation(verb: str, name: str, instance: Instance, index: int) -> dict[str
 def _refuse_older(signpost: str, leader: Leader, found: Mapping[str, tuple[Instance, ...]]) -> None:
     newest = max((each for instances in found.values() for each in instances), key=lambda each: each.epoch or 0, default=None)
     if newest is not None and newest.epoch is not None and newest.epoch > leader.epoch:
-        raise Overtaken(f"epoch {newest.epoch} ({newest.node}) has turned {signpost} already; this is epoch {leader.epoch}")
+        raise Overtaken(
+            f"{signpost} was already updated by {newest.node} in epoch {newest.epoch}, which is newer than epoch {leader.epoch}"
+        )

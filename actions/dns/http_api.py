@@ -1,6 +1,6 @@
-"""HTTP APIs of those who keep zones, asked with care: no redirects, no proxy of the environment, bounded answers, no secret in a sentence.
+"""The client for DNS providers' HTTP APIs: no redirects, no proxy from the environment, bounded responses, no secrets in messages.
 
-A rate limit (429) is passed on as the wait that it asks for. The caller keeps the deadline.
+A rate limit (429) is passed on with the requested delay. The caller enforces the deadline.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ TOO_MANY = 429
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """One answer: its status and its JSON (None: it is none)."""
+    """An API response: its status code and its JSON body, or None if it is not JSON."""
 
     status: int
     body: Any
 
 
 class HttpApi:
-    """One API below `url`. `headers` gives those of this moment, secrets among them; `name` is what sentences call it."""
+    """The API at `url`. `headers` returns the current headers, including secrets; `name` identifies the API in messages."""
 
     def __init__(self, name: str, url: str, headers: Callable[[], Mapping[str, str]]) -> None:
         self.name = name
@@ -56,16 +56,16 @@ class HttpApi:
         status, retry_after = answer.status, answer.headers.get("Retry-After", "")
         if status == TOO_MANY:
             wait_s = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else WAIT_S
-            raise AskedToWait(f"{self.name} was asked too often and wants {wait_s:g} s of peace", wait_s)
+            raise AskedToWait(f"{self.name} is rate limiting requests and asks for a delay of {wait_s:g} s", wait_s)
         if status in DENIED:
-            raise ActionError(f"{self.name} denies access ({status}): the key is wrong, or has no right to this")
+            raise ActionError(f"{self.name} denied access (HTTP {status}): the key is invalid or lacks the permission")
         return Said(status, _parsed(answer.text))
 
     async def want(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> Any:
         """The JSON of a good answer. Raises ActionError for any other."""
         said = await self.ask(method, path, body, query)
         if said.status not in GOOD:
-            raise ActionError(f"{self.name} answered {said.status}{first_words(said.body)}")
+            raise ActionError(f"{self.name} returned HTTP {said.status}{first_words(said.body)}")
         return said.body
 
     async def close(self) -> None:

@@ -1,6 +1,6 @@
-"""What all providers take of a DNS name that follows the leader (`dns: {provider: ...}`). What each takes besides stands beside its class.
+"""The options common to all DNS providers (`dns: {provider: ...}`). Provider-specific options are defined beside each provider.
 
-Secrets are never among them: each provider names a file, or takes what its own field reads from the environment.
+Options never contain secrets: each provider names a file, or reads its usual environment variable.
 """
 
 from __future__ import annotations
@@ -62,18 +62,18 @@ Server = Annotated[str, AfterValidator(_server)]
 
 
 class DnsOptions(BaseModel):
-    """What every provider takes."""
+    """The options common to all DNS providers."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     provider: str
-    """Who keeps the name."""
+    """The DNS provider."""
     name: HostName | Annotated[tuple[HostName, ...], Field(min_length=1, max_length=16)]
-    """The name below the zone, such as db; a list for several; @ for the zone's own."""
+    """The record name relative to the zone, such as db, or a list of names. Use @ for the zone apex."""
     ttl: Annotated[int, BeforeValidator(_seconds), Field(ge=1, le=86400)] = 5
-    """Seconds that resolvers may keep an answer: clients find a new leader that much later at most."""
+    """The TTL of the records in seconds. Clients may take this much longer to find a new leader."""
     addresses: Mapping[str, Annotated[tuple[Address, ...], Field(min_length=1, max_length=8)]] = {}
-    """By node: where clients reach it, IPv4 and IPv6. Its `address` of `nodes` if not given."""
+    """The IPv4 and IPv6 addresses at which clients reach each node. Defaults to the node's `address` in `nodes`."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -82,10 +82,10 @@ class DnsOptions(BaseModel):
 
 
 class ZonedOptions(DnsOptions):
-    """What the providers of zones take."""
+    """The options of providers that manage zones."""
 
     zone: Domain
-    """The zone that holds the name."""
+    """The zone that contains the record."""
 
     @model_validator(mode="after")
     def _names_below_the_zone(self) -> Self:
@@ -93,7 +93,7 @@ class ZonedOptions(DnsOptions):
         for name in self.names:
             if f".{name}".endswith(f".{self.zone}"):
                 below = name.removesuffix(self.zone).removesuffix(".") or APEX
-                raise ValueError(f"expected name: {below}, which is the part below the zone, not {name}")
+                raise ValueError(f"expected name: {below}, relative to the zone, instead of {name}")
         return self
 
     @property

@@ -1,7 +1,7 @@
-"""Names in a zone of a PowerDNS Authoritative Server, by its HTTP API. One request changes all or nothing, but compares nothing.
+"""Update records on a PowerDNS Authoritative Server through its HTTP API. A request is atomic, but has no compare-and-set.
 
-Two leaders that write in the same moment are told apart by the record that holds the epoch, which is read right before; what the older one
-may still write in between the newer one finds at its next look, and turns back.
+Concurrent leaders are told apart by the record that holds the epoch, which is read immediately before a change. If the older leader still
+writes in between, the newer one detects that at its next poll and corrects it.
 """
 
 from __future__ import annotations
@@ -26,33 +26,33 @@ BY_HAND = frozenset({None, "", "OFF"})
 
 
 class PowerDnsOptions(ZonedOptions):
-    """The HTTP API of a PowerDNS Authoritative Server."""
+    """Options for the HTTP API of a PowerDNS Authoritative Server."""
 
     provider: Literal["powerdns"]
     url: BaseUrl
-    """Address of its webserver, such as http://192.0.2.53:8081."""
+    """The URL of its web server, such as http://192.0.2.53:8081."""
     server_id: Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]+$")] = "localhost"
-    """As the API names the server."""
+    """The server ID in the API."""
     api_key_file: AbsolutePath | None = None
-    """File that holds the API key; the variable PDNS_API_KEY if not given."""
+    """A file that contains the API key. Defaults to the variable PDNS_API_KEY."""
 
 
 class PowerDns(DnsSignpost[PowerDnsOptions]):
-    """One zone of one server."""
+    """Updates the records of one PowerDNS zone."""
 
     kind: ClassVar[str] = "powerdns"
     options_model: ClassVar[type[BaseModel]] = PowerDnsOptions
-    leads_by: ClassVar[str] = "a DNS name in PowerDNS, by its HTTP API"
+    leads_by: ClassVar[str] = "a DNS record in PowerDNS, through its HTTP API"
     example: ClassVar[str] = """\
 - dns:
     provider: powerdns          # the HTTP API of PowerDNS
-    name: db                    # as for rfc2136, like what follows here without a word
+    name: db                    # this key, and those below without a comment, work as for rfc2136
     zone: example.test
     ttl: 5
     addresses: {}
     url: http://192.0.2.53:8081
     server_id: localhost
-    api_key_file: /etc/quorate/powerdns.key   # without it: the variable PDNS_API_KEY
+    api_key_file: /etc/quorate/powerdns.key   # default: the variable PDNS_API_KEY
 """
 
     def __init__(self, options: PowerDnsOptions) -> None:
@@ -70,7 +70,7 @@ class PowerDns(DnsSignpost[PowerDnsOptions]):
             if said.status == NOT_FOUND:
                 raise ActionError(f"PowerDNS has no zone {self._options.zone}")
             if not isinstance(said.body, dict) or "rrsets" not in said.body:
-                raise ActionError(f"PowerDNS answered {said.status}, and not with a zone")
+                raise ActionError(f"PowerDNS returned HTTP {said.status} without the zone's records")
             for rrset in said.body["rrsets"]:
                 values = [record["content"] for record in rrset["records"] if not record["disabled"]]
                 if rrset["type"] in set(RecordType) and values:

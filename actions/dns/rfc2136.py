@@ -1,7 +1,7 @@
-"""Names in a zone of one's own, by dynamic updates (RFC 2136) signed with TSIG: the one protocol with a true compare-and-set.
+"""Update records with dynamic updates (RFC 2136) signed with TSIG, the only protocol here with a true compare-and-set.
 
-One message holds what was read (prerequisites) and what is to stand instead: the primary does all of it or nothing. It counts as done when
-every authoritative server says so.
+One message contains the records that were read (as prerequisites) and their replacements, and the primary server applies it atomically. The
+update is complete when every authoritative server returns the new records.
 """
 
 from __future__ import annotations
@@ -16,34 +16,33 @@ from agent.toolkit.option_types import AbsolutePath
 
 
 class Rfc2136Options(ZonedOptions):
-    """Dynamic updates (RFC 2136) of a server of your own: BIND, Knot, PowerDNS, Windows."""
+    """Options for dynamic updates (RFC 2136) on your own server: BIND, Knot, PowerDNS or Windows."""
 
     provider: Literal["rfc2136"]
     server: Server
-    """The zone's primary server, which takes the updates."""
+    """The zone's primary server, which receives the updates."""
     tsig_file: AbsolutePath | None = None
-    """The key that signs them, as `tsig-keygen` writes it and `nsupdate -k` reads it. Unsigned if not given."""
+    """The TSIG key, in the format that `tsig-keygen` writes and `nsupdate -k` reads. Without it, updates are unsigned."""
     secondaries: tuple[Server, ...] | None = None
-    """Its other servers, which must have heard of a change before it counts as done. The zone's NS records, at the primary's port, if not
-    given."""
+    """The secondary servers that must serve a change before it is complete. Defaults to the zone's NS records, at the primary's port."""
 
 
 class Rfc2136(DnsSignpost[Rfc2136Options]):
-    """The servers of one zone."""
+    """Updates the records of one zone and verifies them on all its servers."""
 
     kind: ClassVar[str] = "rfc2136"
     options_model: ClassVar[type[BaseModel]] = Rfc2136Options
-    leads_by: ClassVar[str] = "a DNS name on a server of your own: BIND, Knot, PowerDNS, Windows (`pip install 'quorate[dns]'`)"
+    leads_by: ClassVar[str] = "a DNS record on your own server: BIND, Knot, PowerDNS or Windows (`pip install 'quorate[dns]'`)"
     example: ClassVar[str] = """\
-- dns:                          # a name that points to the leader; it holds up nobody, and is looked at and mended every 10 s
-    provider: rfc2136           # dynamic updates of your own server: BIND, Knot, PowerDNS (pip install 'quorate[dns]')
-    name: db                    # below the zone; or several: [db, db-rw]; @ is the zone's own
+- dns:                          # a DNS record for the leader; checked and corrected every 10 s, and never delays a failover
+    provider: rfc2136           # dynamic updates on your own server: BIND, Knot, PowerDNS (pip install 'quorate[dns]')
+    name: db                    # relative to the zone, or a list such as [db, db-rw]; @ is the zone apex
     zone: example.test
-    ttl: 5                      # seconds that resolvers may keep an answer
-    addresses: {pg1: [192.0.2.11, "2001:db8::11"]}   # IPv4 and IPv6 by node; without it: its address of `nodes`
+    ttl: 5                      # the TTL of the records, in seconds
+    addresses: {pg1: [192.0.2.11, "2001:db8::11"]}   # IPv4 and IPv6 addresses by node; default: the address in `nodes`
     server: 192.0.2.53          # the zone's primary, with :PORT if it is not 53
-    tsig_file: /etc/quorate/tsig.key   # what tsig-keygen writes; it may change the name and _quorate.NAME (TXT)
-    secondaries: [192.0.2.54]   # its other servers, which must have heard of it; without it: those of its NS records
+    tsig_file: /etc/quorate/tsig.key   # from tsig-keygen; the key must be allowed to update NAME and _quorate.NAME (TXT)
+    secondaries: [192.0.2.54]   # must serve a change before it is complete; default: the zone's NS records
 """
 
     def __init__(self, options: Rfc2136Options) -> None:

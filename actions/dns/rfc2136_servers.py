@@ -1,4 +1,4 @@
-"""Asks the servers of a zone and sends them dynamic updates. Only this needs dnspython."""
+"""Query the servers of a zone and send them dynamic updates. Only this module needs dnspython."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ LONG_NAMES = {"hmac-md5": "hmac-md5.sig-alg.reg.int"}
 """What servers call an algorithm whose key file has a shorter name."""
 CHANGED_MEANWHILE = frozenset({dns.rcode.NXRRSET, dns.rcode.YXRRSET, dns.rcode.NXDOMAIN, dns.rcode.YXDOMAIN})
 REFUSALS = {
-    dns.rcode.REFUSED: "refuses the update: its key may not change these names (BIND: update-policy)",
-    dns.rcode.NOTAUTH: "does not keep this zone, or does not take the key",
-    dns.rcode.NOTIMP: "takes no dynamic updates",
+    dns.rcode.REFUSED: "refused the update: the key may not change these names (BIND: update-policy)",
+    dns.rcode.NOTAUTH: "is not authoritative for this zone, or rejected the key",
+    dns.rcode.NOTIMP: "does not support dynamic updates",
 }
 
 
 class ZoneServers:
-    """The servers of one zone."""
+    """The client for the servers of one zone."""
 
     def __init__(self, options: Rfc2136Options) -> None:
         self._options = options
@@ -94,7 +94,7 @@ class ZoneServers:
         name, kind = dns.name.from_text(place.name), dns.rdatatype.from_text(place.type)
         answer = await self._ask(server, name, kind)
         if answer.rcode() not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN) or not answer.flags & dns.flags.AA:
-            raise ActionError(f"{server[0]} does not answer for {self._options.zone}: {dns.rcode.to_text(answer.rcode())}")
+            raise ActionError(f"{server[0]} gave no authoritative answer for {self._options.zone} ({dns.rcode.to_text(answer.rcode())})")
         records = answer.get_rrset(answer.answer, name, dns.rdataclass.IN, kind)
         if records is None:
             return None
@@ -114,7 +114,7 @@ class ZoneServers:
         if answer.rcode() in CHANGED_MEANWHILE:
             raise Contested
         if answer.rcode() != dns.rcode.NOERROR:
-            why = REFUSALS.get(answer.rcode(), f"did not take the update: {dns.rcode.to_text(answer.rcode())}")
+            why = REFUSALS.get(answer.rcode(), f"rejected the update: {dns.rcode.to_text(answer.rcode())}")
             raise ActionError(f"{self._options.server} {why}")
 
     def _put(self, update: dns.update.UpdateMessage, change: Change) -> None:
@@ -136,11 +136,11 @@ class ZoneServers:
             with path.open(encoding="ascii") as file:
                 text = file.read(KEY_LIMIT_BYTES)
         except (OSError, UnicodeDecodeError) as error:
-            raise ActionError(f"tsig_file: {path} cannot be read: {getattr(error, 'strerror', None) or 'it is no text'}") from None
+            raise ActionError(f"cannot read tsig_file {path}: {getattr(error, 'strerror', None) or 'not a text file'}") from None
         matched = KEY_FILE.search(text)
         said = dict(re.findall(r'(algorithm|secret)\s+"?([^\s";]+)"?\s*;', matched[2])) if matched else {}
         if matched is None or "secret" not in said:
-            raise ActionError(f'tsig_file: {path} holds no key; expected key "NAME" {{ algorithm hmac-sha256; secret "..."; }};')
+            raise ActionError(f'tsig_file {path} contains no key; expected key "NAME" {{ algorithm hmac-sha256; secret "..."; }};')
         algorithm = said.get("algorithm", "hmac-sha256").lower()
         try:
             keys: dict[dns.name.Name, dns.tsig.Key] = dns.tsigkeyring.from_text(
@@ -149,9 +149,11 @@ class ZoneServers:
             for key in keys.values():
                 dns.tsig.get_context(key)  # type: ignore[no-untyped-call]  # it refuses what it does not know
         except NotImplementedError:
-            raise ActionError(f"tsig_file: {path} has the algorithm {algorithm}; expected hmac-sha256 or another whole one") from None
+            raise ActionError(
+                f"tsig_file {path} uses the unsupported algorithm {algorithm}; use hmac-sha256 or another untruncated HMAC"
+            ) from None
         except (ValueError, dns.exception.DNSException):
-            raise ActionError(f"tsig_file: the secret in {path} is no base64") from None
+            raise ActionError(f"the secret in tsig_file {path} is not valid base64") from None
         return keys
 
 
@@ -172,14 +174,14 @@ async def _exchange(server: tuple[str, int], message: dns.message.Message, timeo
     try:
         return await dns.asyncquery.tcp(message, await _address_of_host(host), timeout=timeout_s, port=port)
     except dns.exception.Timeout:
-        raise ActionError(f"{host} gave no answer within {timeout_s:g} s") from None
+        raise ActionError(f"{host} did not respond within {timeout_s:g} s") from None
     except dns.tsig.PeerBadTime:
-        raise ActionError(f"{host} does not take the signature: its clock and this node's differ by more than 5 minutes") from None
+        raise ActionError(f"{host} rejected the signature: its clock differs from this node's by more than 5 minutes") from None
     except (dns.tsig.PeerError, dns.tsig.BadSignature, dns.message.UnknownTSIGKey):
-        raise ActionError(f"{host} does not take the key of tsig_file") from None
+        raise ActionError(f"{host} rejected the key in tsig_file") from None
     except EOFError:
-        raise ActionError(f"{host} closed the connection instead of an answer") from None
+        raise ActionError(f"{host} closed the connection without a response") from None
     except OSError as error:
-        raise ActionError(f"{host} cannot be asked: {reason_of(error)}") from None
+        raise ActionError(f"cannot query {host}: {reason_of(error)}") from None
     except dns.exception.DNSException as error:
-        raise ActionError(f"{host} answered with something that makes no sense: {type(error).__name__}") from None
+        raise ActionError(f"{host} sent an invalid DNS response ({type(error).__name__})") from None

@@ -1,6 +1,6 @@
-"""Names in a hosted zone of Amazon Route 53. A batch deletes exactly what was read and creates what is wanted: all of it, or nothing.
+"""Update records in an Amazon Route 53 hosted zone. An atomic batch deletes exactly the records that were read and creates the new ones.
 
-That makes it a compare-and-set: where something else stands meanwhile, the deletion has nothing to delete and the batch fails.
+This is a compare-and-set: if the records have changed in the meantime, the deletion finds nothing and the batch fails.
 """
 
 from __future__ import annotations
@@ -15,45 +15,45 @@ from actions.proxies.options import BaseUrl
 
 
 class Route53Options(ZonedOptions):
-    """Amazon Route 53. Who the agent is, boto3 finds out: the instance's role, the environment, a profile."""
+    """Options for Amazon Route 53. boto3 finds the credentials: the instance role, the environment or a profile."""
 
     provider: Literal["route53"]
     zone_id: Annotated[str, Field(pattern=r"^[A-Z0-9]{1,32}$")]
-    """The hosted zone's id."""
+    """The ID of the hosted zone."""
     set_identifier: Annotated[str, Field(min_length=1, max_length=128)] | None = None
-    """The record is the PRIMARY one of failover records, with this identifier; the SECONDARY one is yours. A plain record if not given."""
+    """Manage the PRIMARY record of a failover pair, with this set identifier; you manage the SECONDARY. Defaults to a simple record."""
     health_check: Annotated[str, Field(min_length=1, max_length=64)] | None = None
-    """Id of the health check of that PRIMARY record."""
+    """The ID of the health check for that PRIMARY record."""
     profile: str | None = None
-    """Profile of the shared AWS configuration."""
+    """The profile in the shared AWS configuration."""
     endpoint_url: BaseUrl | None = None
-    """Another address of the API: a proxy, or an emulator."""
+    """An alternative URL for the API, such as a proxy or an emulator."""
 
     @model_validator(mode="after")
     def _failover(self) -> Self:
         if self.health_check is not None and self.set_identifier is None:
-            raise ValueError("health_check needs set_identifier: a plain record has none")
+            raise ValueError("health_check requires set_identifier, because a simple record has no health check")
         return self
 
 
 class Route53(DnsSignpost[Route53Options]):
-    """One hosted zone."""
+    """Updates the records of one hosted zone."""
 
     kind: ClassVar[str] = "route53"
     options_model: ClassVar[type[BaseModel]] = Route53Options
-    leads_by: ClassVar[str] = "a DNS name at Amazon Route 53 (`pip install 'quorate[route53]'`)"
+    leads_by: ClassVar[str] = "a DNS record at Amazon Route 53 (`pip install 'quorate[route53]'`)"
     example: ClassVar[str] = """\
 - dns:
     provider: route53           # Amazon Route 53 (pip install 'quorate[route53]')
-    name: db                    # as for rfc2136, like what follows here without a word
+    name: db                    # this key, and those below without a comment, work as for rfc2136
     zone: example.test
     ttl: 5
     addresses: {}
     zone_id: Z0123456789ABC
-    set_identifier: quorate     # the PRIMARY one of failover records; without it: a plain record
-    health_check: 01234567-89ab-cdef-0123-456789abcdef   # of that PRIMARY record
-    profile: quorate            # of the shared AWS configuration; without it boto3 finds out who the agent is
-    endpoint_url: https://route53.amazonaws.com   # another address of the API
+    set_identifier: quorate     # manage the PRIMARY record of a failover pair; default: a simple record
+    health_check: 01234567-89ab-cdef-0123-456789abcdef   # the health check of that PRIMARY record
+    profile: quorate            # a profile in the shared AWS configuration; default: boto3's credential chain
+    endpoint_url: https://route53.amazonaws.com   # an alternative URL for the API
 """
 
     def __init__(self, options: Route53Options) -> None:

@@ -1,4 +1,4 @@
-"""Amazon's own client of Route 53. It blocks, so it runs in threads of its own, with deadlines of its own. Only this needs boto3."""
+"""The boto3 client for Route 53. It blocks, so it runs in dedicated threads with its own timeouts. Only this module needs boto3."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CHANGED_MEANWHILE = "InvalidChangeBatch"
 
 
 class Route53Client:
-    """The API as one profile sees it."""
+    """The Route 53 API, with the credentials of one profile."""
 
     def __init__(self, options: Route53Options) -> None:
         self._options = options
@@ -46,10 +46,10 @@ class Route53Client:
             if code == CHANGED_MEANWHILE:
                 raise Contested(str(error.response["Error"].get("Message", ""))[:LAST_WORDS]) from None
             if code in THROTTLED:
-                raise AskedToWait("Route 53 was asked too often", WAIT_S) from None
-            raise ActionError(f"Route 53 refuses: {code}") from None
+                raise AskedToWait("Route 53 is rate limiting requests", WAIT_S) from None
+            raise ActionError(f"Route 53 rejected the request: {code}") from None
         except BotoCoreError as error:
-            raise ActionError(f"Route 53 cannot be asked: {type(error).__name__}") from None
+            raise ActionError(f"the request to Route 53 failed ({type(error).__name__})") from None
 
     async def close(self) -> None:
         """Free its connections."""

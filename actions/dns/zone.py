@@ -1,8 +1,8 @@
-"""A DNS name that follows the leader, whoever keeps the zone: what has to stand there, what differs, who may change it. No client.
+"""Provider-independent logic for a DNS name that points to the leader: the desired records, the difference, and who may update them.
 
-Beside the addresses stands a TXT record with the epoch and the node that turned the name last: `_quorate.db.example.test TXT "7 pg1"`. Each
-change carries it, and says what it found before: where the provider can compare and set, an old leader's change fails as a whole. Where it
-cannot, the record is read right before. What was changed by half is seen as a difference, and the next turn mends it.
+Next to the address records, a TXT record stores the epoch and node of the last update: `_quorate.db.example.test TXT "7 pg1"`. Every change
+includes it and states the values that were read, so if the provider supports compare-and-set, an old leader's change fails completely.
+Otherwise the record is read immediately before. A partial change shows as a difference, and the next update completes it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ MARK = "_quorate"
 
 
 class RecordType(StrEnum):
-    """The types of records that are touched."""
+    """The record types that quorate manages."""
 
     A = "A"
     AAAA = "AAAA"
@@ -38,7 +38,7 @@ class RecordType(StrEnum):
 
 
 class Place(NamedTuple):
-    """A record set: the whole name, without a dot at its end, and the type."""
+    """The key of a record set: the fully qualified name without the final dot, and the type."""
 
     name: str
     type: RecordType
@@ -49,7 +49,7 @@ class Place(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Records:
-    """All records of one place. TXT values stand without their quotes."""
+    """The records of one record set. TXT values have no quotes."""
 
     values: frozenset[str]
     ttl: int
@@ -67,7 +67,7 @@ Found = Mapping[Place, Records]
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What is to stand at a place instead of what was read there. None: nothing."""
+    """The replacement of a record set: the records that were read and the desired ones. None means no records."""
 
     place: Place
     before: Records | None
@@ -76,7 +76,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What one server says. `problem`: why it says nothing; empty: it does."""
+    """One server's records. `problem` is the reason why it did not respond, or empty."""
 
     server: str
     found: Found
@@ -84,11 +84,11 @@ class Answer:
 
 
 class Contested(Exception):
-    """Something else stands there than was read: nothing was changed. Its text: what the provider says of it, if anything."""
+    """The records changed after they were read, so nothing was updated. The text is the provider's message, if any."""
 
 
 class DnsSignpost(Signpost[ZonedOptionsT]):
-    """One or several names of one zone: what a provider has to add. All of it raises ActionError, a sentence without a secret."""
+    """The base class of DNS providers, for one or more names in a zone. All methods raise ActionError, without secrets in the message."""
 
     def __init__(self, options: ZonedOptionsT) -> None:
         super().__init__(options)
@@ -119,19 +119,19 @@ class DnsSignpost(Signpost[ZonedOptionsT]):
             await self.write(changes)
         except Contested as error:
             self._refuse_older(leader, await self.read((self._mark,)))
-            raise ActionError(f"{self.name} does not stand as it was read: {str(error) or 'somebody else changed it just now'}") from None
+            raise ActionError(f"{self.name} changed after it was read: {str(error) or 'another client has just updated it'}") from None
 
     @abc.abstractmethod
     async def read(self, places: tuple[Place, ...]) -> Found:
-        """What stands there now, by whom changes are taken."""
+        """Read the current records from the server that accepts updates."""
 
     async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[Answer, ...]:
-        """What each server says to clients. One answer where the provider spreads changes by itself."""
+        """Read the records that each server returns to clients. There is one answer if the provider propagates changes itself."""
         return (Answer("", await self.read(places)),)
 
     @abc.abstractmethod
     async def write(self, changes: tuple[Change, ...]) -> None:
-        """Make all changes or none, if it can. `Contested` when it can tell that something else stands there than was read."""
+        """Apply the changes, atomically if possible. Raises `Contested` if it detects that the records changed after they were read."""
 
     def _wanted(self, leader: Leader) -> dict[Place, Records | None]:
         """What has to stand at each place for clients to reach this leader; None: nothing."""
@@ -148,8 +148,8 @@ class DnsSignpost(Signpost[ZonedOptionsT]):
         epoch = epoch_in(stands)
         if epoch is not None and epoch > leader.epoch:
             raise Overtaken(
-                f"{self._mark.name} says that epoch {epoch} has turned it already ({stands}); this is epoch {leader.epoch}:"
-                " if the group was formed anew, delete that record"
+                f"{self._mark.name} ({stands}) shows an update in epoch {epoch}, which is newer than epoch {leader.epoch}. If "
+                "the group was bootstrapped again, delete that record"
             )
 
 
@@ -159,7 +159,7 @@ def addresses_of(options: DnsOptions, leader: Leader) -> dict[RecordType, frozen
     try:
         parsed = [ip_address(each) for each in given]
     except ValueError:
-        raise ActionError(f"the address of {leader.node} is a name; say its IP address in `addresses`") from None
+        raise ActionError(f"the address of {leader.node} is a host name; list its IP address in `addresses`") from None
     by_version = ((RecordType.A, 4), (RecordType.AAAA, 6))
     return {kind: frozenset(str(each) for each in parsed if each.version == version) for kind, version in by_version}
 
@@ -178,8 +178,8 @@ def _difference(answer: Answer, wanted: Mapping[Place, Records | None]) -> str:
     for place, records in wanted.items():
         found = answer.found.get(place)
         if found != records:
-            ttl = f" for {found.ttl} s" if found is not None and records is not None and found.values == records.values else ""
-            return f"{place} is {found or 'not there'}{ttl}{where}, not {records or 'gone'}"
+            ttl = f" with TTL {found.ttl} s" if found is not None and records is not None and found.values == records.values else ""
+            return f"{place} is {found or 'missing'}{ttl}{where}, expected {records or 'no record'}"
     return ""
 
 
@@ -192,7 +192,7 @@ def secret_of(path: Path | None, variable: str, what: str) -> str | None:
     except ConfigurationError as error:
         raise ActionError(f"{what}: {error}") from None
     if not secret or not secret.isprintable():
-        raise ActionError(f"{what}: {path} holds none")
+        raise ActionError(f"{what}: {path} contains no valid secret")
     return secret
 
 

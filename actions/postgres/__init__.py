@@ -1,17 +1,17 @@
-"""Everything that CHANGES a Postgres instance, by its processes, its files and SQL. Start reading here; each action says what it promises.
+"""The actions that CHANGE a PostgreSQL instance, through its processes, its files and SQL. Each action documents its guarantees.
 
-| action | wanted state | where |
+| action | desired state | module |
 | --- | --- | --- |
-| Start | up and read-only: sealed before it is started | lifecycle |
-| Stop | down, in order if it can be, by force if it must | lifecycle |
-| Fence | no process of it left; no SQL, no program | lifecycle |
-| Seal | a restart by anybody comes up read-only | lifecycle |
-| StopReceiving | follows nobody, and its position is final | replication |
+| Start | running read-only; sealed before it is started | lifecycle |
+| Stop | stopped, cleanly if possible and by force if necessary | lifecycle |
+| Fence | no process is left; uses no SQL and no programs | lifecycle |
+| Seal | every restart is read-only | lifecycle |
+| StopReceiving | has no upstream, and its position is final | replication |
 | Follow | streams from its upstream | replication |
-| Promote | takes writes, sealed, its sync names in force: the ONLY one that makes it writable | promotion |
-| SetSyncNames | commits wait for these, proven | promotion |
+| Promote | primary and sealed, with its synchronous standbys in effect; the ONLY action that makes it writable | promotion |
+| SetSyncNames | commits provably wait for these standbys | promotion |
 | Rewind, Copy | a diverged member streams again | rejoin |
 
-Only quorate's role settings are touched (primary_conninfo, primary_slot_name, synchronous_standby_names, standby.signal). Facts are read
-elsewhere (checks); of a server that is down, by `read_offline`.
+Only quorate's role settings are touched (primary_conninfo, primary_slot_name, synchronous_standby_names, standby.signal). The status of a
+running server is read in `checks`, and that of a stopped server by `read_offline`.
 """

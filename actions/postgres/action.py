@@ -1,4 +1,4 @@
-"""What all Postgres actions share, beside what every instance's do."""
+"""The base class of the PostgreSQL actions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from actions.postgres.session import PostgresSession, words_of
 
 
 class PostgresAction(InstanceAction[ResultT]):
-    """One change of one Postgres."""
+    """One change to one PostgreSQL instance."""
 
     instance: PostgresInstance
 
@@ -27,4 +27,4 @@ class PostgresAction(InstanceAction[ResultT]):
         try:
             return await super().apply(guard)
         except psycopg.Error as error:
-            raise ActionError(f"{self.name}: Postgres refused: {words_of(error)}") from None
+            raise ActionError(f"{self.name} failed with a Postgres error: {words_of(error)}") from None

@@ -1,7 +1,8 @@
-"""The program that fetches from the archive, when it hangs. It may not hold up a failover.
+"""Query the WAL archive, and detect a restore_command that hangs, which must not delay a failover.
 
-A restore_command that hangs (a silent file server) holds the startup process, which then takes no setting and cannot be promoted. Postgres
-ends with it when such a program dies by a signal. So it is stopped in order, which it hears meanwhile, and started without an archive.
+A hung restore_command (for example on an unresponsive file server) blocks the startup process, which then applies no settings and cannot be
+promoted. If the command is killed by a signal, Postgres exits too. The server is therefore shut down cleanly, which still works, and
+started without the archive.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from actions.postgres.session import PostgresSession
 
 
 class ArchiveHangs(ActionError):
-    """The startup process waits for a program that does not end."""
+    """The startup process is waiting for a restore_command that does not finish."""
 
 
 PROBE = "quorate-archive-probe"

@@ -57,7 +57,7 @@ async def close_gaps(instance: PostgresInstance, session: PostgresSession, timel
         await audit.run(timeline, history)
         audit.gaps.lost = await asyncio.to_thread(_remember, instance.data_dir, timeline, audit.gaps.lost)
     except OSError as error:
-        raise ActionError(f"the WAL archive cannot be checked: {error}") from error
+        raise ActionError(f"cannot check the WAL archive: {error}") from error
     await asyncio.to_thread(_wake_archiver, instance.data_dir)
     return audit.gaps
 

@@ -1,7 +1,7 @@
-"""Running Postgres' own programs: as the right user, within a deadline, each in a process group that is killed whole when it passes.
+"""Run PostgreSQL's programs as the right user, with a deadline, each in a process group that is killed on timeout.
 
-Never a shell; nothing of this environment that begins with PG reaches them; a password goes through the child's environment only, never on
-a command line, and what a program prints is kept bounded.
+No shell is used, and environment variables that begin with PG are not passed on. A password is passed only in the child's environment,
+never on a command line. The output that is kept is bounded.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ KEPT_BYTES = 64 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """How a program ended, and the end of what it printed (both streams)."""
+    """The exit code of a program and the end of its output (both streams)."""
 
     code: int
     said: str
@@ -70,9 +70,9 @@ async def run_words(
         code = await run_to_end(command, environment, timeout_s, said, umask=0o077, **_rights(instance.os_user))
     except TimeoutError:  # an OSError, too: it goes first
         last, program = said.text[-200:].strip(), Path(command[0]).name
-        raise ActionTimeout(f"{program} took longer than {timeout_s:g} s and was ended{': ' if last else ''}{last}") from None
+        raise ActionTimeout(f"{program} was killed after the timeout of {timeout_s:g} s{': ' if last else ''}{last}") from None
     except OSError as error:
-        raise ActionError(f"{command[0]} cannot be run: {error.strerror}") from error
+        raise ActionError(f"cannot run {command[0]}: {error.strerror}") from error
     return Finished(code, said.text)
 
 
@@ -104,7 +104,7 @@ def find_program(instance: PostgresInstance, program: str) -> Path:
         return instance.bin_dir / program
     found = shutil.which(program)
     if found is None:
-        raise ActionError(f"{program} is not on PATH: set postgres.bin_dir")
+        raise ActionError(f"{program} is not on PATH; set postgres.bin_dir")
     return Path(found)
 
 

@@ -1,8 +1,8 @@
-"""Postgres' files as far as quorate reads or writes them, durably: the seal, the role settings, history files and the passfile.
+"""Read and durably write the PostgreSQL files that quorate manages: standby.signal (the seal), role settings, history files, the passfile.
 
-Every write is a new file that is fsynced, renamed over the old one, and its folder fsynced: after a crash there is the old or the new,
-never a half. Nothing here follows a symbolic link at the end of a path, because the agent may be root and the folder is another user's.
-It never touches a line that is not quorate's. All functions block; callers on the event loop use a thread.
+Every write creates a new file, fsyncs it, renames it over the old one and fsyncs the directory, so a crash leaves the old or the new file,
+never a partial one. A symbolic link at the end of a path is never followed, because the agent may be root while the directory belongs to
+another user. Lines that are not quorate's are never touched. All functions block; callers on the event loop use a thread.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def read_bytes(path: Path, limit_bytes: int = 1 << 20) -> bytes:
     handle = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     try:
         if not stat.S_ISREG(os.fstat(handle).st_mode):
-            raise ActionError(f"{path} is no plain file")
+            raise ActionError(f"{path} is not a regular file")
         with open(handle, "rb", closefd=False) as file:
             return file.read(limit_bytes)
     finally:
@@ -158,7 +158,7 @@ def _setting(line: str) -> tuple[str, str]:
 
 def _quote(value: str) -> str:
     if "\n" in value or "\0" in value:
-        raise ActionError("a setting cannot hold a line break")
+        raise ActionError("a setting cannot contain a line break")
     return value.replace("\\", "\\\\").replace("'", "''")
 
 
@@ -186,7 +186,7 @@ def missing_from(data_dir: Path) -> int:
     begin = _START.search("\n".join(_lines(data_dir / "backup_label")))
     here = {name[8:]: name for name in _names(data_dir / "pg_wal") if _SEGMENT.match(name)}
     if begin is None or not here:
-        raise ActionError(f"{data_dir} does not say from where on it needs WAL, or has none")
+        raise ActionError(f"{data_dir} has no WAL, or no backup_label that gives the WAL start location")
     segment = (data_dir / "pg_wal" / next(iter(here.values()))).stat().st_size
     number = parse_lsn(begin[1]) // segment
     while segment_place(number, segment) in here:
@@ -233,7 +233,7 @@ def place_placeholders(data_dir: Path, highest: int) -> tuple[int, ...]:
     """
     own = newest_timeline(data_dir)
     if highest - own > MAX_PLACEHOLDERS:
-        raise ActionError(f"timeline {highest} is too far above the own timeline {own}")
+        raise ActionError(f"timeline {highest} is too far ahead of the local timeline {own}")
     known = set(known_histories(data_dir))
     missing = tuple(number for number in range(own + 1, highest + 1) if number not in known)
     for number in missing:

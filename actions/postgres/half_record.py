@@ -1,9 +1,9 @@
-"""Half a record, received from a leader that died, which goes on in a WAL file that the new leader's history never comes to.
+"""Handle a partial WAL record from a failed primary that continues in a segment that the new primary's history never reaches.
 
-Postgres asks the new leader for that next file again and again, and reads the record's beginning no second time. When the leader has
-written that far, the standby panics: of the new timeline it has the second file, but not the first. (Seen on 15 and 18. A bulk load often
-ends like this, because a primary flushes each full file.) So the new timeline's first file is made here, as a promotion makes it: what the
-old one has up to the switch, and nothing after. The next start reads that.
+Postgres keeps requesting that next segment from the new primary and does not reread the start of the record. Once the primary has written
+that far, the standby panics, because it has the second segment of the new timeline but not the first. (Seen on 15 and 18. A bulk load often
+ends like this, because a primary flushes each full segment.) This module creates the new timeline's first segment as a promotion would: the
+old segment up to the switch point, and nothing after it. The next start reads it.
 """
 
 from __future__ import annotations

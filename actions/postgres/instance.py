@@ -1,6 +1,6 @@
-"""What is configured of one Postgres instance and of its upstream, as plain frozen values, and how its names are spelled for Postgres.
+"""The configuration of one PostgreSQL instance and its upstream as frozen values, and the names that quorate uses in PostgreSQL.
 
-Nothing here touches a server or a file. Passwords are kept out of every repr.
+Nothing here touches a server or a file. Passwords appear in no repr.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ ADMIN, REPLICATOR = Login("postgres"), Login("replicator")
 
 @dataclass(frozen=True, slots=True)
 class Upstream:
-    """Where a standby receives from: a member's name and where its Postgres listens."""
+    """The server that a standby replicates from: a member's name and the address of its PostgreSQL."""
 
     node: str
     host: str
@@ -37,7 +37,7 @@ class Upstream:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PostgresInstance(Instance):
-    """One Postgres. `admin` must be a superuser, over the local socket."""
+    """The configuration of one PostgreSQL instance. `admin` must be a superuser and connects over the local socket."""
 
     socket_dir: Path
     port: int
@@ -150,6 +150,6 @@ def format_lsn(lsn: int) -> str:
 def passfile_content(login: Login) -> bytes:
     """A libpq passfile that knows this login at every host. ActionError when the password cannot stand in one."""
     if "\n" in (login.password or "") or "\0" in (login.password or ""):
-        raise ActionError(f"the password of {login.user} holds a line break: libpq cannot read it from a file")
+        raise ActionError(f"the password of {login.user} contains a line break, so libpq cannot read it from a password file")
     user, password = (part.replace("\\", "\\\\").replace(":", "\\:") for part in (login.user, login.password or ""))
     return f"*:*:*:{user}:{password}\n".encode()

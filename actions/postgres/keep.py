@@ -1,8 +1,8 @@
-"""A member's own configuration files and certificates, kept aside while pg_rewind or a base copy brings the source's.
+"""Preserve a member's own configuration files and certificates while pg_rewind or a base backup brings those of the source.
 
-They are kept beside the data directory, because pg_rewind removes what the source does not have. The folder is also the mark of a rewind
-that is under way: pg_rewind, ended in the middle, leaves a cluster that would start and be WRONG, and running it again does not mend that
-(it may have replaced the very WAL by which it finds what to copy). So while the folder is there nothing starts, and only a base copy helps.
+They are kept beside the data directory, because pg_rewind removes files that the source lacks. That directory also marks a rewind in
+progress. An interrupted pg_rewind leaves a cluster that would start but be CORRUPT, and running it again does not repair that (it may have
+replaced the WAL from which it determines what to copy). While the directory exists, nothing is started, and only a base backup helps.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Starting, stopping and fencing one instance. A start is ALWAYS sealed: nothing here can bring a server up that takes writes.
+"""Start, stop and fence one PostgreSQL instance. A start is ALWAYS read-only (sealed); nothing here can start a writable server.
 
-A stop goes through its stages on pidfds of the life that was running when it began: fast, immediate, then SIGKILL. A fence is SIGKILL
-alone: no SQL, no program, nothing that waits for the service.
+A stop escalates on pidfds of the server that was running when it began: fast shutdown, immediate shutdown, then SIGKILL. Fencing is SIGKILL
+alone, with no SQL, no programs and nothing that waits for the service.
 """
 
 from __future__ import annotations
@@ -72,18 +72,14 @@ UNKNOWN_GROUP = GroupHistory()
 
 
 class Start(PostgresAction[Process]):
-    """Start it read-only: sealed, following `upstream` (through `slot`, which must exist there) or nobody.
+    """Start the server read-only (sealed), following `upstream` through `slot`, which must exist there, or without an upstream.
 
-    An instance that runs already and takes no writes is left as it is.
+    A server that is already running read-only is left as it is. Without `has_archive`, only local and streamed WAL is used. Whatever the
+    configuration says, no setting is lower than it was on the primary that wrote the data, because Postgres would not start.
 
-    Without `has_archive` it takes what is here and what it receives.
-
-    Whatever the configuration says, nothing is set lower than the data's own primary had it: Postgres would not start.
-
-    A server that would accept no connections without more WAL finishes its recovery in single-user mode first (see recovery.py), or
-    streams from the group's leader from the start. If neither is possible it is waited for only `stuck_s`, and keeps recovering.
-
-    Postgres recovers towards the newest timeline that it finds. If that is not one of the group's, the archive is left out.
+    A server that would accept no connections without more WAL finishes its recovery in single-user mode first (see recovery.py), or streams
+    from the group's leader from the start. If neither is possible it is waited for only `stuck_s`, and keeps recovering. Postgres recovers
+    towards the newest timeline that it finds. If that is not one of the group's, the archive is left out.
     """
 
     def __init__(
@@ -127,25 +123,29 @@ class Start(PostgresAction[Process]):
             await self._launch()
         await until(self._answers)
         if not (await read_standing(self.session)).in_recovery:
-            raise ActionError("it runs already and takes writes: a start is always read-only")
+            raise ActionError("cannot start Postgres read-only: it is already running and accepts writes")
         postmaster = current_postmaster(data_dir)
         if postmaster is None:
-            raise ActionError("it started and ended again at once")
+            raise ActionError("Postgres exited immediately after starting")
         return postmaster
 
     def lateness(self) -> str:
         if current_postmaster(self.instance.data_dir) is None:
-            return "it did not come up"
-        return f"it goes on recovering ({start_error(self.instance) or 'no word in its log'})"
+            return "Postgres is not running"
+        return f"Postgres is still recovering ({start_error(self.instance) or 'nothing in its log'})"
 
     def _refuse_unfit(self) -> None:
         data_dir = self.instance.data_dir
         if rewind_is_unfinished(data_dir):
-            raise ActionError(f"a rewind of it was interrupted: only a new base copy mends it ({keep_folder(data_dir)} is there)")
+            raise ActionError(
+                f"cannot start Postgres: a rewind was interrupted ({keep_folder(data_dir)} exists), so it needs a new base backup"
+            )
         if not is_initialised(data_dir):
-            raise ActionError(f"there is no complete cluster in {data_dir}")
+            raise ActionError(f"{data_dir} does not contain a complete database cluster")
         if left := processes_of(data_dir):
-            raise ActionError(f"processes of an earlier life are left ({', '.join(map(str, left))}): fence first")
+            raise ActionError(
+                f"cannot start Postgres: processes of an earlier run remain ({', '.join(map(str, left))}) and must be fenced first"
+            )
 
     def _prepare(self, *, alone: bool) -> None:
         """Everything durable BEFORE the server can be started: seal, settings, password; then what a killed life left."""
@@ -205,13 +205,13 @@ class Start(PostgresAction[Process]):
     def _failed(self, done: Finished, seen: int) -> ActionError:
         last = start_error(self.instance, seen) or done.last_words
         if current_postmaster(self.instance.data_dir) is not None:
-            return ActionTimeout(f"it is not up yet and goes on recovering: {last}")
-        return ActionError(f"it does not start: {last}")
+            return ActionTimeout(f"Postgres is still recovering and does not accept connections yet: {last}")
+        return ActionError(f"Postgres failed to start: {last}")
 
     async def _answers(self) -> bool:
         if current_postmaster(self.instance.data_dir) is None:
             last = start_error(self.instance)
-            raise ActionError(f"it ended while it started: {last}")
+            raise ActionError(f"Postgres exited during startup: {last}")
         with contextlib.suppress(ActionError, psycopg.Error):
             await self.session.rows("SELECT 1")
             return True
@@ -223,11 +223,11 @@ async def why_restart(instance: PostgresInstance, group: GroupHistory) -> str:
     if not await needs_more_wal(instance):
         return ""
     if await must_recover_alone(instance, group.safe_beyond):
-        return "it has to finish crash recovery in single-user mode before it accepts connections"
+        return "Postgres must finish crash recovery in single-user mode before it accepts connections"
     source = (await asyncio.to_thread(read_role_settings, instance.data_dir))["primary_conninfo"]
     if group.leader is None or source in (instance.starting_conninfo(group.leader), instance.primary_conninfo(group.leader)):
         return ""
-    return f"it needs WAL from {group.leader.node} before it accepts connections"
+    return f"Postgres needs WAL from {group.leader.node} before it accepts connections"
 
 
 def standby_settings(instance: PostgresInstance, upstream: Upstream | None, slot: str = "") -> dict[str, str]:
@@ -247,7 +247,7 @@ def _shell_safe(path: Path) -> str:
     """pg_ctl hands its -o to a shell of its own: a path that would mean something there is refused."""
     text = str(path)
     if any(sign in text for sign in "'\"\\$`\n"):
-        raise ActionError(f"config_file {text!r} holds a sign that pg_ctl cannot pass on")
+        raise ActionError(f"config_file {text!r} contains a character that pg_ctl cannot pass on")
     return text
 
 
@@ -262,9 +262,9 @@ def _size(path: Path) -> int:
 
 
 class Stop(PostgresAction[OfflineFacts]):
-    """Shut it down: fast within stop_timeout, then immediate, then by force. Afterwards nothing of it is left, in every case.
+    """Shut the server down: fast within stop_timeout, then immediate, then with SIGKILL. No process is left afterwards.
 
-    The result says how it ended. When it is `clean`, everything was flushed to its standbys, and it holds the exact final position.
+    The result describes the shutdown. If it is `clean`, all WAL was flushed to the standbys, and it has the exact final position.
     """
 
     def __init__(self, instance: PostgresInstance, session: PostgresSession) -> None:
@@ -326,7 +326,7 @@ async def end_in_order(instance: PostgresInstance) -> None:
 
 
 class Fence(PostgresAction[None]):
-    """Kill every process of it and see that none is left."""
+    """Kill every process of the instance and verify that none is left."""
 
     def __init__(self, instance: PostgresInstance, session: PostgresSession, budget_s: float) -> None:
         super().__init__(instance, session)
@@ -340,7 +340,7 @@ class Fence(PostgresAction[None]):
 
 
 class Seal(PostgresAction[None]):
-    """Make sure that a restart by anybody comes up read-only. Needs no server."""
+    """Make the server start read-only, regardless of who restarts it. It does not have to be running."""
 
     async def _apply(self, guard: Guard) -> None:
         await guard.step("seal")
@@ -348,10 +348,10 @@ class Seal(PostgresAction[None]):
 
 
 class Unseal(PostgresAction[None]):
-    """Have a restart by anybody come up as it was: a primary that takes writes."""
+    """Make a primary restart writable, regardless of who restarts it."""
 
     async def _apply(self, guard: Guard) -> None:
         if (await read_standing(self.session)).in_recovery:
-            raise ActionError("it is a standby: without its seal it would take writes after a restart")
+            raise ActionError("cannot remove standby.signal from a standby: it would accept writes after a restart")
         await guard.step("unseal")
         await asyncio.to_thread(unseal, self.instance.data_dir)

@@ -1,6 +1,6 @@
-"""What can be read of an instance that is down: pg_controldata, and the WAL record that a clean shutdown ended with.
+"""Read the state of a stopped instance from pg_controldata and from the WAL record that a clean shutdown ended with.
 
-For a server that crashed, or a standby, this is a LOWER bound of its position: only replay to the end of its WAL finds the true one.
+For a crashed server or a standby, this is a LOWER bound of its position; only replay to the end of its WAL finds the true one.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ FLOORS: Mapping[str, str] = {
 
 
 class ControlState(StrEnum):
-    """pg_control's "Database cluster state", in its own words."""
+    """The "Database cluster state" of pg_control, as pg_controldata prints it."""
 
     ABSENT = "absent"
     """No cluster here that could be started: none at all, or one that a rewind or a copy left half-done."""
@@ -49,7 +49,7 @@ class ControlState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class OfflineFacts:
-    """pg_control's word. `at_least_lsn`: it has at least this; exact, and the END of the shutdown record, when `state` is SHUT_DOWN."""
+    """The contents of pg_control. `at_least_lsn` is a lower bound; if `state` is SHUT_DOWN, it is the exact END of the shutdown record."""
 
     state: ControlState
     system_identifier: str = ""
@@ -89,7 +89,7 @@ async def read_setting(instance: PostgresInstance, name: str) -> str:
     config = [] if instance.config_file is None else ["-c", f"config_file={instance.config_file}"]
     done = await run(instance, "postgres", "-D", str(instance.data_dir), "-C", name, *config, timeout_s=CONTROLDATA_S)
     if done.code != 0:
-        raise ActionError(f"its configuration cannot be read: {done.last_words}")
+        raise ActionError(f"cannot read the Postgres configuration: {done.last_words}")
     return done.said.strip()
 
 
@@ -121,7 +121,7 @@ def parse_controldata(text: str, data_dir: Path) -> OfflineFacts:
         segment_bytes, page_bytes = int(fields["Bytes per WAL segment"]), int(fields["WAL block size"])
         system = fields["Database system identifier"]
     except (KeyError, ValueError) as error:
-        raise ActionError(f"pg_controldata says nothing understood: {error}") from None
+        raise ActionError(f"cannot parse the output of pg_controldata: {error}") from None
     end = checkpoint
     if state is ControlState.SHUT_DOWN:
         end = record_end(data_dir, timelines[0], checkpoint, segment_bytes, page_bytes)
@@ -152,7 +152,7 @@ def _wal_bytes(data_dir: Path, timeline: int, lsn: int, segment_bytes: int, coun
     try:
         handle = os.open(path, os.O_RDONLY | os.O_NOFOLLOW)
     except OSError as error:
-        raise ActionError(f"the WAL that the clean shutdown ended with cannot be read: {error.strerror} ({path})") from None
+        raise ActionError(f"cannot read the shutdown checkpoint from {path}: {error.strerror}") from None
     try:
         return os.pread(handle, count, lsn % segment_bytes)
     finally:

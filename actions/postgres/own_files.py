@@ -1,7 +1,7 @@
-"""Which files of a data directory are its member's own: those that its configuration names, whatever they are called. Pure but for reading.
+"""List the files in a data directory that belong to its member: those that its configuration refers to, whatever their names.
 
-The configuration begins with postgresql.conf in the directory, and goes on where that includes another file or folder. What stands outside
-the directory nobody copies over.
+The search starts at postgresql.conf in the directory and follows includes of files and directories. Files outside the data directory are
+never overwritten. This module only reads.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What a cluster has outside its data directory, linked from there: tablespaces, and WAL on a disk of its own. A base copy renews both.
+"""Handle the files that a cluster links to outside its data directory: tablespaces and a separate WAL disk. A base backup replaces both.
 
-The new files go into a fresh folder INSIDE the old place: on the same disk, and where the server's user may write, even in a mount point.
-So the old ones stay whole until the swap, and go then. The next copy's folder is made beside this one's.
+The new files go into a fresh directory INSIDE the old location: on the same disk, and writable by the server's user even in a mount point.
+The old files stay intact until the swap and are removed then. The next backup's directory is created beside this one.
 """
 
 from __future__ import annotations

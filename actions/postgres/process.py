@@ -1,7 +1,7 @@
-"""The server's processes as the kernel knows them: is it alive, which life is it, ask it to stop, clean up what a killed one left.
+"""Find, identify and signal the server's processes, and clean up after a killed server.
 
-A pid alone is never believed: a process counts only when its working directory IS the data directory and its user the owner of that, as
-Postgres itself demands (root's shell there is none of it). It is signalled through a pidfd that is checked after it was opened.
+A pid alone is never trusted: a process counts only if its working directory IS the data directory and it runs as that directory's owner, as
+Postgres itself requires (a root shell in it does not count). Signals are sent through a pidfd that is verified after it is opened.
 """
 
 from __future__ import annotations

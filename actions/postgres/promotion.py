@@ -1,8 +1,8 @@
-"""Making a standby writable, and telling a writable server whose acknowledgement its commits wait for.
+"""Promote a standby, and set the synchronous standbys of a primary.
 
-Promote is the ONLY thing in quorate that makes a Postgres take writes. It does so on one open connection to the very life that was armed
-(pid and start), asks for permission right before and right after, and seals while the promotion is still under way: Postgres removes
-standby.signal as it ends recovery, an instant before it takes the first write, and the file is put back within about a millisecond.
+Promote is the ONLY code in quorate that makes PostgreSQL accept writes. It uses one open connection to the exact server process that was
+armed (pid and start time), checks the permission immediately before and after, and seals while the promotion is still in progress: Postgres
+removes standby.signal as it ends recovery, just before its first write, and the file is restored within about a millisecond.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ UNDO_BUDGET_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Promoted:
-    """The timeline that this instance writes, and where it left which parent; a first timeline has none (0, 0)."""
+    """The timeline that this instance writes, with its parent and switch point. A first timeline has neither (0, 0)."""
 
     timeline: int
     parent_timeline: int
@@ -38,10 +38,10 @@ class Promoted:
 
 
 class Promote(PostgresAction[Promoted]):
-    """Make it writable, sealed, with the right sync names from its first commit on, on a timeline number that nobody used.
+    """Promote the server and seal it, with the right synchronous standbys from its first commit, on an unused timeline number.
 
-    Steps, in this order, each harmless to repeat: set_sync_names, place_history, promote, seal. On an instance that is primary already
-    only what is missing is completed. `highest_timeline`: the highest number that the group knows of.
+    The steps are idempotent and run in this order: set_sync_names, place_history, promote, seal. On a server that is already primary, only
+    the missing steps are completed. `highest_timeline` is the highest number that the group knows of.
     """
 
     def __init__(
@@ -116,11 +116,11 @@ class Promote(PostgresAction[Promoted]):
         """The open connection, proven to lead to the life that was armed, which still is the one that runs."""
         running = current_postmaster(self.instance.data_dir)
         if running is None:
-            raise ActionError("it does not run: there is nothing to promote")
+            raise ActionError("cannot promote Postgres: it is not running")
         expected = self._expected = self._expected or running
         connection = await self.session.live_connection(self.instance.query_timeout_s)
         if running != expected or parent_of(connection.info.backend_pid) != expected.pid:
-            raise ActionError("another life of the server runs than the one that was armed: it is not promoted")
+            raise ActionError("cannot promote Postgres: it has restarted since the watchdog was armed for it")
         return connection
 
     async def _undo(self) -> None:
@@ -129,7 +129,7 @@ class Promote(PostgresAction[Promoted]):
         await self.session.drop()
 
     def lateness(self) -> str:
-        return "replay of what it had received did not come to its end"
+        return "replay of the received WAL did not finish"
 
 
 async def read_promoted(instance: PostgresInstance, session: PostgresSession) -> Promoted:
@@ -145,14 +145,14 @@ async def read_promoted(instance: PostgresInstance, session: PostgresSession) ->
 
 
 class SetSyncNames(PostgresAction[int]):
-    """Have commits wait for ALL of `names`; empty: for nobody. It returns when that is really so, not only set.
+    """Make commits wait for ALL of `names`, or for no standby if it is empty. Returns once that is in effect, not merely configured.
 
-    The result is an LSN: whatever was acknowledged without the new names is below it. A standby that flushed it lacks nothing of that.
+    The result is an LSN. Everything acknowledged without the new names is below it, so a standby that has flushed it lacks none of that.
 
-    The proof has two halves. The checkpointer, which tells commits whether to wait at all, has taken the names. And every sender has: one
-    that has not could release commits by the old list. A sender shows its standby's place in the list, so for some milliseconds a name
-    that nobody bears goes first and moves every place by one; no commit is released in that state, and there the LSN is read. Nothing slow
-    is waited for while commits are held, and whatever happens then, the names alone are put back.
+    The proof has two parts. The checkpointer, which tells commits whether to wait at all, has loaded the names. So has every WAL sender,
+    which could otherwise release commits by the old list. A sender shows its standby's position in the list, so for a few milliseconds an
+    unused name is put first, which shifts every position by one. No commit is released in that state, and the LSN is read then. Nothing
+    slow is waited for while commits are held, and whatever happens, the plain list is restored.
     """
 
     def __init__(self, instance: PostgresInstance, session: PostgresSession, names: tuple[str, ...]) -> None:
@@ -162,7 +162,7 @@ class SetSyncNames(PostgresAction[int]):
 
     async def _apply(self, guard: Guard) -> int:
         if (await read_standing(self.session)).in_recovery:
-            raise ActionError("it is a standby: its commits are another's")
+            raise ActionError("cannot set synchronous standbys on a standby")
         await guard.step("set_sync_names")
         await self._set(self.sync_names)
         if self.sync_names:

@@ -1,16 +1,15 @@
-"""Finishing the crash recovery of a primary that, started sealed, would never let anybody in.
+"""Finish the crash recovery of a primary that would never accept connections if it were started read-only (sealed).
 
-A sealed server is a standby. If a transaction with more than 64 subtransactions was open at the last checkpoint, a standby lets nobody in
-before later WAL says that it is over. A crashed primary that follows nobody gets none. Postgres as a single user does not ask for that: it
-recovers, listens to nobody, and ends with a shutdown in order, after which nothing is open any more. But it refuses to begin sealed.
+A sealed server is a standby. If a transaction with more than 64 subtransactions was open at the last checkpoint, a standby accepts no
+connections until later WAL shows that it has ended. A crashed primary without an upstream never gets such WAL. Single-user mode does not
+need it: Postgres recovers without listening and ends with a clean shutdown, after which no transaction is open. However, it refuses to
+start while sealed, so another lock applies in the meantime: a setting with which no server that accepts clients can start. The lock is
+durable before the seal is removed, and is removed after the seal is restored. If this is interrupted, the next start repeats it.
 
-So another lock holds meanwhile: a setting with which no server starts that would let clients in. It is durable before the seal goes, and
-goes after the seal is back. A start that is broken off in between is begun again by the next one.
-
-The single user writes a checkpoint at the end of the local WAL, on the same timeline. So the group must have no WAL of its own there. That
+Single-user mode writes a checkpoint at the end of the local WAL, on the same timeline, so the group must have no WAL of its own there. That
 is known of a primary that has not been rebooted. Otherwise the data may have been restored from a snapshot, and the WAL has to reach a
-position that the lease record supplies: the acknowledged one for the last primary, or the end of a timeline that the group has left.
-Any other member gets the WAL that it waits for from the leader.
+position that the lease record supplies: the acknowledged one for the last primary, or the end of a timeline that the group has left. Any
+other member gets the WAL that it waits for from the leader.
 """
 
 from __future__ import annotations
@@ -135,4 +134,4 @@ async def recover_alone(instance: PostgresInstance) -> None:
         await asyncio.to_thread(seal, data_dir)
     await until(has_ended)
     if (await read_offline(instance)).state is not ControlState.SHUT_DOWN:
-        raise ActionError(f"its crash recovery did not come to its end: see {instance.log_file}")
+        raise ActionError(f"crash recovery in single-user mode did not finish; see {instance.log_file}")

@@ -1,12 +1,13 @@
-"""Bringing a diverged member back: by pg_rewind, or by a new base copy. Never writable at any moment, never a half that could be started.
+"""Rejoin a diverged member with pg_rewind or a new base backup. It is never writable, and a partial result can never be started.
 
-A rewind needs a cluster that was shut down in order, and pg_rewind's own way there, a single-user server, takes writes. So a crashed member
-is started sealed, following nobody, until it has replayed to its end, and is stopped again; that also keeps every slot, hence the WAL that
-pg_rewind has to read. A copy is made whole in a folder of its own; only then the old files go, the control file first, and the new ones
-come, the control file's folder last: all by renames within one file system, so that the data directory itself (a mount point, its owner,
-its mode) stays, and an interrupted swap is gone on with.
+A rewind needs a cleanly shut down cluster, and pg_rewind's own way to get one, a single-user server, accepts writes. A crashed member is
+therefore started sealed and without an upstream until it has replayed all its WAL, and is then stopped. That also keeps every slot, and so
+the WAL that pg_rewind must read.
 
-If the disk cannot hold two copies, the old data is removed first, but only if it is provably redundant: see `Copy._is_redundant`.
+A base backup is completed in a separate directory. Only then are the old files removed, the control file first, and the new ones moved in,
+the control file's directory last. All of this uses renames within one file system, so the data directory itself (mount point, owner and
+mode) stays, and an interrupted swap can be resumed. If the disk cannot hold two copies, the old data is removed first, but only if it is
+provably redundant: see `Copy._is_redundant`.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ from actions.postgres.session import PostgresSession, fetch, upstream_connection
 from actions.postgres.settings import replay_is_at_the_end
 from actions.program import Tail
 from agent.toolkit.files import sync_folder
+from agent.toolkit.words import size_text
 
 WRITES = (b"need to copy", b"%) copied")
 """What pg_rewind says right before it begins to write, and then once a second: after half an hour only that is left of its words."""
@@ -88,7 +90,7 @@ class _Rejoin(PostgresAction[None]):
 
 
 class Rewind(_Rejoin):
-    """Take back what this member wrote beyond the upstream's history, and follow it."""
+    """Discard what this member wrote beyond the upstream's history, and follow the upstream."""
 
     @property
     def _login(self) -> Login:
@@ -97,7 +99,7 @@ class Rewind(_Rejoin):
     async def _apply(self, guard: Guard) -> None:
         instance = self.instance
         if keep.rewind_is_unfinished(instance.data_dir):
-            raise ActionError("an earlier rewind of it was interrupted: only a new base copy mends it")
+            raise ActionError("an earlier rewind was interrupted, so this member needs a new base backup")
         await guard.step("recover")
         if not await self._was_shut_down_in_order():
             await self._replay_all(guard)
@@ -134,7 +136,7 @@ class Rewind(_Rejoin):
         patient = replace(self.instance, stop_timeout_s=self.timeout_s)  # all that it has replayed is yet to be written
         stopped = await Stop(patient, self.session).apply(guard)
         if not stopped.clean:
-            raise ActionError(f"it could not be stopped in order: {stopped.state}")
+            raise ActionError(f"cannot rewind: Postgres did not shut down cleanly (state {stopped.state})")
 
     async def _wait_for_checkpoint(self, facts: UpstreamFacts) -> None:
         """Until the upstream's last checkpoint is on its new timeline: before 16, pg_rewind believes that one and does nothing."""
@@ -148,7 +150,7 @@ class Rewind(_Rejoin):
                 while int((await within(source, fetch(source, query), self.timeout_s))[0][0]) < facts.timeline:  # noqa: ASYNC110 (no event)
                     await asyncio.sleep(CHECKPOINT_POLL_S)
         except psycopg.Error as error:
-            raise ActionError(f"{self.upstream.node} does not say on which timeline its last checkpoint is: {words_of(error)}") from None
+            raise ActionError(f"cannot read the timeline of the last checkpoint on {self.upstream.node}: {words_of(error)}") from None
 
     async def _rewind(self) -> None:
         instance, data_dir, said = self.instance, self.instance.data_dir, Tail(KEPT_BYTES, self.goes_on)
@@ -180,14 +182,16 @@ class Rewind(_Rejoin):
                 async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_S, replication=True) as connection:
                     sends = await sends_wal_from(connection, timeline, lsn)
         if not sends:
-            raise ActionStranded(f"{self.upstream.node} no longer has the WAL that it would start with: only a new copy brings it back")
+            raise ActionStranded(
+                f"{self.upstream.node} no longer has the WAL needed after the rewind, so this member needs a new base backup"
+            )
 
 
 # ------------------------------------------------------------------ copying
 
 
 class Copy(_Rejoin):
-    """Replace everything here by a new base copy of the upstream, and follow it."""
+    """Reinitialise this member from a new base backup of the upstream, and follow the upstream."""
 
     async def _apply(self, guard: Guard) -> None:
         instance = self.instance
@@ -245,11 +249,13 @@ class Copy(_Rejoin):
                 rows = await within(source, fetch(source, TABLESPACES), UPSTREAM_S)
         except (ActionError, psycopg.Error) as error:
             if places.has_tablespaces(data_dir):
-                raise ActionError(f"{self.upstream.node} does not say where its tablespaces are: {words_of(error)}") from None
+                raise ActionError(f"cannot read the tablespace locations of {self.upstream.node}: {words_of(error)}") from None
             rows = []
         for _, location, is_here in rows:
             if is_here and places.has_tablespace_in(data_dir, location):
-                raise ActionError(f"{self.upstream.node} and this one share the tablespace in {location}: give each a folder of its own")
+                raise ActionError(
+                    f"{self.upstream.node} and this member share the tablespace directory {location}. Give each member its own directory"
+                )
         locations = {int(oid): str(location) for oid, location, _ in rows}
         return places.places_of_copy(data_dir, instance.node, locations), wal and places.fresh_place(wal, instance.node)
 
@@ -262,7 +268,7 @@ class Copy(_Rejoin):
         free = shutil.disk_usage(place).free
         if free >= needed:
             return False
-        shortage = f"not enough disk space for a base backup in {place}: {free >> 20} MiB free, {needed >> 20} MiB needed"
+        shortage = f"not enough disk space for a base backup in {place}: {size_text(free)} free, {size_text(needed)} needed"
         if not may_discard or free + await asyncio.to_thread(_tables_bytes, data_dir) < needed:
             raise ActionError(f"{shortage}. Free some space or enlarge the volume")
         if not await self._is_redundant():
@@ -369,7 +375,7 @@ def swap(data_dir: Path) -> None:
     """Replace the old files by the complete copy's. Interrupted anywhere, nothing here can be started, and a repeat finishes."""
     staging = staging_folder(data_dir)
     if not (staging / COMPLETE).is_file():
-        raise ActionError(f"there is no complete copy in {staging}: nothing is removed")
+        raise ActionError(f"the base backup in {staging} is incomplete, so the old data was not removed")
     if not (staging / MOVING).exists():
         _remove_old(data_dir, staging)
         files.write_durably(staging / MOVING, b"")

@@ -1,10 +1,10 @@
-"""Who receives from whom: stop receiving for good, and follow an upstream. Both by settings and a reload, without a restart.
+"""Stop replication permanently, or follow an upstream. Both use settings and a reload, without a restart.
 
-Slots, in the simplest way that is right: a follower makes its OWN slot at the upstream that it is about to follow, over the replication
-protocol with the replication login, and goes on without one where that fails. So a slot exists only where somebody follows; nobody keeps a
-list of members; a missing slot never blocks. A member that itself follows somebody drops its inactive `quorate_` slots: those who used them
-have gone over, and an old one would keep its WAL for ever. A restart in place keeps them. A follower that dies, or a client of a logical
-slot that stays here, keeps WAL: `max_slot_wal_keep_size`, the user's, bounds that.
+Slots are handled in the simplest correct way: a standby creates its OWN slot on the upstream that it is about to follow, over the
+replication protocol with the replication login, and continues without one if that fails. A slot therefore exists only where a standby
+follows, no list of members is needed, and a missing slot never blocks. A member that is itself a standby drops its inactive `quorate_`
+slots, because their users have moved and an old slot would retain WAL indefinitely. A restart in place keeps them. A dead standby, or the
+client of a logical slot that stays here, retains WAL; the operator's `max_slot_wal_keep_size` limits that.
 """
 
 from __future__ import annotations
@@ -69,18 +69,18 @@ STRANDED_NUDGES = 6
 
 @dataclass(frozen=True, slots=True)
 class FinalPosition:
-    """A place in history that will not move while nobody is followed: timeline, and how far it has flushed or replayed whole records."""
+    """A position that cannot move while there is no upstream: the timeline, and how far complete records were flushed or replayed."""
 
     timeline: int
     lsn: int
 
 
 class StopReceiving(PostgresAction[FinalPosition]):
-    """Receive from nobody, for good, and say how far this standby has come. Replay may go on; what was received counts.
+    """Stop replication permanently and return this standby's position. Replay may continue; the received WAL counts.
 
-    An archive that hangs is not waited for: the server is started anew without it. So it is where the upstream died as a timeline had just
-    begun, of which this standby may know the history without having come to its beginning: Postgres would then write a false history at the
-    next promotion. Both are rare, and take as long as a start.
+    A hung archive is not waited for: the server is restarted without it. It is also restarted if the upstream failed just as a timeline
+    began, and this standby knows that timeline's history without having reached its start; Postgres would otherwise write a false history
+    at the next promotion. Both cases are rare and take as long as a start.
     """
 
     def __init__(self, instance: PostgresInstance, session: PostgresSession) -> None:
@@ -90,7 +90,7 @@ class StopReceiving(PostgresAction[FinalPosition]):
 
     async def _apply(self, guard: Guard) -> FinalPosition:
         if not (await read_standing(self.session)).in_recovery:
-            raise ActionError("it takes writes: it receives from nobody")
+            raise ActionError("cannot stop replication: Postgres is a primary")
         await refuse_target(self.instance, self.session)
         await guard.step("stop_receiving")
         await change_settings(self.instance, self.session, {"primary_conninfo": "", "primary_slot_name": ""})
@@ -120,8 +120,8 @@ class StopReceiving(PostgresAction[FinalPosition]):
 
     def lateness(self) -> str:
         if self._starts_anew:
-            return "it is starting anew, without an archive that hangs, or the history of a timeline that it never came to"
-        return "its replay is busy or blocked, so that it does not let go of its receiver"
+            return "Postgres is restarting to get past a hung archive or the history of a timeline that it never reached"
+        return "WAL replay is busy or blocked, so the WAL receiver has not stopped"
 
 
 async def final_position(
@@ -147,7 +147,7 @@ async def final_position(
 
 @dataclass(frozen=True, slots=True)
 class UpstreamFacts:
-    """What an upstream says over the replication protocol. `slot`: this node's slot there; empty: there is none."""
+    """An upstream's status, read over the replication protocol. `slot` is this node's slot there, or empty if it has none."""
 
     system_identifier: str
     timeline: int
@@ -171,7 +171,7 @@ async def ask_upstream(instance: PostgresInstance, upstream: Upstream, timeout_s
         async with upstream_connection(instance, upstream, instance.replication, timeout_s, replication=True) as connection:
             return await within(connection, _ask(connection, slot_name(instance.node)), timeout_s)
     except psycopg.Error as error:
-        raise ActionError(f"{upstream.node} does not say where it is: {words_of(error)}") from None
+        raise ActionError(f"cannot read the replication position of {upstream.node}: {words_of(error)}") from None
 
 
 async def _ask(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> UpstreamFacts:
@@ -223,21 +223,24 @@ def _text(value: object) -> str:
 def why_not_a_descendant(own: FinalPosition, upstream: Upstream, facts: UpstreamFacts) -> str:
     """Why a standby that was at `own` before `upstream` was asked cannot stream from it; empty: nothing speaks against it."""
     if facts.timeline < own.timeline:
-        return f"{upstream.node} is on timeline {facts.timeline}, older than the own timeline {own.timeline}"
+        return f"{upstream.node} is on timeline {facts.timeline}, which is older than the local timeline {own.timeline}"
     if facts.timeline == own.timeline:
-        ahead = f"{upstream.node} is at {format_lsn(facts.lsn)}, behind this one at {format_lsn(own.lsn)}"
+        ahead = f"{upstream.node} is at {format_lsn(facts.lsn)}, behind this standby at {format_lsn(own.lsn)}"
         return ahead if own.lsn > facts.lsn else ""
     switch = dict(facts.history).get(own.timeline)
     if switch is None:
-        return f"the own timeline {own.timeline} is no ancestor of timeline {facts.timeline} of {upstream.node}: it has to rejoin"
+        return (
+            f"the local timeline {own.timeline} is not an ancestor of timeline {facts.timeline} of {upstream.node}, so this standby "
+            "must rejoin"
+        )
     if own.lsn > switch:
         left = f"{upstream.node} left timeline {own.timeline} at {format_lsn(switch)}"
-        return f"{left}, this one went on to {format_lsn(own.lsn)}: it has to rewind"
+        return f"{left}, but this standby continued to {format_lsn(own.lsn)} and needs a rewind"
     return ""
 
 
 class Receiver(Enum):
-    """What one look at the own receiver says."""
+    """The state of the local WAL receiver at one poll."""
 
     ABSENT = "absent"
     """There is none of this upstream, or it does not call itself streaming."""
@@ -247,11 +250,11 @@ class Receiver(Enum):
 
 
 class Follow(PostgresAction[None]):
-    """Receive from `upstream` from now on; done when it really streams, on the upstream's timeline or on the way to it.
+    """Replicate from `upstream`. Done when the standby is really streaming, on the upstream's timeline or on the way to it.
 
-    pg_stat_wal_receiver says "streaming" before the upstream was even asked, so the receiver must be seen in its main loop, with something
-    received. (It is there as well in the moment before it hears that what it asked for is gone.) Where there is nothing to receive, because
-    both are at the beginning of a file, it must stay there for a while.
+    pg_stat_wal_receiver shows "streaming" before the upstream has even been asked, so the receiver must be seen in its main loop after it
+    has received something. (It is also there just before it learns that the requested WAL is gone.) If there is nothing to receive because
+    both servers are at the start of a segment, it must stay there for a while.
     """
 
     def __init__(self, instance: PostgresInstance, session: PostgresSession, upstream: Upstream) -> None:
@@ -278,7 +281,7 @@ class Follow(PostgresAction[None]):
 
     async def _apply(self, guard: Guard) -> None:
         if not (await read_standing(self.session)).in_recovery:
-            raise ActionError("it takes writes: it follows nobody")
+            raise ActionError(f"cannot follow {self.upstream.node}: the local Postgres is a primary")
         await refuse_target(self.instance, self.session)
         async with guard.patience.lasts():
             facts = await self._look()
@@ -325,14 +328,14 @@ class Follow(PostgresAction[None]):
         own_system = (await self.session.rows("SELECT system_identifier::text FROM pg_control_system()"))[0][0]
         if own_system != facts.system_identifier:
             raise ActionError(
-                f"{self.upstream.node} is another cluster: its system identifier is {facts.system_identifier}, not {own_system}"
+                f"{self.upstream.node} belongs to a different cluster: its system identifier is {facts.system_identifier}, not {own_system}"
             )
         own = await self._position()
         if refusal := why_not_a_descendant(before if facts.timeline == own.timeline else own, self.upstream, facts):
             raise ActionError(refusal)
         self._timeline = facts.timeline
         self._upstream_lsn = self._upstream_lsn or facts.lsn
-        self._why = f"{self.upstream.node} answers, yet no receiver streams from it (the server's log says why)"
+        self._why = f"{self.upstream.node} is reachable, but this standby is not streaming from it. See the Postgres log"
         return facts
 
     async def _position(self) -> FinalPosition:
@@ -369,7 +372,7 @@ class Follow(PostgresAction[None]):
             if await sends_wal_from(connection, own.timeline, own.lsn - own.lsn % segment):
                 return
         raise ActionStranded(
-            f"{self.upstream.node} no longer has the WAL after {format_lsn(own.lsn)}: only a new copy brings this one back"
+            f"{self.upstream.node} no longer has the WAL after {format_lsn(own.lsn)}, so this standby needs a new base backup"
         )
 
     async def _look_at_receiver(self) -> Receiver:

@@ -1,4 +1,4 @@
-"""Why a Postgres server exited or did not start, according to its log. Only English messages in the plain-text format are recognised.
+"""Find in the server log why PostgreSQL exited or did not start. Only English messages in the plain-text format are recognised.
 
 Most FATAL lines end one client's session and say nothing about the server, so the last one is not necessarily the cause.
 """

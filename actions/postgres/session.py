@@ -1,8 +1,8 @@
-"""Connections: one kept admin session over the local socket, and short ones to an upstream.
+"""Connections for actions: one persistent admin session over the local socket, and short-lived ones to an upstream.
 
-Every question has a deadline that holds even when the server is frozen: psycopg, when cancelled, first asks the server to cancel and waits
-for it (6 s were seen for a deadline of 1 s), so here the socket is shut instead. A session that failed is dropped; the next question opens
-a new one. Passwords go to libpq by argument and stand in no message.
+Every query has a deadline that holds even if the server is frozen. When cancelled, psycopg first asks the server to cancel and waits (6 s
+were seen for a deadline of 1 s), so the socket is shut down instead. A failed session is dropped, and the next query opens a new one.
+Passwords are passed to libpq as arguments and never appear in messages.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _NO_WAIT = "-c synchronous_commit=local"
 
 
 class PostgresSession:
-    """The kept admin session. One task at a time talks; others wait their turn."""
+    """The persistent admin session. One task uses it at a time; the others wait."""
 
     def __init__(self, instance: PostgresInstance) -> None:
         self._instance = instance
@@ -54,9 +54,9 @@ class PostgresSession:
             async with asyncio.timeout(timeout_s):
                 return await _connect(conninfo, self._instance.admin, options=options)
         except TimeoutError:
-            raise ActionTimeout(f"Postgres on port {self._instance.port} did not answer within {timeout_s:g} s") from None
+            raise ActionTimeout(f"Postgres on port {self._instance.port} did not respond within {timeout_s:g} s") from None
         except psycopg.Error as error:
-            raise ActionError(f"Postgres on port {self._instance.port} takes no connection: {words_of(error)}") from None
+            raise ActionError(f"cannot connect to Postgres on port {self._instance.port}: {words_of(error)}") from None
 
     async def rows(
         self, query: LiteralString | Composed, parameters: Sequence[object] = (), *, timeout_s: float | None = None, once: bool = False
@@ -114,9 +114,9 @@ async def upstream_connection(
             conninfo = instance.remote_conninfo(upstream, login, None if replication else instance.database)
             connection = await _connect(conninfo, login, **({"replication": "true"} if replication else {}))
     except TimeoutError:
-        raise ActionTimeout(f"{where} did not answer within {timeout_s:g} s") from None
+        raise ActionTimeout(f"{where} did not respond within {timeout_s:g} s") from None
     except psycopg.Error as error:
-        raise ActionError(f"{where} takes no connection as {login.user}: {words_of(error)}") from None
+        raise ActionError(f"cannot connect to {where} as {login.user}: {words_of(error)}") from None
     try:
         yield connection
     finally:
@@ -139,7 +139,7 @@ async def within(connection: Connection, question: Coroutine[object, object, T],
         raise
     if not done:
         await _cut(connection, task)
-        raise ActionTimeout(f"Postgres gave no answer within {timeout_s:g} s")
+        raise ActionTimeout(f"Postgres did not respond within {timeout_s:g} s")
     return task.result()
 
 

@@ -1,10 +1,10 @@
-"""Changing the role settings of a running server, and PROOF that a change was taken where it matters.
+"""Change the role settings of a running server, and PROVE that the relevant processes have applied them.
 
-pg_reload_conf() only asks; each process reads the configuration when it comes round to it. A checkpointer in the middle of an fsync may
-take seconds, and until then commits do not wait for a standby; a startup process that has not looked yet may start one more receiver for
-the old upstream, which pg_stat_wal_receiver does not even show while it connects. So: the process gets a SIGHUP of our own (pending when
-the call returns), and is then seen asleep in the wait of its main loop, before and after the question where it waits. It cannot sleep there
-with a signal not yet handled.
+pg_reload_conf() is only a request; each process reads the configuration when it gets to it. A checkpointer in the middle of an fsync may
+take seconds, and until then commits do not wait for a standby. A startup process that has not reloaded yet may start one more receiver for
+the old upstream, which pg_stat_wal_receiver does not show while it connects. The agent therefore sends the process its own SIGHUP (pending
+when the call returns), and then observes it asleep in the wait of its main loop, before and after querying its wait event. It cannot sleep
+there with an unhandled signal.
 """
 
 from __future__ import annotations
@@ -84,7 +84,9 @@ async def refuse_target(instance: PostgresInstance, session: PostgresSession) ->
     running = current_postmaster(instance.data_dir)
     if found and running is not None:
         signal_process(running, signal.SIGINT)
-        raise ActionError(f"it was started with {found[0][0]}, where its replay would end: it is stopped, to be started without")
+        raise ActionError(
+            f"Postgres was started with {found[0][0]}, which would end its replay. It is being stopped so that it can be started without it"
+        )
 
 
 async def _until_seen(session: PostgresSession, name: str, value: str) -> None:
@@ -96,7 +98,7 @@ async def _until_seen(session: PostgresSession, name: str, value: str) -> None:
         if look == SURE_LOOKS and (await session.rows("SELECT source FROM pg_settings WHERE name = %s", (name,)))[0][0] in ELSEWHERE:
             break
         await asyncio.sleep(POLL_S / 5)
-    raise ActionError(f"{name} is set elsewhere (command line, or ALTER ROLE or DATABASE): quorate's value does not come through")
+    raise ActionError(f"cannot change {name}: it is overridden on the command line, or by ALTER ROLE or ALTER DATABASE")
 
 
 async def checkpointer_has_taken(instance: PostgresInstance, session: PostgresSession) -> None:
@@ -130,7 +132,7 @@ async def startup_has_taken(instance: PostgresInstance, session: PostgresSession
         if polls % STUCK_POLLS == STUCK_POLLS - 1 and turns == 0:
             await session.rows(END_WHO_HOLDS_REPLAY_UP)
             if await asyncio.to_thread(restoring_s, instance.data_dir) > HELD_UP_S:
-                raise ArchiveHangs("its restore_command does not end")
+                raise ArchiveHangs("restore_command is hanging")
         await asyncio.sleep(POLL_S)
 
 
@@ -175,12 +177,11 @@ async def replay_is_delayed(session: PostgresSession) -> bool:
 
 
 class ReplayEnd:
-    """Proof that all WAL that is here has been replayed.
+    """Proves that all local WAL has been replayed.
 
-    To see the startup process idle once is none: when its receiver ends, it sleeps BEFORE it reads what that one still wrote. So it is
-    woken, and has to come back without having found anything.
-
-    With a slow archive it is never idle: its retry interval has passed by the time restore_command fails. Then pg_wal is read instead.
+    Seeing the startup process idle once is not enough: when its receiver exits, it sleeps BEFORE it reads what the receiver last wrote. It
+    is therefore woken, and must become idle again without having found anything. With a slow archive it is never idle, because its retry
+    interval has passed by the time restore_command fails. Then pg_wal is read instead.
     """
 
     def __init__(self, instance: PostgresInstance, session: PostgresSession) -> None:
@@ -215,7 +216,7 @@ class ReplayEnd:
 
 
 class ReplayProgress:
-    """Watches a replay that is waited for: says when it moved on, and ends the sessions that hold it up."""
+    """Monitors a replay that an action waits for: it reports progress and terminates the sessions that block replay."""
 
     def __init__(self, session: PostgresSession, goes_on: Callable[[], None]) -> None:
         self._session = session
@@ -258,7 +259,7 @@ async def _replayed(session: PostgresSession) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """What a server that answers is right now."""
+    """The recovery status of a running server."""
 
     in_recovery: bool
     received_lsn: int
@@ -279,6 +280,6 @@ async def read_standing(session: PostgresSession) -> Standing:
             " FROM (SELECT pg_is_in_recovery() AS recovering OFFSET 0) AS r"
         )
     except psycopg.Error as error:
-        raise ActionError(f"Postgres does not say what it is: {words_of(error)}") from None
+        raise ActionError(f"cannot read the recovery status of Postgres: {words_of(error)}") from None
     recovering, received, replayed = rows[0]
     return Standing(bool(recovering), *(0 if lsn is None else parse_lsn(str(lsn)) for lsn in (received, replayed)))

@@ -1,12 +1,9 @@
-"""Slots that a member keeps for others, and those that nobody comes back for.
+"""Maintain replication slots for servers outside the group, and drop the slots of former members.
 
-Slots for servers outside the group (disaster recovery, backups): every member keeps them, so that they outlive a failover.
-
-A slot is no part of what a standby receives. So each member makes its own, and a standby moves it on to where the leader's is: it holds
-what the server outside still needs, and no more. Before Postgres 15 no standby can ask where that is: there a member makes them once it
-leads.
-
-A slot without its user keeps WAL until the disk is full. So a leader drops those of nodes that are no members any more.
+Every member keeps the slots of outside servers (disaster recovery, backups), so that they survive a failover. Slots are not replicated, so
+each member creates its own, and a standby advances it to the position of the leader's: it retains what the outside server still needs, and
+no more. Before PostgreSQL 15 a standby cannot read that position, so a member creates the slots when it becomes the leader. An unused slot
+retains WAL until the disk is full, so the leader drops those of nodes that are no longer members.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Proxies and catalogues that send clients to the leader."""
+"""Proxies and service catalogues that route clients to the leader."""

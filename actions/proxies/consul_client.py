@@ -1,7 +1,7 @@
-"""Consul as signposts ask it: consistent readings, and transactions that are done whole or not at all.
+"""The Consul client for client routing: consistent reads and atomic transactions.
 
-Every write here compares first, so one whose answer was lost is asked again without harm: it is refused because it was done, and the next
-reading says so. The token is read from its file at each use and appears in no sentence.
+Every write is a compare-and-set, so one whose response was lost can be retried safely: it is rejected because it was applied, and the next
+read shows that. The token is read from its file on every use and never appears in messages.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ Operation = dict[str, dict[str, Any]]
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One key as it stands."""
+    """A KV entry."""
 
     name: str
     index: int
@@ -51,11 +51,11 @@ class Entry:
 
 
 class ConsulRefused(Exception):
-    """A transaction was refused because something changed since it was read."""
+    """A transaction was rejected because a value changed after it was read."""
 
 
 class ConsulClient:
-    """One Consul. Its methods raise ActionError, a sentence for a person."""
+    """The client for one Consul cluster. Its methods raise ActionError with a message for the operator."""
 
     def __init__(self, options: ConsulPlace) -> None:
         self._options = options
@@ -82,17 +82,17 @@ class ConsulClient:
         self._parsed(answer)
 
     def _denied(self) -> ActionError:
-        return ActionError(f"{self._name} denies it: its token lacks a right, or is none")
+        return ActionError(f"{self._name} denied access: the token is invalid or lacks a permission")
 
     def _parsed(self, answer: Answer) -> Any:
         if answer.status == FORBIDDEN or answer.headers.get(FILTERED) == "true" or "Permission denied" in answer.text[:1000]:
             raise self._denied()
         if answer.status not in GOOD:
-            raise ActionError(f"{self._name} answered {answer.status}: {clean(answer.text)}")
+            raise ActionError(f"{self._name} returned HTTP {answer.status}: {clean(answer.text)}")
         try:
             return json.loads(answer.text)
         except ValueError:
-            raise ActionError(f"{self._name} answered with something that makes no sense") from None
+            raise ActionError(f"{self._name} sent an invalid response") from None
 
     async def _ask(self, method: str, path: str, body: object) -> Answer:
         import aiohttp  # noqa: PLC0415 - whoever judges a file imports this one, and speaks to nobody
@@ -112,7 +112,7 @@ class ConsulClient:
             try:
                 self._tls = ssl.create_default_context(cafile=self._options.ca)
             except (OSError, ssl.SSLError) as error:
-                raise ActionError(f"{self._options.ca} holds no certificates to trust: {clean(str(error.strerror))}") from None
+                raise ActionError(f"cannot load CA certificates from {self._options.ca}: {clean(str(error.strerror))}") from None
         return self._tls or True
 
 
@@ -121,7 +121,7 @@ async def insist(turn: Callable[[], Awaitable[T]], what: str) -> T:
     for _ in range(ATTEMPTS):
         with contextlib.suppress(ConsulRefused):
             return await turn()
-    raise ActionError(f"{what} was changed by somebody else {ATTEMPTS} times meanwhile")
+    raise ActionError(f"cannot update {what}: another client changed it during each of {ATTEMPTS} attempts")
 
 
 def key(verb: str, name: str, value: str | None = None, index: int | None = None) -> Operation:

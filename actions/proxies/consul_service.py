@@ -1,8 +1,8 @@
-"""Has Consul's catalogue send clients to the leader: a service with exactly one instance, found by DNS as NAME.service.consul.
+"""Route clients to the leader through Consul's catalogue: a service with exactly one instance, resolved as NAME.service.consul.
 
-The instance stands on a node of its own that no Consul agent feels responsible for: an agent removes what it did not register itself. It is
-written by compare-and-set with the leader's epoch in its metadata, so a newer epoch wins. Consul's DNS may answer from a server that is cut
-off (`allow_stale`, on by default), so it may name the old leader for a while: the service itself must be fenced, as ever.
+The instance is registered on its own node, which no Consul agent manages, because an agent removes what it did not register itself. It is
+written by compare-and-set with the leader's epoch in its metadata, so a newer epoch wins. Consul's DNS may answer from a partitioned server
+(`allow_stale`, on by default) and return the old leader for a while, so the service itself must still be fenced.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ TAG: Final = "primary"
 
 
 class ConsulServiceOptions(ConsulPlace):
-    """A service of Consul's catalogue with one instance, the leader."""
+    """Options for a Consul service whose only instance is the leader."""
 
     name: Annotated[str, Field(pattern=r"^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?$")]
-    """The service's name, as DNS takes it: clients ask for NAME.service.consul or primary.NAME.service.consul."""
+    """The service name, which must be a valid DNS label. Clients resolve NAME.service.consul or primary.NAME.service.consul."""
     port: Port | None = None
-    """The port to name; that of the group's service if not given."""
+    """The port to register. Defaults to the port of the group's service."""
 
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """The one that is ours, as it stands in the catalogue. `index`: 0 when there is none."""
+    """The instance that quorate registered in the catalogue. `index` is 0 if there is none."""
 
     index: int = 0
     where: str = ""
@@ -41,19 +41,19 @@ class Instance:
 
 
 class ConsulServiceSignpost(Signpost[ConsulServiceOptions]):
-    """One service of Consul's catalogue."""
+    """Updates one service in Consul's catalogue."""
 
     kind: ClassVar[str] = "consul_service"
     options_model: ClassVar[type[BaseModel]] = ConsulServiceOptions
-    leads_by: ClassVar[str] = "a service of Consul's catalogue, found as NAME.service.consul"
+    leads_by: ClassVar[str] = "a service in Consul's catalogue, resolved as NAME.service.consul"
     example: ClassVar[str] = """\
-- consul_service:               # one instance in Consul's catalogue, the leader: NAME.service.consul
+- consul_service:               # a Consul service whose only instance is the leader: NAME.service.consul
     name: pg-main
-    port: 5432                  # without it: that of the group's service
+    port: 5432                  # default: the port of the group's service
     url: http://127.0.0.1:8500
-    token_file: /etc/quorate/consul-signposts.token   # config/consul/signposts.hcl says what it needs
+    token_file: /etc/quorate/consul-signposts.token   # config/consul/signposts.hcl lists the permissions
     ca: /etc/quorate/consul-ca.pem
-    timeout: 2s                 # a server that gives no answer for so long is given up until the next look; so below
+    timeout: 2s                 # a server that does not respond in time is retried at the next poll
 """
 
     def __init__(self, options: ConsulServiceOptions) -> None:
@@ -71,16 +71,16 @@ class ConsulServiceSignpost(Signpost[ConsulServiceOptions]):
         if strangers:
             return Direction(here=False, epoch=epoch, sentence=self._complaint(strangers))
         here = self._is_right(own, leader)
-        return Direction(here, epoch, f"Consul's service {self._options.name} is {own.where or 'nowhere'}")
+        return Direction(here, epoch, f"Consul service {self._options.name} points to {own.where or 'nothing'}")
 
     async def turn(self, leader: Leader, guard: Guard) -> None:
-        if strangers := await insist(lambda: self._turn(leader, guard), f"Consul's service {self._options.name}"):
+        if strangers := await insist(lambda: self._turn(leader, guard), f"Consul service {self._options.name}"):
             raise ActionError(self._complaint(strangers))
 
     async def _turn(self, leader: Leader, guard: Guard) -> tuple[str, ...]:
         """The nodes that have others of the same name."""
         own, strangers = await self._read()
-        may_turn(leader, own.mark, f"Consul's service {self._options.name}")
+        may_turn(leader, own.mark, f"Consul service {self._options.name}")
         if not self._is_right(own, leader):
             guard.permit()
             await self._client.write(self._registration(leader, own.index))
@@ -99,7 +99,7 @@ class ConsulServiceSignpost(Signpost[ConsulServiceOptions]):
 
     def _complaint(self, strangers: tuple[str, ...]) -> str:
         return (
-            f"Consul's service {self._options.name} has instances that are not quorate's, on {', '.join(strangers)}: clients get those, too"
+            f"Consul service {self._options.name} also routes clients to instances that quorate did not register, on {', '.join(strangers)}"
         )
 
     def _registration(self, leader: Leader, index: int) -> tuple[Operation, ...]:

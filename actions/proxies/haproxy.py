@@ -1,8 +1,8 @@
-"""Has HAProxy send clients to the leader: in one backend the leader's server is ready, every other one is out.
+"""Route clients to the leader through HAProxy: in one backend, the leader's server is ready and all others are out of service.
 
-Over HAProxy's runtime socket (`stats socket … level admin`), so nothing is written to its configuration, and a HAProxy that was restarted
-has forgotten: the next look finds that. Until then it does what its configuration says, so let the servers be `disabled` there. The socket
-keeps no word of ours, so an epoch cannot be compared: an older leader is held back by its own permission alone.
+Changes go through the runtime socket (`stats socket … level admin`), so nothing is written to the configuration and a restarted HAProxy
+loses them; the next poll detects that. Until then it follows its configuration, so mark the servers `disabled` there. The socket cannot
+store an epoch, so an older leader is held back only by its own permission.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _RUNNING = 2
 
 
 class Others(StrEnum):
-    """What becomes of HAProxy's servers that do not lead."""
+    """The state for HAProxy's servers other than the leader."""
 
     MAINT = "maint"
     """No clients and no checks."""
@@ -38,20 +38,20 @@ class Others(StrEnum):
 
 
 class HAProxyOptions(SignpostOptions):
-    """HAProxy, told over its runtime socket."""
+    """Options for HAProxy, controlled through its runtime socket."""
 
     sockets: Annotated[tuple[Socket, ...], Field(min_length=1)]
     """The runtime socket of every HAProxy that clients use, with `level admin`: /run/haproxy/admin.sock or 192.0.2.13:9999."""
     backend: Word
-    """The backend whose servers are the group's members, and nothing else."""
+    """The backend whose servers are exactly the group's members."""
     servers: Mapping[Word, Word] = {}
-    """Node to server, for those whose server has another name than the node."""
+    """The server name of each node whose server is not named after it."""
     others: Others = Others.MAINT
-    """What becomes of the servers that do not lead."""
+    """The state for the servers other than the leader: maint or drain."""
     weight: Annotated[int, Field(ge=1, le=256)] | None = None
-    """The leader's weight; that of HAProxy's own configuration if not given."""
+    """The weight of the leader's server. Defaults to the weight in HAProxy's configuration."""
     close_sessions: bool = True
-    """Whether clients that are still connected to another server are cut off, so that they come again and reach the leader."""
+    """Close client sessions on the other servers, so that the clients reconnect to the leader."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,19 +76,19 @@ class Server:
 
 
 class HAProxySignpost(Signpost[HAProxyOptions]):
-    """One backend of one or several HAProxy: all of them must obey."""
+    """Updates one backend on one or more HAProxy instances. All of them must apply the change."""
 
     kind: ClassVar[str] = "haproxy"
     options_model: ClassVar[type[BaseModel]] = HAProxyOptions
-    leads_by: ClassVar[str] = "a backend of HAProxy, over its runtime socket"
+    leads_by: ClassVar[str] = "an HAProxy backend, through the runtime socket"
     example: ClassVar[str] = """\
-- haproxy:                      # the leader's server is ready, the others are not; told over the runtime socket
-    sockets: [/run/haproxy/admin.sock, "192.0.2.13:9999"]   # of every HAProxy that clients use, with `level admin`
+- haproxy:                      # enables only the leader's server, through the runtime socket
+    sockets: [/run/haproxy/admin.sock, "192.0.2.13:9999"]   # one for every HAProxy that clients use, with `level admin`
     backend: pg-main
-    servers: {pg1: server1}     # where a server has another name than its node
-    others: maint               # or drain: no new clients, but checks go on
-    weight: 100                 # the leader's; without it: that of HAProxy's own configuration
-    close_sessions: true        # clients of the other servers are cut off, to come again and reach the leader
+    servers: {pg1: server1}     # for servers that are not named after their node
+    others: maint               # or drain: no new clients, but health checks continue
+    weight: 100                 # the leader's weight; default: the weight in HAProxy's configuration
+    close_sessions: true        # disconnect the clients of the other servers, so that they reconnect to the leader
     timeout: 2s
 """
 
@@ -114,10 +114,10 @@ class HAProxySignpost(Signpost[HAProxyOptions]):
                 return
             guard.permit()
             if refusal := clean(await _ask(socket, *commands)):
-                raise ActionError(f"{_named(socket)} refuses: {refusal}")
+                raise ActionError(f"{_named(socket)} rejected the command: {refusal}")
             now = self._judge(socket, await self._servers(socket), server)
             if not now.here:
-                raise ActionError(f"{now.sentence}, although it was told otherwise")
+                raise ActionError(f"{now.sentence} even after the update")
 
     def _server_of(self, leader: Leader) -> str:
         return self._options.servers.get(leader.node, leader.node)
@@ -127,22 +127,24 @@ class HAProxySignpost(Signpost[HAProxyOptions]):
         try:
             return parse_servers(answer)
         except (ValueError, KeyError):
-            raise ActionError(f"{_named(socket)} does not tell of backend {self._options.backend}: {clean(answer)}") from None
+            raise ActionError(f"{_named(socket)} did not return the state of backend {self._options.backend}: {clean(answer)}") from None
 
     def _judge(self, socket: str, servers: Sequence[Server], wanted: str) -> Direction:
         """Where this one HAProxy sends clients."""
         ready = [server.name for server in servers if server.is_ready and server.weight]
         if any(self._commands(servers, wanted)):
-            return Direction(here=False, sentence=f"{_named(socket)} sends clients to {', '.join(ready) or 'nobody'}")
+            return Direction(here=False, sentence=f"{_named(socket)} routes clients to {', '.join(ready) or 'no server'}")
         down = any(server.name == wanted and not server.running for server in servers)
-        return Direction(here=True, sentence=f"{_named(socket)} has {wanted} ready{', but its own check says DOWN' if down else ''}")
+        return Direction(here=True, sentence=f"{_named(socket)} has {wanted} ready{', but its health check reports DOWN' if down else ''}")
 
     def _commands(self, servers: Sequence[Server], wanted: str) -> Iterator[str]:
         """What is missing. The leader comes before the others go: at no moment is there nobody."""
         options = self._options
         leading = next((server for server in servers if server.name == wanted), None)
         if leading is None:
-            raise ActionError(f"backend {options.backend} of HAProxy has no server {wanted}: add it there, or name it in `servers`")
+            raise ActionError(
+                f"HAProxy backend {options.backend} has no server {wanted}. Add it to the backend, or map the node in `servers`"
+            )
         if leading.weight != (options.weight or leading.own_weight):
             yield f"set server {options.backend}/{wanted} weight {options.weight or '100%'}"
         if not leading.is_ready:

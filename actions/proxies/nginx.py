@@ -1,18 +1,17 @@
-"""Has nginx send clients to the leader: an upstream whose one server is the leader, in a file of its own that nginx includes.
+"""Route clients to the leader through nginx: an upstream whose only server is the leader, in a dedicated file that nginx includes.
 
-For the nginx of the leader's own host, as with Traefik's file: clients come there by a VIP. nginx takes a new file when it is told to
-reload. It refuses a whole configuration for one mistake and goes on with the old one; then the file is put back as it was, for it would
-keep nginx from starting. Connections that stand go on where they are until the old leader is fenced.
+This is for the nginx on the leader's own host, which clients reach through a VIP, as with Traefik's file. nginx loads the new file on a
+reload. One mistake makes it reject the whole configuration and keep the old one; the file is then restored, because it would prevent nginx
+from starting. Established connections stay where they are until the old leader is fenced.
 
-Whether the file was taken is asked of the running nginx. In the same file stands a second `server`, which answers with who turned the
-upstream and a digest of it, on one of two ports that take turns. This proves it:
-- A worker has one configuration from its birth to its end, all of it read at once, and the answer is a constant of it. So whoever answers
-  on the new port sends its clients to the new leader.
-- A worker that has to leave closes all its ports in one step. So once nobody answers on the old port, no worker of before takes clients.
-  (Those that began with a host's first file have none; they send clients nowhere.)
+The running nginx is asked whether it loaded the file. The file has a second `server`, which returns the author of the last update and a
+digest of the upstream, on one of two alternating ports. This is proof for two reasons. First, a worker has one configuration for its whole
+life, read at once, and the response is a constant of it; a worker that responds on the new port therefore routes to the new leader. Second,
+a departing worker closes all its ports in one step, so once the old port is closed, no old worker accepts clients. (Workers that started
+with a host's initial file have no such port, and route clients nowhere.)
 
-nginx does not start with a `proxy_pass` to an upstream that nobody defines: the example below has what the file holds before the first
-leader of its host.
+nginx does not start with a `proxy_pass` to an undefined upstream. The example below shows the file's contents before its host first becomes
+the leader.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ POLL_S = 0.05
 
 
 class Block(StrEnum):
-    """Where nginx includes the file."""
+    """The nginx block that includes the file."""
 
     STREAM = "stream"
     HTTP = "http"
@@ -59,27 +58,27 @@ def _own_address(text: str) -> str:
 
 def _two(places: tuple[str, ...]) -> tuple[str, ...]:
     if len(set(places)) != 2 or len(places) != 2:
-        raise ValueError("expected two addresses that differ, such as [127.0.0.1:8098, 127.0.0.1:8099]")
+        raise ValueError("expected two different addresses, such as [127.0.0.1:8098, 127.0.0.1:8099]")
     return places
 
 
 class NginxOptions(SignpostOptions):
-    """An upstream of nginx, by a file on the leader's host."""
+    """Options for an nginx upstream, defined in a file on the leader's host."""
 
     upstream: Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+$")]
-    """The upstream's name; `proxy_pass` names it."""
+    """The name of the upstream, as used in `proxy_pass`."""
     path: AbsolutePath
-    """A file of its own, which nginx includes: nothing else may stand in it. The agent's user must be able to write in its folder."""
+    """A dedicated file that nginx includes; it must contain nothing else. The agent's user needs write access to its directory."""
     block: Block = Block.STREAM
-    """Where nginx includes it: stream, or http."""
+    """The block that includes the file: stream or http."""
     listen: Annotated[tuple[Annotated[str, AfterValidator(_own_address)], ...], AfterValidator(_two)]
-    """Two IP:PORT, free on this host: on one of them nginx says which file it uses, after the next change on the other."""
+    """Two free IP:PORT addresses on this host. nginx reports the loaded file on one of them, alternating with each change."""
     reload: Command = ("/usr/sbin/nginx", "-s", "reload")
-    """Has nginx read its files again. The agent's user needs the right to it."""
+    """The command that reloads nginx. The agent's user must be permitted to run it."""
     port: Port | None = None
-    """The leader's port; that of the group's service if not given."""
+    """The leader's port. Defaults to the port of the group's service."""
     settings: Mapping[Annotated[str, Field(pattern=r"^[a-z_]+$")], Annotated[str, Field(pattern=r"^[A-Za-z0-9_. =:-]+$")]] = {}
-    """More of the upstream's directives, such as `keepalive: 16`."""
+    """Additional directives for the upstream, such as `keepalive: 16`."""
 
     @model_validator(mode="after")
     def _one_server(self) -> Self:
@@ -89,7 +88,7 @@ class NginxOptions(SignpostOptions):
 
 
 class Answer(NamedTuple):
-    """What the running nginx says of its file."""
+    """The running nginx's report of the file that it has loaded."""
 
     text: str
     mark: Mark | None
@@ -99,22 +98,22 @@ Answers = Mapping[str, Answer]
 
 
 class NginxSignpost(Signpost[NginxOptions]):
-    """One upstream of this host's nginx."""
+    """Updates one upstream of this host's nginx."""
 
     kind: ClassVar[str] = "nginx"
     options_model: ClassVar[type[BaseModel]] = NginxOptions
-    leads_by: ClassVar[str] = "an upstream of nginx (stream or http), by a file that it includes"
+    leads_by: ClassVar[str] = "an nginx upstream (stream or http), through an included file"
     example: ClassVar[str] = """\
-- nginx:                        # an upstream of this host's nginx has the leader as its one server
-    upstream: pg-main           # as `proxy_pass` names it
-    path: /etc/nginx/quorate/pg-main.conf   # nginx includes it, and may not start without it; so at first it holds these two lines:
+- nginx:                        # an upstream of this host's nginx whose only server is the leader
+    upstream: pg-main           # the name used in `proxy_pass`
+    path: /etc/nginx/quorate/pg-main.conf   # nginx includes it and may not start without it, so create it with these lines:
                                 # # quorate: {"group": "pg-main", "epoch": 0, "node": "nobody"}
                                 # upstream pg-main { server 127.0.0.1:1 down; }
-    block: stream               # where it does: stream or http
-    listen: ["127.0.0.1:8098", "127.0.0.1:8099"]   # free here; there nginx says which file it uses, so that a reload is seen to be taken
-    reload: [/usr/sbin/nginx, -s, reload]   # or [/usr/bin/systemctl, reload, nginx]; the agent's user needs the right to it
+    block: stream               # the block that includes it: stream or http
+    listen: ["127.0.0.1:8098", "127.0.0.1:8099"]   # two free ports, on which nginx reports the loaded file to confirm a reload
+    reload: [/usr/sbin/nginx, -s, reload]   # or [/usr/bin/systemctl, reload, nginx]; the agent's user must be permitted to run it
     port: 5432
-    settings: {keepalive: "16"}   # more of the upstream's directives
+    settings: {keepalive: "16"}   # additional directives for the upstream
     timeout: 2s
 """
 
@@ -134,25 +133,25 @@ class NginxSignpost(Signpost[NginxOptions]):
         if not self._is_taken(leader, answers):
             return Direction(here=False, epoch=epoch, sentence=self._said(answers))
         here = text == self._text(leader, *answers)
-        return Direction(here, epoch, self._said(answers) if here else f"{self._options.path} was changed by hand")
+        return Direction(here, epoch, self._said(answers) if here else f"{self._options.path} was changed manually")
 
     async def turn(self, leader: Leader, guard: Guard) -> None:
         before, _ = await self._file.read()
         answers = await self._until(lambda answers: len(answers) < 2)
         for listen, answer in answers.items():
-            may_turn(leader, answer.mark, f"nginx's answer at {listen}")
+            may_turn(leader, answer.mark, f"the upstream that nginx reports at {listen}")
         if self._is_taken(leader, answers) and before == self._text(leader, *answers):
             return
         free = [each for each in self._options.listen if each not in answers]
         if not free:
-            raise ActionError(f"{self.name} still has workers of an earlier reload that take clients")
+            raise ActionError(f"{self.name} still has workers from an earlier reload that accept clients")
         await self._file.turn(leader, self._body(leader, free[0]), guard)
         guard.permit()
         await self._reload(before, self._text(leader, free[0]), runs=bool(answers))
         answers = await self._until(lambda answers: free[0] in answers and self._is_taken(leader, answers))
         if free[0] not in answers or not self._is_taken(leader, answers):
-            late = f"{self._options.path} was not taken within {self._options.timeout:g} s, and nginx's error log says why"
-            raise ActionError(f"{late}: {self._said(answers)}")
+            late = f"nginx did not load {self._options.path} within {self._options.timeout:g} s (see its error log)"
+            raise ActionError(f"{late}; {self._said(answers)}")
 
     # ------------------------------------------------------------------ the file
 
@@ -179,7 +178,7 @@ class NginxSignpost(Signpost[NginxOptions]):
 
     async def _reload(self, before: str, text: str, *, runs: bool) -> None:
         """Raises ActionError when nginx refuses, which is told from one that does not run yet: that one will begin with the new file."""
-        what = "nginx's reload"
+        what = "the nginx reload command"
         ended = await run_command(what, self._options.reload, kept_environment(), self._options.timeout)
         if ended.code == 0:
             return
@@ -187,7 +186,7 @@ class NginxSignpost(Signpost[NginxOptions]):
             raise ended_badly(what, ended)
         if (await self._file.read())[0] == text:
             await WholeFile(self._options.path, self._options.timeout).write(before)
-        raise ActionError(f"{ended_badly(what, ended)}; it goes on as before, and {self._options.path} is as it was")
+        raise ActionError(f"{ended_badly(what, ended)}; nginx keeps its previous configuration, and {self._options.path} was restored")
 
     async def _until(self, wanted: Callable[[Answers], bool]) -> Answers:
         """What nginx says once that is so, or when `timeout` has passed."""
@@ -201,10 +200,10 @@ class NginxSignpost(Signpost[NginxOptions]):
         """Where it sends clients, for people."""
         options = self._options
         if not answers:
-            missing = f"nginx does not run, or its {options.block} block does not include the file"
-            return f"nobody answers at {' or '.join(options.listen)}: {missing}"
-        nodes = sorted({"nobody knows whom" if answer.mark is None else answer.mark.node for answer in answers.values()})
-        return f"{self.name} sends clients to {' and '.join(nodes)}"
+            missing = f"nginx is not running, or its {options.block} block does not include the file"
+            return f"nothing is listening on {' or '.join(options.listen)}: {missing}"
+        nodes = sorted({"an unknown server" if answer.mark is None else answer.mark.node for answer in answers.values()})
+        return f"{self.name} routes clients to {' and '.join(nodes)}"
 
     async def _answers(self) -> Answers:
         """By where they come from: none when it does not run with a file of ours, two while the workers of before leave."""
@@ -229,7 +228,7 @@ class NginxSignpost(Signpost[NginxOptions]):
                 writer.transport.abort()
         said = found.decode("utf-8", "replace").rpartition("\n")[2]
         if found and not said.startswith(self._begin):
-            raise ActionError(f"{listen} has another server than this upstream's, and `listen` needs free ports: {clean(said)}")
+            raise ActionError(f"`listen` needs free ports, but another server responds on {listen}: {clean(said)}")
         return Answer(said, Mark.read(said.removeprefix(self._begin).rpartition(" ")[0]))  # an empty one: of a worker that just leaves
 
 

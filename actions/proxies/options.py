@@ -1,6 +1,6 @@
-"""What the options of those that send clients to the leader (`follows_leader`) are made of. Each kind's own stand beside its class.
+"""Option types shared by the client routing entries of `follows_leader`. Each type's own options are defined beside its class.
 
-Secrets are never among them: a file is named, and read at each use.
+Options never contain secrets: they name a file, which is read on every use.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def _socket(value: str) -> str:
 
 def _program(command: tuple[str, ...]) -> tuple[str, ...]:
     if command and not command[0].startswith("/"):
-        raise ValueError("expected the program's absolute path first, one that begins with /")
+        raise ValueError("expected the absolute path of the program as the first argument")
     return command
 
 
@@ -38,7 +38,7 @@ def _base_url(text: str) -> str:
     except ValueError:
         is_url = False
     if not is_url or parts.username or parts.query or parts.fragment:
-        raise ValueError("expected the address alone: scheme, host and port, without a login")
+        raise ValueError("expected a URL with only a scheme, host and port, without credentials")
     return text.rstrip("/")
 
 
@@ -55,20 +55,20 @@ Folder = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*$")]
 
 
 class SignpostOptions(BaseModel):
-    """What every kind takes."""
+    """The options common to all proxy types."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     timeout: Duration = 2.0
-    """A server that gives no answer for so long is given up until the next look."""
+    """The timeout for each server. One that does not respond in time is retried at the next poll."""
 
 
 class ConsulPlace(SignpostOptions):
-    """Where Consul is."""
+    """The options for connecting to Consul."""
 
     url: BaseUrl = "http://127.0.0.1:8500"
-    """Consul's HTTP API: this host's own agent, as a rule."""
+    """The URL of Consul's HTTP API, usually the agent on this host."""
     token_file: AbsolutePath | None = None
-    """File whose first line is the token; read at each use, so that it may change. config/consul/signposts.hcl says what it needs."""
+    """A file whose first line is the ACL token. It is read on every use. config/consul/signposts.hcl lists the required permissions."""
     ca: AbsolutePath | None = None
-    """Certificates to trust instead of the system's."""
+    """The CA certificates to trust instead of the system's."""

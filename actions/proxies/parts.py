@@ -1,7 +1,7 @@
-"""What signposts of several kinds share: places, who turned one last, files, several servers as one, and failures by name.
+"""Helpers shared by the client routing types: addresses, update markers, files, fan-out to several servers, and error messages.
 
-It knows no kind. A signpost whose system can keep a few words beside what it points with keeps a `Mark` there: a newer epoch then wins, and
-another group is told that the place is taken.
+This module knows no specific type. If the target system can store a little text beside its route, a `Mark` is kept there. A newer epoch
+then wins, and another group learns that the route is in use.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def port_of(leader: Leader, own: int | None) -> int:
     """The signpost's own port if it has one, else the service's. ActionError when neither has."""
     port = own or leader.port
     if port is None:
-        raise ActionError(f"the service of {leader.group} has no port of its own: give the signpost one")
+        raise ActionError(f"the service of {leader.group} has no port; set `port` in this follows_leader entry")
     return port
 
 
@@ -65,7 +65,7 @@ def read_secret(path: Path) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """Who turned a signpost last."""
+    """The group, epoch and node of the last update of a route."""
 
     group: str
     epoch: int
@@ -97,19 +97,20 @@ def may_turn(leader: Leader, mark: Mark | None, where: str) -> None:
         return
     if mark.group != leader.group:
         raise ActionError(
-            f"{where} belongs to the group {mark.group}: {leader.group} needs one of its own, or delete it if that group is no more"
+            f"{where} belongs to group {mark.group}. Configure a separate one for {leader.group}, or delete it if {mark.group} "
+            "no longer exists"
         )
     if mark.epoch > leader.epoch:
-        raise Overtaken(f"{where} was turned to {mark.node} in epoch {mark.epoch}, which is newer than {leader.epoch}")
+        raise Overtaken(f"{where} was updated to {mark.node} in epoch {mark.epoch}, which is newer than epoch {leader.epoch}")
 
 
 # ------------------------------------------------------------------ files that another program reads
 
 
 class WholeFile:
-    """A file that another program reads, replaced whole.
+    """A file that another program reads. It is replaced atomically.
 
-    One agent at a time writes it. Disks hang, too: each access has a thread and a deadline, and while one hangs there is no second one.
+    One agent writes it at a time. Disks can hang, so each access has a thread and a deadline, and no second access starts while one hangs.
     """
 
     def __init__(self, path: Path, timeout_s: float) -> None:
@@ -129,7 +130,7 @@ class WholeFile:
         if self._running is not None and not self._running.done():  # whoever began it was cancelled, or gave up on it
             await asyncio.wait({self._running}, timeout=self._timeout_s)
             if not self._running.done():
-                raise ActionTimeout(f"{self.path} has not answered yet: its disk hangs")
+                raise ActionTimeout(f"an earlier access to {self.path} has not finished: its disk is not responding")
             self._running.exception()  # nobody else asks for it
         self._running = running = in_thread(access, "file")
         async with asking(str(self.path), self._timeout_s):
@@ -137,7 +138,7 @@ class WholeFile:
 
 
 class MarkedFile:
-    """A file of quorate's own in another program's language: the mark in its first line, which is a comment there."""
+    """A file that quorate writes in another program's syntax. Its first line is a comment that contains the marker."""
 
     def __init__(self, path: Path, comment: str, timeout_s: float) -> None:
         self.path = path
@@ -159,7 +160,7 @@ class MarkedFile:
         held, mark = await self.read()
         may_turn(leader, mark, str(self.path))
         if held.strip() and mark is None:
-            raise ActionError(f"{self.path} is not quorate's: give it a file of its own, which may be missing at first")
+            raise ActionError(f"{self.path} was not written by quorate. Configure a dedicated file, which does not have to exist yet")
         if held != self.text(leader, body):
             guard.permit()
             await self._file.write(self.text(leader, body))
@@ -171,7 +172,7 @@ async def addresses_of(host: str, timeout_s: float) -> frozenset[str]:
         async with asyncio.timeout(timeout_s):
             return frozenset(await names.addresses_of(host))
     except TimeoutError:
-        raise ActionTimeout(f"the name service, asked for {host}, gave no answer within {timeout_s:g} s") from None
+        raise ActionTimeout(f"the lookup of {host} timed out after {timeout_s:g} s") from None
     except OSError as error:
         raise ActionError(str(error.strerror)) from None
 
@@ -183,7 +184,7 @@ def _read_text(path: Path) -> str:
     except FileNotFoundError:
         return ""
     except (OSError, UnicodeDecodeError) as error:
-        raise ActionError(f"{path} cannot be read: {getattr(error, 'strerror', None) or 'it is no text'}") from None
+        raise ActionError(f"cannot read {path}: {getattr(error, 'strerror', None) or 'not a text file'}") from None
 
 
 def _write_whole(path: Path, text: str) -> None:
@@ -200,7 +201,7 @@ def _write_whole(path: Path, text: str) -> None:
             os.fsync(file.fileno())
         half.replace(target)
     except OSError as error:
-        raise ActionError(f"{path} cannot be written: {error.strerror}") from None
+        raise ActionError(f"cannot write {path}: {error.strerror}") from None
 
 
 # ------------------------------------------------------------------ asking, with an end
@@ -213,9 +214,9 @@ async def asking(whom: str, timeout_s: float) -> AsyncIterator[None]:
         async with asyncio.timeout(timeout_s):
             yield
     except TimeoutError:  # an OSError, too: it goes first
-        raise ActionTimeout(f"{whom} gave no answer within {timeout_s:g} s") from None
+        raise ActionTimeout(f"{whom} did not respond within {timeout_s:g} s") from None
     except OSError as error:
-        raise ActionError(f"{whom} cannot be reached: {reason_of(error)}") from None
+        raise ActionError(f"{whom} is unreachable: {reason_of(error)}") from None
 
 
 async def look_until(look: Callable[[], Awaitable[T]], is_enough: Callable[[T], bool], patience_s: float, every_s: float) -> T:

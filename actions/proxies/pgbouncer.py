@@ -1,15 +1,14 @@
-"""Has PgBouncer send clients to the leader, over its admin console; clients stay connected where that is possible.
+"""Route clients to the leader through PgBouncer's admin console, keeping them connected where possible.
 
-PgBouncer takes a database's host from its configuration only. Two ways to change that from here:
-- `prepared`: beside PgBouncer lies one configuration file for each node, and the console says which one counts from now on. That works from
-  any host. A PgBouncer that was restarted begins with the file of its command line: the next look finds that.
-- `include`: for a PgBouncer on the leader's own host, the agent writes a file that its configuration includes, with the epoch in it.
+PgBouncer reads a database's host only from its configuration, which can be changed in two ways. With `prepared`, PgBouncer's host has one
+configuration file for each node, and the console selects the active one. That works from any host. A restarted PgBouncer uses the file on
+its command line, which the next poll detects. With `include`, for a PgBouncer on the leader's own host, the agent writes an included file
+that also contains the epoch.
 
-After that new transactions go to the new leader. One that still runs with the old leader is waited for, then cut off: when the old host is
-gone without a word, its clients would wait for hours. Let PgBouncer's `server_login_retry` be 1: once it failed to reach the old leader it
-tries no other for that long, and the default of 15 s costs clients 14 s, where 1 costs them 0.7 s.
-Even when both leaders are well, a client can be refused once ("server login has been failing"): one that comes just after a login to the
-old leader was broken off.
+New transactions then go to the new leader. One that is still running on the old leader is waited for and then disconnected; if the old host
+has vanished, its clients would otherwise wait for hours. Set PgBouncer's `server_login_retry` to 1: after failing to reach the old leader
+it tries no other server for that long, and the default of 15 s costs clients 14 s, whereas 1 costs them 0.7 s. Even if both leaders are
+healthy, a client can be rejected once ("server login has been failing") if it arrives just after a login to the old leader was aborted.
 """
 
 from __future__ import annotations
@@ -36,41 +35,41 @@ POLL_S = 0.1
 
 
 class PgBouncerOptions(SignpostOptions):
-    """PgBouncer, told over its admin console: by either `prepared` or `include`."""
+    """Options for PgBouncer, controlled through its admin console. Set either `prepared` or `include`."""
 
     consoles: Annotated[tuple[Socket, ...], Field(min_length=1)]
     """Every PgBouncer that clients use: 192.0.2.13:6432, or the socket's path, /run/postgresql/.s.PGSQL.6432."""
     user: Word = "quorate"
     """One of PgBouncer's `admin_users`."""
     password_file: AbsolutePath | None = None
-    """File whose first line is the user's password; read at each use, so that it may change."""
+    """A file whose first line is the user's password. It is read on every use, so the password can be rotated."""
     databases: Annotated[tuple[Word, ...], Field(min_length=1)]
-    """The databases that lead to the leader, by PgBouncer's names."""
+    """The PgBouncer databases that are routed to the leader."""
     prepared: Annotated[str, Field(pattern=r"^/[A-Za-z0-9_./-]*\{node\}[A-Za-z0-9_./-]*$")] | None = None
-    """PgBouncer's own configuration for each leader, on its own host, such as /etc/pgbouncer/leader-{node}.ini."""
+    """The path, on PgBouncer's host, of its configuration file for each leader, such as /etc/pgbouncer/leader-{node}.ini."""
     include: AbsolutePath | None = None
-    """File with the section [databases] that PgBouncer's configuration includes (`%include`), for one on the leader's host."""
+    """For a PgBouncer on the leader's host: a file with the [databases] section, which its configuration includes with `%include`."""
     settings: Mapping[Word, Annotated[str, Field(pattern=r"^[^\r\n]*$")]] = {}
-    """With `include`: what else PgBouncer needs to know of a database, such as `dbname=app pool_size=20`."""
+    """With `include`: additional settings for each database, such as `dbname=app pool_size=20`."""
     port: Port | None = None
-    """The leader's port; that of the group's service if not given."""
+    """The leader's port. Defaults to the port of the group's service."""
     patience: Annotated[Duration, Field(le=5)] = 3.0
-    """How long a transaction may go on with the old leader, at most 5s; then ALL clients of its database are cut off, to come again."""
+    """How long a transaction may continue on the old leader, at most 5s. After that, ALL clients of its database are disconnected."""
 
     @model_validator(mode="after")
     def _one_way(self) -> Self:
         if (self.prepared is None) == (self.include is None):
             raise ValueError("expected exactly one of prepared and include")
         if any(re.search(r"\bpassword\b", settings) for settings in self.settings.values()):
-            raise ValueError("expected no password here, where it can be read: PgBouncer has an auth_file")
+            raise ValueError("expected settings without a password; use PgBouncer's auth_file")
         if unknown := sorted(set(self.settings) - set(self.databases)):
-            raise ValueError(f"expected settings of `databases` only, not of {', '.join(unknown)}")
+            raise ValueError(f"settings has entries that are not in `databases`: {', '.join(unknown)}")
         return self
 
 
 @dataclass(frozen=True, slots=True)
 class Bearings:
-    """Where one PgBouncer sends the databases' clients. All by the databases' names."""
+    """Where one PgBouncer routes the clients of each database, by database name."""
 
     astray: Mapping[str, str]
     """Those that lead elsewhere, and where."""
@@ -88,29 +87,29 @@ class Bearings:
     @property
     def sentence(self) -> str:
         """What is not right."""
-        said = [f"leads {name} to {where}" for name, where in self.astray.items()]
-        said += [f"has {name} paused" for name in (*self.paused, *(["everything"] if self.all_paused else []))]
-        said += [f"has clients of {name} with the old leader" for name in self.lingering]
-        return ", ".join(said) or "leads to the leader"
+        said = [f"routes {name} to {where}" for name, where in self.astray.items()]
+        said += [f"has {name} paused" for name in (*self.paused, *(["all databases"] if self.all_paused else []))]
+        said += [f"still has clients of {name} on the old leader" for name in self.lingering]
+        return ", ".join(said) or "routes clients to the leader"
 
 
 class PgBouncerSignpost(Signpost[PgBouncerOptions]):
-    """One or several PgBouncer: all of them must obey."""
+    """Updates one or more PgBouncer instances. All of them must apply the change."""
 
     kind: ClassVar[str] = "pgbouncer"
     options_model: ClassVar[type[BaseModel]] = PgBouncerOptions
-    leads_by: ClassVar[str] = "databases of PgBouncer, over its admin console"
+    leads_by: ClassVar[str] = "PgBouncer databases, through the admin console"
     example: ClassVar[str] = """\
-- pgbouncer:                    # clients move to the new leader, without losing their connection where that is possible
-    consoles: ["192.0.2.13:6432"]   # of every PgBouncer that clients use
+- pgbouncer:                    # moves clients to the new leader, keeping them connected where possible
+    consoles: ["192.0.2.13:6432"]   # the admin console of every PgBouncer that clients use
     user: quorate               # one of its admin_users
     password_file: /etc/quorate/pgbouncer.password
-    databases: [app]            # by PgBouncer's names
-    prepared: /etc/pgbouncer/leader-{node}.ini   # its own configuration for each leader; or, for one on the leader's host:
+    databases: [app]            # as named in PgBouncer's configuration
+    prepared: /etc/pgbouncer/leader-{node}.ini   # PgBouncer's configuration for each leader; or, if it runs on the leader's host:
     include: /etc/pgbouncer/databases.ini        # a file that its configuration includes
     settings: {app: dbname=app pool_size=20}     # with include
     port: 5432
-    patience: 3s                # for transactions that go on with the old leader; at most 5s
+    patience: 3s                # how long a transaction may continue on the old leader; at most 5s
     timeout: 2s
 """
 
@@ -132,7 +131,7 @@ class PgBouncerSignpost(Signpost[PgBouncerOptions]):
         text, mark = await self._file.read()
         epoch = None if mark is None else mark.epoch
         if found.here and text != self._file.text(leader, self._body(leader)):
-            return Direction(here=False, epoch=epoch, sentence=f"{self._file.path} leads elsewhere, or was changed by hand")
+            return Direction(here=False, epoch=epoch, sentence=f"{self._file.path} points to another node, or was changed manually")
         return Direction(found.here, epoch, found.sentence)
 
     async def turn(self, leader: Leader, guard: Guard) -> None:
@@ -178,8 +177,8 @@ class PgBouncerSignpost(Signpost[PgBouncerOptions]):
             if bearings.lingering:
                 bearings = await self._bearings(console, leader)
             if not bearings.here:
-                where = f"see its log, and {self._file_for(leader)}"
-                raise ActionError(f"{console.name} {bearings.sentence}, although it was told otherwise: {where}")
+                where = f"See its log and {self._file_for(leader)}"
+                raise ActionError(f"{console.name} {bearings.sentence} even after the update. {where}")
 
     def _file_for(self, leader: Leader) -> str:
         return str(self._options.include or self._options.prepared).replace("{node}", leader.node)
@@ -188,7 +187,7 @@ class PgBouncerSignpost(Signpost[PgBouncerOptions]):
         wanted, port = self._options.databases, port_of(leader, self._options.port)
         addresses = await addresses_of(leader.address, console.timeout_s)
         known = {str(row["name"]): row for row in await console.ask("SHOW DATABASES")}
-        astray = {name: "nowhere" for name in wanted if name not in known}
+        astray = {name: "no server" for name in wanted if name not in known}
         for name in (name for name in wanted if name in known):
             host = str(known[name]["host"] or "a socket")
             if known[name]["port"] != port or not addresses & await _addresses(host, console.timeout_s):

@@ -1,4 +1,4 @@
-"""PgBouncer's admin console, which speaks Postgres' protocol and a few commands of its own. Only this needs a client of Postgres."""
+"""The client for PgBouncer's admin console, which uses the PostgreSQL protocol. Only this module needs a PostgreSQL client."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ SHOWS_STATE = (1, 19)
 
 @dataclass(frozen=True, slots=True)
 class Console:
-    """An open admin console. Each question has its own deadline."""
+    """An open connection to the admin console. Each command has its own deadline."""
 
     name: str
     connection: Connection
@@ -55,7 +55,7 @@ class Console:
             async with asking(self.name, self.timeout_s):
                 return await within(self.connection, self._rows(command), 2 * self.timeout_s)
         except psycopg.Error as error:
-            raise ActionError(f"{self.name} refuses: {clean(words_of(error))}") from None
+            raise ActionError(f"{self.name} rejected the command: {clean(words_of(error))}") from None
 
     async def _rows(self, command: LiteralString | sql.Composed) -> Sequence[Mapping[str, Any]]:
         cursor = await self.connection.execute(command)
@@ -76,7 +76,7 @@ async def console_of(options: PgBouncerOptions, socket: str) -> AsyncIterator[Co
                 host=host, port=port, user=options.user, password=password, dbname="pgbouncer", autocommit=True, prepare_threshold=None
             )
     except psycopg.Error as error:
-        raise ActionError(f"{name} takes no connection as {options.user}: {clean(words_of(error))}") from None
+        raise ActionError(f"cannot connect to {name} as {options.user}: {clean(words_of(error))}") from None
     try:
         yield Console(name, connection, options.timeout)
     finally:

@@ -1,11 +1,11 @@
-"""Has Traefik send clients to the leader: one service of its dynamic configuration has one server, the leader.
+"""Route clients to the leader through Traefik: one service of its dynamic configuration has the leader as its only server.
 
-Two ways, for Traefik's two providers: keys in Consul (`traefik_consul`), for every Traefik that reads them; or a file (`traefik_file`) on
-the leader's own host, for clients that come there. Routers, middlewares and all else are the operator's. TCP connections that stand outlive
-any change of configuration: clients leave an old leader when it is fenced, not before.
+Two of Traefik's providers are supported: keys in Consul (`traefik_consul`), for every Traefik that reads them, or a file (`traefik_file`)
+on the leader's own host, for clients that connect there. Routers, middlewares and everything else are left to the operator. Established TCP
+connections survive any configuration change, so clients leave an old leader only when it is fenced.
 
-Traefik reads everything below its root in Consul, at every change of any key, and drops all of it for one key that it does not know. So the
-keys of one change go in ONE transaction, and the epoch stands outside that root.
+Traefik rereads everything under its root in Consul whenever a key changes, and discards all of it if one key is unknown. The keys of one
+change are therefore written in ONE transaction, and the epoch is stored outside that root.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from agent.toolkit.option_types import AbsolutePath
 
 
 class Protocol(StrEnum):
-    """What Traefik speaks to the leader."""
+    """The protocol between Traefik and the leader."""
 
     HTTP = "http"
     HTTPS = "https"
@@ -35,14 +35,14 @@ class Protocol(StrEnum):
 
 
 class RouteOptions(SignpostOptions):
-    """What every way to tell Traefik needs to know."""
+    """The options common to both Traefik providers."""
 
     service: Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+$")]
-    """Traefik's service whose only server is the leader; routers name it."""
+    """The Traefik service whose only server is the leader. Routers refer to it by this name."""
     protocol: Protocol = Protocol.TCP
-    """What Traefik speaks to the leader: tcp, http or https."""
+    """The protocol between Traefik and the leader: tcp, http or https."""
     port: Port | None = None
-    """The leader's port for it; that of the group's service if not given."""
+    """The leader's port. Defaults to the port of the group's service."""
 
 
 def _section(protocol: Protocol) -> str:
@@ -59,12 +59,12 @@ def _field(protocol: Protocol) -> str:
 
 
 class TraefikConsulOptions(RouteOptions, ConsulPlace):
-    """Traefik, told by keys in Consul."""
+    """Options for Traefik's Consul provider."""
 
     root: Folder = "traefik"
-    """Traefik's own `providers.consul.rootKey`."""
+    """The value of Traefik's `providers.consul.rootKey`."""
     epoch_root: Folder = "quorate-signposts"
-    """Below this key the epoch is kept. Traefik must not read it."""
+    """The key prefix under which the epoch is stored. It must be outside the keys that Traefik reads."""
 
     @model_validator(mode="after")
     def _apart(self) -> Self:
@@ -74,18 +74,18 @@ class TraefikConsulOptions(RouteOptions, ConsulPlace):
 
 
 class TraefikConsulSignpost(Signpost[TraefikConsulOptions]):
-    """The keys of one service, in one transaction with the epoch."""
+    """Updates the Consul keys of one Traefik service, in one transaction with the epoch."""
 
     kind: ClassVar[str] = "traefik_consul"
     options_model: ClassVar[type[BaseModel]] = TraefikConsulOptions
-    leads_by: ClassVar[str] = "a service of Traefik, by keys in Consul"
+    leads_by: ClassVar[str] = "a Traefik service, through keys in Consul"
     example: ClassVar[str] = """\
-- traefik_consul:               # a service of Traefik, which reads it from Consul
+- traefik_consul:               # a Traefik service, through Traefik's Consul provider
     service: pg-main
     protocol: tcp               # or http, https
     port: 5432
     root: traefik               # Traefik's providers.consul.rootKey
-    epoch_root: quorate-signposts   # where the epoch is kept; Traefik must not read it
+    epoch_root: quorate-signposts   # where the epoch is stored; must be outside the keys that Traefik reads
     url: http://127.0.0.1:8500
     token_file: /etc/quorate/consul-signposts.token
     ca: /etc/quorate/consul-ca.pem
@@ -105,16 +105,16 @@ class TraefikConsulSignpost(Signpost[TraefikConsulOptions]):
 
     async def look(self, leader: Leader) -> Direction:
         _, mark, keys = await self._read()
-        where = ", ".join(sorted(value for name, value in keys.items() if self._is_address(name))) or "nowhere"
+        where = ", ".join(sorted(value for name, value in keys.items() if self._is_address(name))) or "nothing"
         is_done = mark == Mark.of(leader) and not any(self._missing(keys, leader))
-        return Direction(is_done, None if mark is None else mark.epoch, f"Traefik's service {self._options.service} is {where}")
+        return Direction(is_done, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {where}")
 
     async def turn(self, leader: Leader, guard: Guard) -> None:
-        await insist(lambda: self._turn(leader, guard), f"Consul's key {self._epoch_key}")
+        await insist(lambda: self._turn(leader, guard), f"Consul key {self._epoch_key}")
 
     async def _turn(self, leader: Leader, guard: Guard) -> None:
         index, mark, keys = await self._read()
-        may_turn(leader, mark, f"Consul's key {self._epoch_key}")
+        may_turn(leader, mark, f"Consul key {self._epoch_key}")
         missing = tuple(self._missing(keys, leader))
         if missing or mark != Mark.of(leader):
             guard.permit()
@@ -155,32 +155,32 @@ class TraefikConsulSignpost(Signpost[TraefikConsulOptions]):
 
 def _yaml(path: Path) -> Path:
     if path.suffix not in {".yaml", ".yml"}:
-        raise ValueError("expected a path that ends in .yaml: Traefik reads no other of ours")
+        raise ValueError("expected a path that ends in .yaml or .yml, so that Traefik reads the file as YAML")
     return path
 
 
 class TraefikFileOptions(RouteOptions):
-    """Traefik, told by a file on the leader's host: for clients that come there (a VIP), or for a folder that all hosts share."""
+    """Options for Traefik's file provider, with a file on the leader's host (reached through a VIP) or in a shared directory."""
 
     path: Annotated[AbsolutePath, AfterValidator(_yaml)]
-    """A file of its own (.yaml) in the folder that Traefik's file provider watches. Nothing else may stand in it."""
+    """A dedicated .yaml file in the directory that Traefik's file provider watches. It must contain nothing else."""
     load_balancer: Mapping[str, JsonValue] = {}
-    """More of Traefik's settings for this service, such as healthCheck; as in its documentation."""
+    """Additional load balancer settings for this service, such as healthCheck, as in Traefik's documentation."""
 
 
 class TraefikFileSignpost(Signpost[TraefikFileOptions]):
-    """One file of Traefik's file provider, replaced whole."""
+    """Updates one file of Traefik's file provider, replacing it atomically."""
 
     kind: ClassVar[str] = "traefik_file"
     options_model: ClassVar[type[BaseModel]] = TraefikFileOptions
-    leads_by: ClassVar[str] = "a service of Traefik, by a file that it watches"
+    leads_by: ClassVar[str] = "a Traefik service, through a watched file"
     example: ClassVar[str] = """\
-- traefik_file:                 # the same by a file on the leader's host, or in a folder that all hosts share
+- traefik_file:                 # the same through a file on the leader's host, or in a directory that all hosts share
     service: pg-main
     protocol: tcp
     port: 5432
-    path: /etc/traefik/dynamic/pg-main.yaml   # nothing else may stand in it
-    load_balancer: {}           # more of Traefik's settings for this service
+    path: /etc/traefik/dynamic/pg-main.yaml   # a dedicated file; it must contain nothing else
+    load_balancer: {}           # additional load balancer settings for this service
     timeout: 2s
 """
 
@@ -195,8 +195,8 @@ class TraefikFileSignpost(Signpost[TraefikFileOptions]):
     async def look(self, leader: Leader) -> Direction:
         text, mark = await self._file.read()
         here = text == self._file.text(leader, self._body(leader))
-        where = "nowhere" if mark is None else f"turned to {mark.node}{'' if here else ', or changed since'}"
-        return Direction(here, None if mark is None else mark.epoch, f"Traefik's service {self._options.service} is {where}")
+        where = "nothing" if mark is None else f"{mark.node}{'' if here else ', or was changed since'}"
+        return Direction(here, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {where}")
 
     async def turn(self, leader: Leader, guard: Guard) -> None:
         await self._file.turn(leader, self._body(leader), guard)

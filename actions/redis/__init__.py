@@ -1,14 +1,14 @@
-"""Everything that CHANGES a Redis instance, by its processes, its files and its own commands. Start reading here.
+"""The actions that CHANGE a Redis instance, through its processes, its files and its commands.
 
-| action | wanted state | where |
+| action | desired state | module |
 | --- | --- | --- |
-| Start | up, a replica of nobody: sealed before it is started | lifecycle |
+| Start | running as a replica without an upstream; sealed before it is started | lifecycle |
 | StartAnew | the same, without the data that it could not load | lifecycle |
-| Stop | down, its replicas having everything if they can, by force if it must | lifecycle |
-| Fence | no process of it left; no command, no program | lifecycle |
-| Seal | a restart by anybody comes up as a replica | lifecycle |
-| StopReceiving | a replica of nobody, and its offset is final | replication |
-| Follow | receives from its upstream, or is being copied from it | replication |
-| Copy | the same, and the copy is loaded | replication |
-| Promote | master, in memory alone: the ONLY one that makes it writable | replication |
+| Stop | stopped, after its replicas have caught up if possible, and by force if necessary | lifecycle |
+| Fence | no process is left; uses no commands and no programs | lifecycle |
+| Seal | every restart yields a replica | lifecycle |
+| StopReceiving | has no upstream, and its offset is final | replication |
+| Follow | replicates from its upstream, or a full synchronisation is in progress | replication |
+| Copy | the same, and the synchronised data is loaded | replication |
+| Promote | primary, in memory only; the ONLY action that makes it writable | replication |
 """

@@ -1,4 +1,4 @@
-"""What all Redis actions share, beside what every instance's do."""
+"""The base class of the Redis actions."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from agent.watchdog.process import is_alive, kill_tree
 
 
 class RedisAction(InstanceAction[ResultT]):
-    """One change of one Redis."""
+    """One change to one Redis instance."""
 
     instance: RedisInstance
 

@@ -1,8 +1,8 @@
-"""How far an append-only file has come in the group's history.
+"""Record the position in the group's history that an append-only file has reached.
 
-Redis writes no replication id into that file, so that a server which starts from it cannot say how old its data is. Notes beside the file
-say it: when the file was so long, it had all up to this offset of this timeline. Of a file that lost its end in a power cut an older note
-still holds; of another file (a rewrite, a copy, a backup) none does. All functions block.
+Redis writes no replication ID into that file, so a server that starts from it cannot tell how recent its data is. Records beside the file
+state that at a given size it held the stream up to an offset of a timeline. If the file loses its end in a power failure, an older record
+still applies; none applies to a different file (a rewrite, a copy or a backup). All functions block.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ KEPT_DATES = 8
 
 
 class Date(NamedTuple):
-    """So long a file has everything up to `offset` of `timeline`."""
+    """An append-only file of this size holds the stream up to `offset` of `timeline`."""
 
     inode: int
     bytes: int

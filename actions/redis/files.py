@@ -1,9 +1,9 @@
-"""Redis' files as far as quorate reads or writes them: the seal in redis.conf, and two small notes in the data directory.
+"""Read and write the Redis files that quorate manages: the seal in redis.conf, and two small state files in the data directory.
 
-The seal: the file on disk always says `replicaof`, master is only the memory of a process that was promoted. So whoever starts the server
-gets a replica. CONFIG REWRITE writes the role of the moment, so a master's takes the seal off: the file is looked at again and again.
-`quorate.role` says which process was told to lead: the watchdog, which asks nobody, reads it. `quorate.history` says which replication id
-is which of the group's timelines. Every write is a new file renamed over the old one, where that may be. All functions block.
+The seal means that the file on disk always contains `replicaof`; the primary role exists only in the memory of a promoted process, so any
+restart yields a replica. CONFIG REWRITE writes the current role and so unseals a primary, which is why the file is checked repeatedly.
+`quorate.role` names the process that was promoted, for the watchdog, which queries no server. `quorate.history` maps replication IDs to the
+group's timelines. Every write renames a new file over the old one where that is possible. All functions block.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ where a disk hangs, the thread outlives the action that ran out of time."""
 
 
 class Line(NamedTuple):
-    """One replication id as the group counts it: its timeline, and where that began on which parent (0: no timeline of the group)."""
+    """A replication ID with its timeline in the group, that timeline's parent and the switch offset. Timeline 0 is none of the group's."""
 
     replication_id: str
     timeline: int
@@ -151,7 +151,7 @@ def read(path: Path) -> str:
         with path.open("rb") as file:
             return file.read(MOST_BYTES).decode("utf-8", "surrogateescape")
     except OSError as error:
-        raise ActionError(f"{path} cannot be read: {error.strerror}") from None
+        raise ActionError(f"cannot read {path}: {error.strerror}") from None
 
 
 def replace(path: Path, text: str, *, durable: bool) -> None:

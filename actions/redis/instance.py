@@ -1,4 +1,4 @@
-"""What is configured of one Redis instance and of its upstream, as plain frozen values. Nothing here touches a server or a file."""
+"""The configuration of one Redis instance and its upstream, as frozen values. Nothing here touches a server or a file."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ EVERYBODY = Login("default")
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """Where a server is asked, and as whom. `socket` goes before host and port."""
+    """The address and credentials of a server. `socket` takes precedence over host and port."""
 
     host: str
     port: int
@@ -31,7 +31,7 @@ class Address:
 
 
 class Upstream(NamedTuple):
-    """Where a replica receives from: a member's name and where its Redis listens."""
+    """The server that a replica replicates from: a member's name and the address of its Redis."""
 
     node: str
     host: str
@@ -40,7 +40,7 @@ class Upstream(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RedisInstance(Instance):
-    """One Redis. `data_dir` is its own `dir`."""
+    """The configuration of one Redis instance. `data_dir` is its `dir` setting."""
 
     config_file: Path
     local: Address

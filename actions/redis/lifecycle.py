@@ -1,8 +1,8 @@
-"""Starting, stopping and fencing one instance. A start is ALWAYS sealed: nothing here can bring a server up that takes writes.
+"""Start, stop and fence one Redis instance. A start is ALWAYS read-only (sealed); nothing here can start a writable server.
 
-A clean stop of a master lets no more writes in and waits until its replicas have all; then Redis saves as it is configured to, unless that
-takes long. When nobody else has the data it saves in every case, and goes on when it cannot. A stop that takes too long is ended by force,
-but never when nobody else has the data: it ends when it has saved. A fence is SIGKILL alone.
+A clean stop of a primary blocks writes and waits until its replicas have caught up. Redis then saves as configured, unless that would take
+too long. If no replica has the data, it always saves, and keeps running if it cannot. A stop that takes too long is forced, but never if
+this is the only copy: the server then exits when it has saved. Fencing is SIGKILL alone.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ _STAMP = re.compile(r"^\d+:\w \d+ \w+ \d+ [\d:.]+ [-.*#] ")
 
 
 class DoesNotStart(ActionError):
-    """The server ended at once; the text has its own last word."""
+    """The server exited during startup. The text includes the last line of its log."""
 
 
 class Start(RedisAction[Process]):
-    """Start it as a replica of nobody. One that runs already and is a replica is left as it is.
+    """Start the server as a replica without an upstream. A replica that is already running is left as it is.
 
     start_timeout counts from the last progress in loading the data, so a large data set may take as long as it needs.
     """
@@ -55,7 +55,9 @@ class Start(RedisAction[Process]):
         instance = self.instance
         if find_server(instance.data_dir) is None:
             if left := processes_of(instance.data_dir):
-                raise ActionError(f"processes of an earlier life are left ({', '.join(map(str, left))}): fence first")
+                raise ActionError(
+                    f"cannot start Redis: processes of an earlier run remain ({', '.join(map(str, left))}) and must be fenced first"
+                )
             await guard.step("start")
             await asyncio.to_thread(files.seal, instance.config_file)
             await asyncio.to_thread(files.sweep, instance.data_dir)
@@ -63,13 +65,13 @@ class Start(RedisAction[Process]):
         await until(self._answers)
         server = find_server(instance.data_dir)
         if server is None:
-            raise ActionError("it started and ended again at once")
+            raise ActionError("Redis exited immediately after starting")
         await asyncio.to_thread(files.note_role, instance.data_dir, files.STANDBY, server)
         return server
 
     async def _answers(self) -> bool:
         if not await asyncio.to_thread(self._processes):
-            raise DoesNotStart(f"it does not start: {await asyncio.to_thread(_last_word, self.instance)}")
+            raise DoesNotStart(f"Redis failed to start: {await asyncio.to_thread(_last_word, self.instance)}")
         try:
             async with connected(self.instance.local) as session:
                 info = await session.info()
@@ -78,20 +80,20 @@ class Start(RedisAction[Process]):
         except ActionError:
             return False
         if info["role"] != "slave":
-            raise ActionError("it runs already and takes writes: a start is always read-only")
+            raise ActionError("cannot start Redis read-only: it is already running and accepts writes")
         if info["loading"] != "0" and info.get("loading_loaded_bytes", "") != self._loaded_bytes:
             self._loaded_bytes = info["loading_loaded_bytes"]
             self.goes_on()
         return info["loading"] == "0"
 
     def lateness(self) -> str:
-        return "loading its data makes no progress" if self._loaded_bytes else "it does not answer"
+        return "Redis is making no progress loading its dataset" if self._loaded_bytes else "Redis is not responding"
 
 
 class StartAnew(Start):
-    """Start one that does not start, without its data, for a whole copy is to follow. What it could not load is kept for people.
+    """Start a server that fails to start, without its data, before a full synchronisation. The unloadable files are kept for inspection.
 
-    When it does not start that way either (its port is taken, its file is wrong), its data was not at fault and is put back.
+    If it fails to start that way too (its port is in use, or its configuration is wrong), the data was not the cause and is restored.
     """
 
     async def _apply(self, guard: Guard) -> Process:
@@ -131,7 +133,7 @@ async def _launch(instance: RedisInstance) -> None:
     finally:
         os.close(log)
     if await process.wait() != 0:
-        raise ActionError(f"{instance.program} cannot be run: {_last_line(instance.log_file)}")
+        raise ActionError(f"cannot run {instance.program}: {_last_line(instance.log_file)}")
 
 
 def _last_word(instance: RedisInstance) -> str:
@@ -148,14 +150,14 @@ def _changed_ns(log: Path) -> int:
 
 
 def _last_line(path: Path) -> str:
-    return _STAMP.sub("", (last_lines(path) or ["it left no word"])[-1])
+    return _STAMP.sub("", (last_lines(path) or ["nothing was logged"])[-1])
 
 
 # ------------------------------------------------------------------ stopping
 
 
 class Stop(RedisAction[int | None]):
-    """Shut it down; the offset at which it ended, when it ended in order. Afterwards nothing of it is left, or an ActionError says why."""
+    """Shut the server down and return its final offset after a clean stop. No process is left afterwards, or ActionError says why."""
 
     def __init__(self, instance: RedisInstance, members: Collection[Address] = ()) -> None:
         super().__init__(instance)
@@ -177,7 +179,10 @@ class Stop(RedisAction[int | None]):
                     await until(self._is_over)
                     return offset
             if not has_heirs:
-                raise ActionTimeout(f"it has been saving for {limit_s:g} s: it is left to end by itself, for no replica has all its data")
+                raise ActionTimeout(
+                    f"Redis is still saving after {limit_s:g} s. It was not killed, because no replica has all its data, and will "
+                    "exit when it has saved"
+                )
         if not await self._is_over():
             await self._kill(KILL_BUDGET_S)
         return None
@@ -200,7 +205,7 @@ class Stop(RedisAction[int | None]):
                 await session.do("SHUTDOWN", "SAVE")
             except RedisRefused as refused:
                 await session.do("CLIENT", "UNPAUSE")
-                raise ActionError(f"no replica has all its data, and it cannot save that: it goes on ({refused})") from None
+                raise ActionError(f"Redis was not stopped: it cannot save its data, and no replica has all of it ({refused})") from None
             except ActionError:
                 return  # it ended, and the connection with it
 
@@ -217,8 +222,10 @@ class Stop(RedisAction[int | None]):
                     session.tell("CLIENT", "UNPAUSE")
                     raise
         except (ActionError, TimeoutError, KeyError, ValueError) as error:
-            why = str(error) or "no answer in time"
-            raise ActionError(f"it lets nobody in who could have it save, and may have the only copy: it goes on ({why})") from None
+            why = str(error) or "timed out"
+            raise ActionError(
+                f"Redis was not stopped: cannot connect to run SAVE, and it may hold the only copy of the data ({why})"
+            ) from None
 
     async def _pause(self, session: RedisSession) -> tuple[int, bool]:
         is_led = await published(session) is not None
@@ -257,7 +264,7 @@ async def _caught_up(members: Collection[Address], replication_id: str, offset: 
 
 
 class Fence(RedisAction[None]):
-    """Kill every process of it and see that none is left."""
+    """Kill every process of the instance and verify that none is left."""
 
     def __init__(self, instance: RedisInstance, budget_s: float) -> None:
         super().__init__(instance)
@@ -270,7 +277,7 @@ class Fence(RedisAction[None]):
 
 
 class Seal(RedisAction[None]):
-    """Make sure that a restart by anybody comes up as a replica. Needs no server."""
+    """Make the server start as a replica, regardless of who restarts it. It does not have to be running."""
 
     async def _apply(self, guard: Guard) -> None:
         await guard.step("seal")

@@ -1,9 +1,8 @@
-"""The server's processes as the kernel knows them, Redis' or Valkey's. A pid alone is never believed.
+"""Find the processes of a Redis or Valkey server. A pid alone is never trusted.
 
-It counts while it works in the data directory, or as the very process that was noted there: CONFIG SET dir takes a server elsewhere. But
-somebody else's shell there is none of it.
-
-It forks to save: a child bears another title, takes no connection, and ends by itself. It is a process of the service all the same.
+A process counts while its working directory is the data directory, or if it is the exact process recorded there, because CONFIG SET dir
+moves a server elsewhere. Another user's shell in that directory does not count. Redis forks to save: the child has a different title,
+accepts no connections and exits by itself, but is still a process of the service.
 """
 
 from __future__ import annotations

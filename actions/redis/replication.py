@@ -1,11 +1,11 @@
-"""Who is master, and who receives from whom.
+"""Promote a Redis replica, and set or remove its upstream.
 
-Promote is the ONLY thing in quorate that makes a Redis take writes: REPLICAOF NO ONE, in memory alone, with the file sealed before. It
-never ends with CONFIG REWRITE: that would write the master's role to disk. Follow does, so that a replica that anybody restarts goes on
-receiving. Redis itself chooses between taking up the stream where it was (partial resync) and a whole copy.
+Promote is the ONLY code in quorate that makes Redis accept writes: REPLICAOF NO ONE, in memory only, after the file has been sealed. It
+never runs CONFIG REWRITE, which would write the primary role to disk. Follow does, so that a restarted replica continues to replicate.
+Redis itself chooses between a partial resync and a full synchronisation.
 
-A replication id is a random name. Which of the group's timelines it is, the leader says in its process title (`ps` shows it, CONFIG GET
-tells it over the network): that belongs to one life, touches no data, and needs no agent to answer.
+A replication ID is random. The leader publishes its timeline in its process title (visible in `ps`, and over the network with CONFIG GET).
+The title belongs to one run of the server, touches no data, and can be read without an agent.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ async def ask_timeline(address: Address, timeout_s: float) -> Line | None:
         async with asyncio.timeout(timeout_s), connected(address) as session:
             return await published(session)
     except TimeoutError:
-        raise ActionTimeout(f"{address} did not answer within {timeout_s:g} s") from None
+        raise ActionTimeout(f"{address} did not respond within {timeout_s:g} s") from None
 
 
 async def _note_standby(instance: RedisInstance) -> None:
@@ -75,7 +75,7 @@ async def _note_standby(instance: RedisInstance) -> None:
 
 
 class StopReceiving(RedisAction[int]):
-    """Receive from nobody, for good, and say how far this replica has come: its replication offset in bytes."""
+    """Stop replication permanently and return this replica's replication offset in bytes."""
 
     def __init__(self, instance: RedisInstance) -> None:
         super().__init__(instance)
@@ -84,7 +84,7 @@ class StopReceiving(RedisAction[int]):
     async def _apply(self, guard: Guard) -> int:
         async with connected(self.instance.local) as session:
             if (await session.info())["role"] != "slave":
-                raise ActionError("it takes writes: it receives from nobody")
+                raise ActionError("cannot stop replication: Redis is a primary")
             await guard.step("stop_receiving")
             await session.do("CONFIG", "SET", "replica-read-only", "yes")
             await session.do("REPLICAOF", *NOBODY)
@@ -93,7 +93,7 @@ class StopReceiving(RedisAction[int]):
 
 
 class Follow(RedisAction[None]):
-    """Receive from `upstream` from now on. Done when the link is up, or a whole copy is under way, which Redis finishes by itself."""
+    """Replicate from `upstream`. Done when the link is up, or a full synchronisation is in progress, which Redis completes by itself."""
 
     ends_with_the_copy = False
 
@@ -116,7 +116,7 @@ class Follow(RedisAction[None]):
         async with connected(instance.local) as session:
             info = await session.info()
             if info["role"] != "slave":
-                raise ActionError("it takes writes: it follows nobody")
+                raise ActionError(f"cannot follow {self.upstream.node}: the local Redis is a primary")
             if not self._receives(info):
                 await guard.step("follow")
                 await session.do("REPLICAOF", *NOBODY)  # a login that changes in the middle of a handshake would hang it for repl-timeout
@@ -133,11 +133,11 @@ class Follow(RedisAction[None]):
                 await session.do("CONFIG", "REWRITE")
 
     def lateness(self) -> str:
-        return f"its link to {self.upstream.node} does not come up (its log says why)"
+        return f"the replication link to {self.upstream.node} is still down. See the Redis log"
 
 
 class Copy(Follow):
-    """The same for a replica whose history is another one: its data is replaced by the upstream's, and done is when that is loaded."""
+    """Follow for a diverged replica: its data is replaced by the upstream's. Done when that data is loaded."""
 
     ends_with_the_copy = True
 
@@ -147,9 +147,9 @@ class Copy(Follow):
 
 
 class Promote(RedisAction[Line]):
-    """Make it master, sealed, on the group's next timeline. On one that is master already only what is missing is completed.
+    """Promote the server and seal it, on the group's next timeline. On a primary, only the missing steps are completed.
 
-    All that a disk can delay comes before it takes writes: a late promotion ends the server, and with it what is only in its memory.
+    Everything that a disk can delay happens before it accepts writes, because a late promotion kills the server and loses its unsaved data.
     """
 
     def __init__(self, instance: RedisInstance, timeline: int) -> None:
@@ -186,9 +186,9 @@ class Promote(RedisAction[Line]):
     async def _promote(self, session: RedisSession, info: dict[str, str], guard: Guard) -> Line:
         server = find_server(self.instance.data_dir)
         if server is None or server.pid != int(info["process_id"]):
-            raise ActionError(f"another server than that of {self.instance.data_dir} answers: it is not promoted")
+            raise ActionError(f"cannot promote Redis: the server that responds is not the one running in {self.instance.data_dir}")
         if info["loading"] != "0" or (info["master_host"], int(info["master_port"])) != NOBODY:
-            raise ActionError("it still receives or loads: it is not promoted")
+            raise ActionError("cannot promote Redis: it is still replicating or loading its dataset")
         needed, lag_s = self.instance.min_replicas, self.instance.min_replicas_max_lag_s
         own_fence = () if needed is None else ("min-replicas-to-write", needed, "min-replicas-max-lag", lag_s)
         await session.do("CONFIG", "SET", *own_fence, "repl-backlog-ttl", 0)

@@ -1,6 +1,6 @@
-"""One short connection to a Redis for an action: log in, say words, hear the answers. Passwords stand in no message.
+"""A short-lived Redis connection for actions: authenticate, send commands and read replies. Passwords never appear in messages.
 
-The caller keeps the deadline: every await here ends when it is cancelled, and the connection is dropped, never closed politely.
+The caller enforces the deadline: every await ends when it is cancelled, and the connection is aborted, never closed gracefully.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Answer = str | int | None | list["Answer"]
 
 
 class RedisRefused(ActionError):
-    """The server answered a command with an error. `code`: its first word, such as LOADING."""
+    """The server replied with an error. `code` is its first word, such as LOADING."""
 
     def __init__(self, sentence: str, code: str) -> None:
         super().__init__(sentence)
@@ -27,7 +27,7 @@ class RedisRefused(ActionError):
 
 
 class RedisSession:
-    """An open connection that is logged in."""
+    """An open, authenticated connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, name: str) -> None:
         self._reader = reader
@@ -48,7 +48,7 @@ class RedisSession:
             await self._writer.drain()
             return await self._answer(str(words[0]))
         except (OSError, EOFError, ValueError) as error:
-            raise ActionError(f"{self._name} ended the connection at {words[0]} ({type(error).__name__})") from None
+            raise ActionError(f"{self._name} closed the connection during {words[0]} ({type(error).__name__})") from None
 
     async def info(self) -> dict[str, str]:
         """All of INFO, by name."""
@@ -59,19 +59,19 @@ class RedisSession:
         line = (await self._reader.readuntil(b"\r\n"))[:-2].decode("utf-8", "replace")
         kind, rest = line[:1], line[1:]
         if kind == "-":
-            raise RedisRefused(f"{self._name} refused {command}: {rest}", rest.partition(" ")[0])
+            raise RedisRefused(f"{self._name} rejected {command}: {rest}", rest.partition(" ")[0])
         if kind == "+":
             return rest
         if kind == ":":
             return int(rest)
         self._left -= len(line) + (int(rest) if kind == "$" else 0)
         if self._left < 0:
-            raise ActionError(f"{self._name} answers {command} with more than {MOST_BYTES >> 20} MiB: that was not read")
+            raise ActionError(f"{self._name} sent a reply to {command} larger than the limit of {MOST_BYTES >> 20} MiB")
         if kind == "$":
             return None if rest == "-1" else (await self._reader.readexactly(int(rest) + 2))[:-2].decode("utf-8", "replace")
         if kind == "*":
             return [await self._answer(command) for _ in range(int(rest))]
-        raise ActionError(f"{self._name} does not answer as Redis")
+        raise ActionError(f"{self._name} did not send a valid Redis response")
 
 
 @asynccontextmanager
@@ -83,7 +83,7 @@ async def connected(address: Address) -> AsyncIterator[RedisSession]:
         else:
             reader, writer = await asyncio.open_connection(address.host, address.port, ssl=address.tls)
     except OSError as error:
-        raise ActionError(f"{address} takes no connection: {error.strerror or type(error).__name__}") from None
+        raise ActionError(f"cannot connect to {address}: {error.strerror or type(error).__name__}") from None
     try:
         session = RedisSession(reader, writer, str(address))
         if address.login.password is not None:

@@ -1,1 +1,1 @@
-"""A virtual address: by netlink, keepalived or commands."""
+"""Virtual IP addresses, managed through netlink, keepalived or custom commands."""

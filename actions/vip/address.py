@@ -1,8 +1,8 @@
-"""A virtual IP address that follows the leader: an IPv4 or IPv6 address with its prefix, on an interface of the host that leads.
+"""A virtual IP address (IPv4 or IPv6, with its prefix) on an interface of the leader's host, managed through netlink.
 
-Two hosts with one address are worse than none: nobody knows who gets which packet. So an address is raised only when nobody else on the
-link answers for it; it is added with a lifetime, so that the kernel takes it away when nobody renews it (whole seconds: the broom; the
-exact cut is the fence's); and a drop takes it off wherever it stands, also where somebody put it by hand.
+An address on two hosts is worse than on none, because packets may reach either. It is therefore assigned only if no other host on the link
+answers for it. It has a lifetime, so the kernel removes it if it is not renewed; that is a fallback in whole seconds, and the exact cut-off
+is done by fencing. Removing it covers every interface, including one where it was added manually.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ SHORTEST_S = 1
 
 @dataclass(frozen=True, slots=True)
 class Vip:
-    """What is raised, and where. `interface` None: the one that has an address in the same network, found at run time."""
+    """The address and its interface. If `interface` is None, the one with an address in the same network is chosen at run time."""
 
     address: Interface
     interface: str | None = None
@@ -46,7 +46,7 @@ def valid_s(left_s: float | None) -> int | None:
 
 
 class NetlinkVip:
-    """One address as a thing that follows the leader. `answered`: who else did when it was last asked for; its routes want to know."""
+    """Manages one VIP through netlink. `answered` is the other host that answered for it at the last probe; its routes need that."""
 
     def __init__(self, vip: Vip) -> None:
         self.vip = vip
@@ -139,12 +139,12 @@ async def _link(vip: Vip, kernel: Netlink) -> Link:
     if vip.interface is not None:
         named = next((link for link in links if link.name == vip.interface), None)
         if named is None:
-            raise ActionError(f"{vip.text}: this host has no interface {vip.interface}")
+            raise ActionError(f"cannot assign {vip.text}: this host has no interface {vip.interface}")
         return named
     standings = await kernel.standings()
     own = [s for s in standings if s.interface.ip != vip.address.ip and vip.address.ip in s.interface.network]
     near = max(own, key=lambda standing: standing.interface.network.prefixlen, default=None)
     found = None if near is None else next((link for link in links if link.index == near.index), None)
     if found is None:
-        raise ActionError(f"{vip.text}: no interface of this host has an address in {vip.address.network}; say which with `interface`")
+        raise ActionError(f"cannot assign {vip.text}: no interface of this host has an address in {vip.address.network}. Set `interface`")
     return found

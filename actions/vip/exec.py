@@ -1,6 +1,6 @@
-"""A VIP that commands of the operator's own move: an address of a cloud, of a router, of anything that has a command line.
+"""A VIP that the operator's commands move, such as a cloud address or one on a router.
 
-They run as hooks do (actions/command.py): lists of words, no shell, a small environment, an end by force when their time is over.
+The commands run like hooks (actions/command.py): as argument lists, without a shell, with a minimal environment and a timeout.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ LOOK_S = 0.1
 
 
 class ExecVip(ExternalVip):
-    """One address; the commands run for each address by itself."""
+    """Manages one VIP with commands. They run separately for each address."""
 
     def __init__(self, vip: Vip, options: ExecVipOptions, group: str, node: str) -> None:
         super().__init__(vip)
@@ -41,7 +41,7 @@ class ExecVip(ExternalVip):
             self._looking = self._seen = None
             self._seen = looking.result()
         if self._seen is None:
-            raise ActionError(f"{self.name}: check {self._options.check[0]} has not said yet where it is")
+            raise ActionError(f"{self.name}: check {self._options.check[0]} has not finished yet")
         return self._seen
 
     async def bring(self) -> None:
@@ -59,7 +59,10 @@ class ExecVip(ExternalVip):
             self._looking = None
         self._seen = await self._look()
         if self._seen is not here:
-            raise ActionError(f"{self.name}: {after} ended well, but check {self._options.check[0]} says that it is {'not ' * here}here")
+            raise ActionError(
+                f"{self.name}: {after} succeeded, but check {self._options.check[0]} reports that the address is "
+                f"{'not' if here else 'still'} assigned here"
+            )
 
     async def _look(self) -> bool:
         check, options = f"{self.name}: check {self._options.check[0]}", self._options

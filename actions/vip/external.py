@@ -1,8 +1,8 @@
-"""A VIP that somebody else moves: keepalived, or commands of the operator's own. What both have in common is that they take their time.
+"""The base for a VIP that keepalived or the operator's commands move. Both can be slow.
 
-Whoever looks, raises or drops may not wait for that: renewals of the lease stand behind it. So what takes longer than WAIT_S goes on by
-itself, one piece of work at a time, and the next look finds what became of it. An address that was just asked for counts as here while it
-is on its way; once anything went wrong with it, it counts as here when it is seen here, and not before.
+Polling, assigning and removing must not wait for them, because lease renewals queue behind these calls. Work that takes longer than WAIT_S
+continues in the background, one task at a time, and the next poll sees the result. An address that was just requested counts as present
+while it is being assigned; after any failure, it counts as present only once it is observed here.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Work = Callable[[], Coroutine[object, object, None]]
 
 
 class ExternalVip(abc.ABC):
-    """One address. `problem`: what the last piece of work, or a look since then, failed with; empty: all is well."""
+    """One externally managed VIP. `problem` is the error of the last task or of a later poll, or empty."""
 
     def __init__(self, vip: Vip) -> None:
         self.vip = vip
@@ -33,15 +33,15 @@ class ExternalVip(abc.ABC):
 
     @abc.abstractmethod
     async def is_here(self) -> bool:
-        """Whether it is, as far as can be seen. Raises ActionError when that cannot be told, or is not as it should be on any node."""
+        """Return whether the address is on this host. Raises ActionError if that is unknown, or if the state is wrong for any node."""
 
     @abc.abstractmethod
     async def bring(self) -> None:
-        """Have it here, and see that it is. Raises ActionError."""
+        """Assign the address to this host and verify it. Raises ActionError."""
 
     @abc.abstractmethod
     async def send_away(self) -> None:
-        """Have it here no more, and see that it is gone. Raises ActionError."""
+        """Remove the address from this host and verify it. Raises ActionError."""
 
     async def points_here(self) -> bool:
         if self._working is not None and self._work == self.bring and not self.problem:
@@ -72,7 +72,7 @@ class ExternalVip(abc.ABC):
         if self.problem:
             raise ActionError(self.problem)
         if self._working is not None:
-            raise ActionError(f"{self.name} is still being taken away")
+            raise ActionError(f"{self.name} is still being removed")
 
     async def announce(self) -> None:  # noqa: B027 - whoever moves it tells the neighbours
         """Nothing."""

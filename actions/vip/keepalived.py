@@ -1,7 +1,7 @@
-"""A VIP that keepalived holds, on the host whose track_file lets it.
+"""A VIP that keepalived holds on the host whose track_file permits it.
 
-The file is all that quorate tells keepalived; whether the address really stands is looked at. keepalived keeps the file's last value when
-the agent dies, and puts back what the watchdog takes off: so it needs a second condition that ends with the agent (docs/followers.md).
+The file is quorate's only input to keepalived; the address itself is checked separately. If the agent dies, keepalived keeps the file's
+last value and restores an address that the watchdog removes, so it needs a second condition that ends with the agent (docs/followers.md).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ RELEASE_S = 1.0
 
 
 class KeepalivedVip(ExternalVip):
-    """One address. Several of one entry share its file."""
+    """Manages one VIP through keepalived. The addresses of one entry share its track_file."""
 
     def __init__(self, vip: Vip, options: KeepalivedVipOptions) -> None:
         super().__init__(vip)
@@ -35,8 +35,8 @@ class KeepalivedVip(ExternalVip):
         value, does_stand = (await self._file.read()).strip(), await self._netlink.points_here()
         if value == str(self._options.leader if does_stand else self._options.others):
             return does_stand
-        where = "stands here" if does_stand else "does not stand here"
-        raise ActionError(f"{self.vip.text} {where}, although {self._file.path} says {value or 'nothing'}")
+        where = "is assigned to this host" if does_stand else "is not assigned to this host"
+        raise ActionError(f"{self.vip.text} {where}, although {self._file.path} contains {value or 'nothing'}")
 
     async def rival(self) -> str | None:
         """VRRP settles who raises it, but it has no quorum: cut off from each other, two do."""
@@ -45,16 +45,16 @@ class KeepalivedVip(ExternalVip):
     async def bring(self) -> None:
         await self._say(self._options.leader)
         if not await self._comes_to_stand(here=True, within_s=self._options.patience):
-            late = f"keepalived has not raised {self.vip.text} within {self._options.patience:g} s"
-            raise ActionTimeout(f"{late}, although {self._file.path} says {self._options.leader}: its log says why")
+            late = f"keepalived did not assign {self.vip.text} within {self._options.patience:g} s"
+            raise ActionTimeout(f"{late}, although {self._file.path} contains {self._options.leader}. See keepalived's log")
 
     async def send_away(self) -> None:
         """One that keepalived does not let go of is taken off: it may be dead."""
         await self._say(self._options.others)
         if not await self._comes_to_stand(here=False, within_s=RELEASE_S):
             await self._netlink.drop()
-            held = f"keepalived held {self.vip.text} although {self._file.path} says {self._options.others}"
-            raise ActionError(f"{held}: it was taken off; is keepalived running, and does it track that file?")
+            held = f"keepalived did not release {self.vip.text} although {self._file.path} contains {self._options.others}"
+            raise ActionError(f"{held}, so the agent removed it. Check that keepalived is running and tracks that file")
 
     async def _say(self, value: int) -> None:
         if (await self._file.read()).strip() != str(value):

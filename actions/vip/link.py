@@ -1,7 +1,7 @@
-"""Asking and telling a link who has an address, through raw sockets: needs CAP_NET_RAW. What is said is in packets.py.
+"""Probe for and announce an address on a link, through raw sockets. Needs CAP_NET_RAW. The packets are built in packets.py.
 
-A probe waits PROBE_S and not more: it stands in the way of a failover. RFC 5227 would wait for seconds, because its hosts have nothing
-else; here the lease has decided who may, and the probe only looks for what the lease does not know of (a stranger, a frozen host).
+A probe waits at most PROBE_S, because it delays a failover. RFC 5227 waits for seconds because its hosts have no other coordination. Here
+the lease has already decided, and the probe only detects what the lease cannot know about: a foreign or frozen host.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ Address = IPv4Address | IPv6Address
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """An interface of this host. `mac` is None where there is no such thing as a neighbour (loopback, a tunnel)."""
+    """A network interface of this host. `mac` is None if it has no neighbours (loopback or a tunnel)."""
 
     index: int
     name: str
@@ -145,5 +145,5 @@ def _only(wanted: int) -> bytes:
 
 
 def _refused(link: Link, error: OSError) -> ActionError:
-    right = " (that takes CAP_NET_RAW)" if isinstance(error, PermissionError) else ""
-    return ActionError(f"{link.name}: no raw packets can be sent there: {error.strerror or error}{right}")
+    right = " (CAP_NET_RAW is required)" if isinstance(error, PermissionError) else ""
+    return ActionError(f"cannot send raw packets on {link.name}: {error.strerror or error}{right}")

@@ -1,15 +1,16 @@
-"""This host's addresses, and the routes that come with a VIP, by rtnetlink (pyroute2): read, added with a lifetime, removed.
+"""Read, add (with a lifetime) and remove this host's addresses and a VIP's routes, through rtnetlink (pyroute2).
 
-pyroute2 as a whole costs 8 MB and 0.2 s to import, this part of it 3 MB: so only the part is, and only by a node that has a VIP to look
-after.
+Importing all of pyroute2 costs 10 MB and 0.2 s, and this part of it 3 MB, so only this part is imported, and only on a node that manages a
+VIP.
 
-Traps, each tried: adding an address of IPv6 with a lifetime gives that lifetime to the host's OWN route of the same prefix, which then
-vanishes with the VIP: so the VIP brings no route along where the host has one. `replace` adds what is not there, for IPv4 and IPv6 alike:
-so whoever renews looks first. IPv6 does its own duplicate address detection for a second or two, in which the address is dead: ours is done
-before, so it is switched off.
+These pitfalls were all reproduced. Adding an IPv6 address with a lifetime gives that lifetime to the host's OWN route for the same prefix,
+which then disappears with the VIP, so the VIP adds no prefix route if the host has one. `replace` adds a missing address, for both IPv4 and
+IPv6, so a renewal checks first. IPv6 duplicate address detection makes an address unusable for a second or two; quorate has already probed,
+so it is disabled.
 
-A route whose preferred source vanishes goes with it in IPv4's main table alone. In every other table it stays, and one of IPv6 loses its
-source and stays, too: so who added it removes it; one of IPv6 also gets a lifetime, after which the kernel sweeps it within half a minute.
+A route is removed with its preferred source only in IPv4's main table. In any other table it stays, and an IPv6 route loses its source and
+stays too. The code that added a route therefore removes it. An IPv6 route also gets a lifetime, after which the kernel removes it within
+half a minute.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ Interface = IPv4Interface | IPv6Interface
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """One address as it stands. `valid_s`: None: for good."""
+    """An address on an interface. `valid_s` is its remaining lifetime, or None if it is permanent."""
 
     index: int
     interface: Interface
@@ -70,7 +71,7 @@ class Standing:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """A route that quorate brings along. `source`: the address from which what goes this way comes; None: it has lost it."""
+    """A route that quorate adds with a VIP. `source` is its preferred source address, or None if it has lost it."""
 
     index: int
     to: IPv4Network | IPv6Network
@@ -89,7 +90,7 @@ def _keep_the_others(index: int) -> None:
 
 
 class Netlink:
-    """An open conversation with the kernel, for one short piece of work. All raise ActionError. Made by `conversation`."""
+    """An open netlink connection for one short task, created by `conversation`. All methods raise ActionError."""
 
     def __init__(self, route: iproute.AsyncIPRoute) -> None:
         self._route = route
@@ -150,7 +151,9 @@ class Netlink:
         except NetlinkError as error:
             if error.code != _EXISTS:
                 raise
-            raise ActionError(f"another route to {route.to} stands in table {route.table}: give this one another `metric`") from None
+            raise ActionError(
+                f"table {route.table} already has another route to {route.to}. Give this route a different `metric`"
+            ) from None
 
     async def remove_route(self, route: Route) -> None:
         """Remove it; harmless when it is gone already."""
@@ -168,12 +171,12 @@ async def conversation() -> AsyncIterator[Netlink]:
         async with asyncio.timeout(TIMEOUT_S), iproute.AsyncIPRoute(strict_check=True) as route:
             yield Netlink(route)
     except TimeoutError:
-        raise ActionTimeout(f"the kernel did not answer within {TIMEOUT_S:g} s") from None
+        raise ActionTimeout(f"the kernel did not reply to a netlink request within {TIMEOUT_S:g} s") from None
     except NetlinkError as error:
-        right = " (that takes CAP_NET_ADMIN)" if error.code == 1 else ""
-        raise ActionError(f"the kernel refused: {error.args[1]}{right}") from None
+        right = " (CAP_NET_ADMIN is required)" if error.code == 1 else ""
+        raise ActionError(f"the kernel rejected the netlink request: {error.args[1]}{right}") from None
     except OSError as error:
-        raise ActionError(f"the kernel cannot be asked for addresses: {error.strerror or error}") from None
+        raise ActionError(f"cannot query the kernel for addresses: {error.strerror or error}") from None
 
 
 _FAMILIES = {4: AF_INET, 6: AF_INET6}

@@ -1,4 +1,4 @@
-"""The options of a VIP that follows the leader, by mode (`vip: {mode: ...}`). No client is needed to judge a file."""
+"""The options of a VIP, by mode (`vip: {mode: ...}`). Validating them needs no client library."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MAIN_TABLE = 254
 
 
 class Mode(StrEnum):
-    """Who puts the address where it belongs."""
+    """The mechanism that assigns the address."""
 
     NETLINK = "netlink"
     KEEPALIVED = "keepalived"
@@ -34,18 +34,18 @@ def _interface_address(text: str) -> str:
 
 def _interface_name(name: str) -> str:
     if re.fullmatch(r"[^\s/:%]{1,15}", name) is None:
-        raise ValueError("expected the name of an interface: 1 to 15 characters, no blank, no / : %")
+        raise ValueError("expected an interface name of 1 to 15 characters, without spaces or any of / : %")
     return name
 
 
 def _label(label: str) -> str:
     if re.fullmatch(rf"[!-~]{{1,{LONGEST_LABEL}}}", label) is None:
-        raise ValueError(f"expected a label of 1 to {LONGEST_LABEL} characters without blanks, such as eth0:db")
+        raise ValueError(f"expected a label of 1 to {LONGEST_LABEL} characters without spaces, such as eth0:db")
     return label
 
 
 def _destination(text: str) -> str:
-    expected = "expected default or a network, such as 198.51.100.0/24: no bit behind its prefix may be set"
+    expected = "expected default, or a network without host bits, such as 198.51.100.0/24"
     return text if text == DEFAULT_ROUTE else parsed(ip_network, text, expected)
 
 
@@ -58,18 +58,20 @@ TrackValue = Annotated[int, Field(ge=-253, le=253)]
 
 
 class GatewayOptions(BaseModel):
-    """A route that stands as long as the address does, which is its preferred source."""
+    """A route that exists as long as the VIP, which is its preferred source."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     to: Annotated[str, AfterValidator(_destination)]
-    """default, or a network."""
+    """The destination: default, or a network."""
     via: Annotated[str, AfterValidator(_gateway)]
-    """The gateway, a neighbour on the address' interface."""
+    """The gateway, which must be a neighbour on the VIP's interface."""
     table: Annotated[int, Field(ge=1, le=0xFFFFFFFF)] = MAIN_TABLE
-    """Number of the routing table; the main one if not given."""
+    """The number of the routing table. Defaults to the main table."""
     metric: Annotated[int, Field(ge=0, le=0xFFFFFFFE)] = 0
-    """Smaller wins. A route of the host's own to the same place needs another one: it is never replaced. 0 is 1024 for IPv6."""
+    """The route metric; lower wins. It must differ from that of a host route to the same destination, which is never replaced. For IPv6, 0
+    means 1024.
+    """
 
     @property
     def version(self) -> int:
@@ -84,16 +86,16 @@ class GatewayOptions(BaseModel):
 
 
 class VipOptions(BaseModel):
-    """What every mode takes."""
+    """The options common to all VIP modes."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     mode: Mode
-    """Who puts it there."""
+    """The mechanism that assigns the address."""
     address: InterfaceAddress | Annotated[tuple[InterfaceAddress, ...], Field(min_length=1, max_length=16)]
-    """The address with its prefix, IPv4 or IPv6; a list for several that come and go together."""
+    """The IPv4 or IPv6 address with its prefix, or a list of addresses that move together."""
     interface: Annotated[str, AfterValidator(_interface_name)] | None = None
-    """Where it stands; the interface that has an address in the same network if not given."""
+    """The network interface. Defaults to the one that has an address in the same network."""
 
     @property
     def addresses(self) -> tuple[IPv4Interface | IPv6Interface, ...]:
@@ -102,59 +104,62 @@ class VipOptions(BaseModel):
 
 
 class NetlinkVipOptions(VipOptions):
-    """The agent raises the address itself, with a lifetime, so that it falls when nobody renews it."""
+    """The agent assigns the address itself, with a lifetime, so that it expires if it is not renewed."""
 
     mode: Literal[Mode.NETLINK] = Mode.NETLINK
-    """The agent itself, through netlink."""
+    """The agent assigns the address through netlink."""
     label: Annotated[str, AfterValidator(_label)] | None = None
-    """What `ip addr` shows beside an IPv4 address, such as eth0:db; at most 15 characters."""
+    """The label that `ip addr` shows for an IPv4 address, such as eth0:db. At most 15 characters."""
     routes: Annotated[tuple[GatewayOptions, ...], Field(max_length=16)] = ()
-    """Routes that come and go with the address."""
+    """Routes that are added and removed with the address."""
 
     @model_validator(mode="after")
     def _families(self) -> Self:
         families = {address.version for address in self.addresses}
         if self.label is not None and 4 not in families:
-            raise ValueError("expected no label here: the kernel knows none for IPv6")
+            raise ValueError("label requires an IPv4 address; the kernel has no labels for IPv6")
         if any(route.version not in families for route in self.routes):
-            raise ValueError("expected an address of the same family as each of the routes: it is their source")
+            raise ValueError("expected an address of the same family as each route, to use as the route's source")
         return self
 
 
 class KeepalivedVipOptions(VipOptions):
-    """keepalived holds the address, and a file that it tracks tells it whether it may."""
+    """keepalived holds the address, and the agent controls it through a tracked file."""
 
     mode: Literal[Mode.KEEPALIVED]
-    """keepalived, by a track_file."""
+    """keepalived assigns the address, controlled by a track_file."""
     track_file: AbsolutePath
-    """The file of its `track_file`, for this VIP alone. It keeps its last value when the agent dies: give keepalived a second condition."""
+    """keepalived's `track_file`, for this VIP only. It keeps its last value if the agent dies, so give keepalived a second condition."""
     leader: TrackValue = 0
-    """What the file says on the leader; with `weight 0`, 0 lets keepalived have the address."""
+    """The value written on the leader. With `weight 0`, 0 allows keepalived to hold the address."""
     others: TrackValue = 1
-    """What it says everywhere else; with `weight 0`, anything but 0 forbids it."""
+    """The value written on all other nodes. With `weight 0`, any value but 0 forbids the address."""
     patience: Duration = 5.0
-    """How long keepalived may take to raise or remove the address until that is a failure: more than 4 of its `advert_int`."""
+    """How long keepalived may take to assign or remove the address. Use more than 4 times its `advert_int`."""
 
     @model_validator(mode="after")
     def _differ(self) -> Self:
         if self.leader == self.others:
-            raise ValueError("expected leader and others to differ: keepalived could not tell who leads")
+            raise ValueError("expected leader and others to differ, so that keepalived can identify the leader")
         return self
 
 
 class ExecVipOptions(VipOptions):
-    """Commands of the operator's own raise the address, take it away and say where it is. Never a shell unless one is named."""
+    """Custom commands assign, remove and locate the address. No shell is used unless a command names one."""
 
     mode: Literal[Mode.EXEC]
-    """Commands of your own."""
+    """Custom commands assign the address."""
     up: Command
-    """Has the address here, whoever had it before; exit code 0: it is. Run again until `check` agrees, so it must be harmless twice."""
+    """Assigns the address to this host, wherever it was; exit code 0 means success. It is repeated until `check` agrees, so it must be
+    idempotent.
+    """
     down: Command
-    """Has it here no more; exit code 0: it is gone. Harmless twice, too."""
+    """Removes the address from this host; exit code 0 means success. It must be idempotent too."""
     check: Command
-    """Run every second on every member; exit code 0: it is here, 1: it is not, anything else: that cannot be told."""
+    """Runs every second on every member. Exit code 0 means that the address is on this host, 1 that it is not, and any other code unknown.
+    """
     timeout: Duration = 10.0
-    """A command that takes longer is killed with all that it started."""
+    """A command that takes longer is killed, together with its child processes."""
 
 
 def mode(given: object) -> str:
@@ -169,4 +174,4 @@ Vip = Annotated[
     | Annotated[ExecVipOptions, Tag("exec")],
     Discriminator(mode),
 ]
-"""An address that stands on the leader's host and nowhere else."""
+"""A virtual IP address that is assigned only to the leader's host."""

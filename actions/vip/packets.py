@@ -1,8 +1,8 @@
-"""The few packets by which an address is asked for and announced on a link: ARP (RFC 826, 5227) and IPv6 neighbours (RFC 4861).
+"""Build and parse the packets that probe for and announce an address: ARP (RFC 826, 5227) and IPv6 neighbour discovery (RFC 4861).
 
-Pure: bytes in, bytes out; sockets are in link.py. A probe asks without claiming: an ARP request from 0.0.0.0, a solicitation from `::`.
-So a probe never spoils anybody's table. An announcement does the opposite on purpose: it tells every table on the link to forget whom it
-knew, in both forms of ARP, because some hosts believe only requests and others only replies.
+Pure; the sockets are in link.py. A probe does not claim the address: it is an ARP request from 0.0.0.0 or a solicitation from `::`, so it
+never changes a neighbour cache. An announcement deliberately updates every cache on the link, and uses both forms of ARP because some hosts
+accept only requests and others only replies.
 """
 
 from __future__ import annotations

@@ -59,7 +59,7 @@ async def arrives(signpost: Signpost, leader: Leader) -> Direction:
 async def test_it_turns_and_says_so(keeper: Keeper, signpost: Signpost) -> None:
     before = await signpost.look(FIRST)
     assert (before.here, before.epoch) == (False, None)
-    assert "not there" in before.sentence
+    assert "missing" in before.sentence or "points to nothing" in before.sentence
     await signpost.turn(FIRST, GUARD)
     assert (await arrives(signpost, FIRST)).epoch == 7
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg1"])

@@ -165,7 +165,7 @@ async def test_an_older_epoch_loses(scene: Scene) -> None:
         does_not_apply("this system keeps no epoch")
     older = scene.leader("pg1")
     newer = await turned(scene, "pg2")
-    with pytest.raises(Overtaken, match=f"epoch {newer.epoch}, which is newer than {older.epoch}"):
+    with pytest.raises(Overtaken, match=f"epoch {newer.epoch}, which is newer than epoch {older.epoch}"):
         await scene.signpost().turn(older, GUARD)
     assert await is_here(scene.signpost(), newer)
     assert scene.reached() == "pg2"
@@ -179,7 +179,7 @@ async def test_one_that_does_not_answer_is_one_clear_error_in_time(scene: Scene)
             with pytest.raises(ActionError) as caught:
                 await ask()
             assert time.monotonic() - began_s < PATIENCE_S
-            assert "no answer within 0.7 s" in str(caught.value)
+            assert "did not respond within 0.7 s" in str(caught.value)
             assert "\n" not in str(caught.value)
     await scene.signpost().turn(leader, GUARD)
     await arrived(scene, "pg2")

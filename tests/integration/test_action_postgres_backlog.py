@@ -60,7 +60,7 @@ async def test_a_standby_that_has_not_replayed_its_own_wal_yet_is_not_taken_for_
         a.kill()
         await b.do(Promote(b.instance, b.session, sync_names=("c",)))
         await c.do(Start(c.instance, c.session))
-        with pytest.raises(ActionError, match="it has to rewind"):
+        with pytest.raises(ActionError, match="needs a rewind"):
             await follow(c, b).apply(c.guard)
         assert b.server.psql("SELECT count(*) FROM pg_stat_replication") == "0"
 
@@ -77,7 +77,7 @@ async def test_a_standby_does_not_follow_one_that_it_is_ahead_of(one_group: Grou
     a.server.psql("INSERT INTO t SELECT generate_series(1, 1000)")
     await until_received(c, a.server)
     a.server.kill()
-    with pytest.raises(ActionError, match=r"b is at 0/\w+, behind this one at 0/\w+"):
+    with pytest.raises(ActionError, match=r"b is at 0/\w+, behind this standby at 0/\w+"):
         await follow(c, b).apply(c.guard)
 
 

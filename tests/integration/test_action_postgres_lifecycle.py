@@ -113,7 +113,7 @@ async def test_a_standby_that_somebody_started_with_a_recovery_target_is_stopped
         ]
         for change in changes:
             two.server.start()
-            with pytest.raises(ActionError, match="it was started with recovery_target_name, where its replay would end"):
+            with pytest.raises(ActionError, match="started with recovery_target_name"):
                 await change.apply(two.guard)
             await eventually_async(lambda: not processes_of(two.server.data_dir))
 
@@ -132,7 +132,7 @@ async def test_a_second_start_changes_nothing(one: Member) -> None:
 
 async def test_a_running_primary_is_not_called_started(one: Member) -> None:
     await promoted(one)
-    with pytest.raises(ActionError, match="takes writes"):
+    with pytest.raises(ActionError, match="accepts writes"):
         await Start(one.instance, one.session).apply(one.guard)
 
 
@@ -165,18 +165,18 @@ async def test_a_failed_start_says_the_servers_own_words(one: Member) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", one.server.port))
         taken.listen()
-        with pytest.raises(ActionError, match=r"it does not start: .*could not create any TCP/IP sockets"):
+        with pytest.raises(ActionError, match=r"failed to start: .*could not create any TCP/IP sockets"):
             await Start(one.instance, one.session).apply(one.guard)
 
 
 async def test_half_a_cluster_is_not_started(one: Member) -> None:
     begin_keeping(one.server.data_dir)
-    with pytest.raises(ActionError, match="only a new base copy mends it"):
+    with pytest.raises(ActionError, match="needs a new base backup"):
         await Start(one.instance, one.session).apply(one.guard)
     assert (await read_offline(one.instance)).state is ControlState.ABSENT
     end_keeping(one.server.data_dir)
     (one.server.data_dir / "global" / "pg_control").unlink()
-    with pytest.raises(ActionError, match="no complete cluster"):
+    with pytest.raises(ActionError, match="not contain a complete database cluster"):
         await Start(one.instance, one.session).apply(one.guard)
 
 
@@ -264,7 +264,7 @@ async def test_a_fence_leaves_nothing_even_of_a_frozen_server(node: Member) -> N
 async def test_a_fence_that_leaves_something_says_so(one: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     await promoted(one)
     monkeypatch.setattr(instance_action, "kill_tree", lambda *_: None)
-    with pytest.raises(ActionError, match="survive"):
+    with pytest.raises(ActionError, match="after SIGKILL"):
         await Fence(one.instance, one.session, budget_s=0.1).apply(one.guard)
 
 
@@ -294,5 +294,5 @@ async def test_a_session_survives_a_restart_of_its_server(one: Member) -> None:
 
 
 async def test_nobody_there_is_one_clear_sentence(one: Member) -> None:
-    with pytest.raises(ActionError, match=r"takes no connection: .*No such file"):
+    with pytest.raises(ActionError, match=r"cannot connect to .*No such file"):
         await one.session.rows("SELECT 1")

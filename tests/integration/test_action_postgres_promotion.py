@@ -216,7 +216,7 @@ async def test_only_the_life_that_was_armed_is_promoted(lone: Member) -> None:
             lone.server.stop("immediate")
             lone.server.start()
 
-    with pytest.raises(ActionError, match="another life"):
+    with pytest.raises(ActionError, match="has restarted"):
         await promote(lone).apply(Guard(step=restart))
     assert not is_writable(lone)
     await lone.do(promote(lone))
@@ -224,7 +224,7 @@ async def test_only_the_life_that_was_armed_is_promoted(lone: Member) -> None:
 
 async def test_what_is_down_is_not_promoted(lone: Member) -> None:
     lone.server.kill()
-    with pytest.raises(ActionError, match="does not run"):
+    with pytest.raises(ActionError, match="not running"):
         await promote(lone).apply(lone.guard)
 
 
@@ -237,7 +237,7 @@ async def test_a_promotion_that_is_late_is_undone(one_pair: Pair) -> None:
     promoting = asyncio.create_task(action.apply(b.guard))
     await eventually_async(lambda: action._requested or promoting.done())
     hurry(action, 0.7)
-    with pytest.raises(ActionTimeout, match="replay of what it had received"):
+    with pytest.raises(ActionTimeout, match="replay of the received WAL"):
         await promoting
     assert processes_of(b.server.data_dir) == ()
 
@@ -408,7 +408,7 @@ async def test_names_with_any_sign_and_the_empty_list(one_pair: Pair) -> None:
 
 
 async def test_a_standby_has_no_commits_of_its_own(one_pair: Pair) -> None:
-    with pytest.raises(ActionError, match="is a standby"):
+    with pytest.raises(ActionError, match="on a standby"):
         await SetSyncNames(one_pair.b.instance, one_pair.b.session, ("a",)).apply(one_pair.b.guard)
 
 
@@ -428,5 +428,5 @@ async def test_a_setting_that_stands_elsewhere_with_precedence_is_named(one_pair
         "-o",
         f"-c config_file={config} -c synchronous_standby_names=x",
     )
-    with pytest.raises(ActionError, match="synchronous_standby_names is set elsewhere"):
+    with pytest.raises(ActionError, match="synchronous_standby_names: it is overridden"):
         await SetSyncNames(a.instance, a.session, ("b",)).apply(a.guard)

@@ -131,7 +131,7 @@ async def test_a_fence_ends_it_and_the_next_start_begins_again(busy: Member) -> 
     async with frozen_alone(busy) as starting:
         assert is_locked(busy)
         await busy.do(Fence(busy.instance, busy.session, budget_s=1.0))
-        with pytest.raises(ActionError, match="did not come to its end"):
+        with pytest.raises(ActionError, match="did not finish"):
             await starting
     assert is_sealed(busy.server.data_dir)
     await comes_back(busy)
@@ -139,7 +139,7 @@ async def test_a_fence_ends_it_and_the_next_start_begins_again(busy: Member) -> 
 
 async def test_a_long_replay_outlasts_the_start_that_began_it(busy: Member) -> None:
     async with frozen_alone(busy, 1.0) as starting:
-        with pytest.raises(ActionTimeout, match="goes on recovering"):
+        with pytest.raises(ActionTimeout, match="still recovering"):
             await starting
         assert is_sealed(busy.server.data_dir)
         assert is_locked(busy)

@@ -143,7 +143,7 @@ async def test_a_rewind_gives_the_orderly_stop_before_it_all_its_time(one_split:
 
 async def test_a_rewind_that_failed_before_it_wrote_leaves_everything_as_it_was(one_split: Split) -> None:
     wrong = Login("quorate_rewind", "wrong")
-    with pytest.raises(ActionError, match=r"takes no connection as quorate_rewind: .*password authentication failed"):
+    with pytest.raises(ActionError, match=r"cannot connect to .* as quorate_rewind: .*password authentication failed"):
         await rewind(one_split, rewind=wrong).apply(one_split.old.guard)
     plain = Login("plain", PASSWORDS["plain"])
     with pytest.raises(ActionError, match=r"pg_rewind failed: .*permission denied"):
@@ -162,7 +162,7 @@ async def test_a_rewind_that_nobody_has_the_wal_for_gives_way_to_a_copy(one_spli
     for _ in range(4):
         new.psql("SELECT pg_logical_emit_message(false, '', ''), pg_switch_wal()")
         new.psql("CHECKPOINT")
-    with pytest.raises(ActionStranded, match="new no longer has the WAL that it would start with"):
+    with pytest.raises(ActionStranded, match="new no longer has the WAL needed after the rewind"):
         await rewind(one_split, rejoin_timeout_s=20.0).apply(one_split.old.guard)
     assert (await read_offline(one_split.old.instance)).state is ControlState.ABSENT
     await one_split.old.do(copy(one_split))
@@ -178,9 +178,9 @@ async def test_an_agent_that_dies_in_a_rewind_leaves_what_the_next_one_mends(one
     await one_split.old.session.drop()
     if keep.rewind_is_unfinished(one_split.old.server.data_dir):
         assert (await read_offline(one_split.old.instance)).state is ControlState.ABSENT
-        with pytest.raises(ActionError, match="only a new base copy"):
+        with pytest.raises(ActionError, match="needs a new base backup"):
             await rewind(one_split).apply(one_split.old.guard)
-        with pytest.raises(ActionError, match="only a new base copy"):
+        with pytest.raises(ActionError, match="needs a new base backup"):
             await Start(one_split.old.instance, one_split.old.session).apply(one_split.old.guard)
         await one_split.old.do(copy(one_split))
     else:
@@ -257,12 +257,12 @@ async def test_a_swap_that_breaks_off_anywhere_cannot_be_started_and_is_gone_on_
 
 async def cannot_start(old: Member) -> None:
     if not (old.server.data_dir / "global" / "pg_control").exists():
-        with pytest.raises(ActionError, match="no complete cluster"):
+        with pytest.raises(ActionError, match="not contain a complete database cluster"):
             await Start(old.instance, old.session).apply(old.guard)
 
 
 async def test_without_a_complete_copy_nothing_is_removed(one_split: Split) -> None:
-    with pytest.raises(ActionError, match="nothing is removed"):
+    with pytest.raises(ActionError, match="was not removed"):
         rejoin.swap(one_split.old.server.data_dir)
     assert (one_split.old.server.data_dir / "global" / "pg_control").exists()
 
@@ -319,7 +319,7 @@ async def test_a_leftover_copy_of_a_killed_agent_is_ended_first(one_split: Split
 
 async def test_no_room_is_said_before_anything_is_fetched(one_split: Split, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rejoin, "SPARE_BYTES", 1 << 60)
-    with pytest.raises(ActionError, match=r"not enough disk space for a base backup in .*: \d+ MiB free, \d+ MiB needed"):
+    with pytest.raises(ActionError, match=r"not enough disk space for a base backup in .*: [\d.]+ \w*B free, [\d.]+ \w*B needed"):
         await copy(one_split).apply(one_split.old.guard)
     assert (one_split.old.server.data_dir / "global" / "pg_control").exists()
 
@@ -397,7 +397,7 @@ async def test_a_tablespace_that_two_servers_share_is_not_removed(one_split: Spl
         new.psql(f"CREATE TABLESPACE fast LOCATION '{fast}'")
         oid = new.psql("SELECT oid FROM pg_tablespace WHERE spcname = 'fast'")
         (old.data_dir / "pg_tblspc" / oid).symlink_to(fast)
-        with pytest.raises(ActionError, match=r"share the tablespace in .*: give each a folder of its own"):
+        with pytest.raises(ActionError, match=r"share the tablespace directory /"):
             await copy(one_split).apply(one_split.old.guard)
         assert "stop" not in one_split.old.steps
     finally:

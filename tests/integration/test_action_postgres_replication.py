@@ -157,7 +157,7 @@ async def test_who_waits_for_a_leader_that_does_not_answer_leaves_off_when_told(
         guard = replace(b.guard, patience=Patience())
         action = Follow(b.instance, b.session, Upstream("a", "127.0.0.1", port))
         following = asyncio.create_task(action.apply(guard))
-        await eventually_async(lambda: "did not answer" in action.lateness())
+        await eventually_async(lambda: "did not respond" in action.lateness())
         assert files.read_role_settings(b.server.data_dir) == before, "nobody knows yet what it has"
         began_s = time.monotonic()
         guard.patience.end("a leads no more")
@@ -168,7 +168,7 @@ async def test_who_waits_for_a_leader_that_does_not_answer_leaves_off_when_told(
 
 
 async def test_a_primary_receives_from_nobody(one_group: Group) -> None:
-    with pytest.raises(ActionError, match="takes writes"):
+    with pytest.raises(ActionError, match="is a primary"):
         await stop_receiving(one_group.a).apply(one_group.a.guard)
 
 
@@ -315,7 +315,7 @@ async def test_who_went_on_beyond_the_switch_is_told_so_at_once(one_group: Group
     await eventually_async(lambda: rows(c) == 1100)
     await promote(b)
     began = time.perf_counter()
-    with pytest.raises(ActionError, match=r"b left timeline 1 at 0/\w+, this one went on to 0/\w+: it has to rewind"):
+    with pytest.raises(ActionError, match=r"b left timeline 1 at 0/\w+, but this standby continued to 0/\w+ and needs a rewind"):
         await follow(c, b).apply(c.guard)
     assert time.perf_counter() - began < PATIENCE_S
     assert "follow" not in c.steps
@@ -338,7 +338,7 @@ async def test_a_follow_that_is_refused_ends_also_where_nothing_was_received_yet
     b.server.start()
     stranger = type(b.instance.replication)("nobody_at_all", "x")
     hasty = b.with_settings(replication=stranger)
-    with pytest.raises(ActionTimeout, match="takes no connection as nobody_at_all"):
+    with pytest.raises(ActionTimeout, match=r"cannot connect to .* as nobody_at_all"):
         await follow_briefly(hasty, one_group.a.upstream)
     await hasty.session.drop()
 
@@ -349,7 +349,7 @@ async def test_it_does_not_follow_into_the_past(one_group: Group) -> None:
     await promote(b)
     await c.do(stop_receiving(c))
     await c.do(follow(c, b))
-    with pytest.raises(ActionError, match="a is on timeline 1, older than the own timeline 2"):
+    with pytest.raises(ActionError, match="a is on timeline 1, which is older than the local timeline 2"):
         await follow(c, a).apply(c.guard)
 
 
@@ -358,13 +358,13 @@ async def test_another_cluster_is_refused(one_group: Group) -> None:
         stranger.initdb()
         stranger.start()
         other = Upstream("x", stranger.host, stranger.port)
-        with pytest.raises(ActionError, match="x is another cluster"):
+        with pytest.raises(ActionError, match="x belongs to a different cluster"):
             await Follow(one_group.b.instance, one_group.b.session, other).apply(one_group.b.guard)
 
 
 @pytest.mark.parametrize(
     ("user", "words"),
-    [("nobody_at_all", "takes no connection as nobody_at_all"), ("replicator", "did not answer|Connection refused|refused")],
+    [("nobody_at_all", "cannot connect to .* as nobody_at_all"), ("replicator", "did not respond|Connection refused|refused")],
 )
 async def test_a_follow_that_is_late_says_why(one_group: Group, user: str, words: str) -> None:
     b = one_group.b

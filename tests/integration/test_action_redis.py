@@ -129,7 +129,7 @@ async def test_a_disk_that_hangs_costs_no_data(one: RedisMember, two: RedisMembe
     disk = threading.Event()
     with monkeypatch.context() as hanging:
         hanging.setattr(os, "fsync", lambda _: disk.wait(10))
-        with pytest.raises(ActionError, match="took longer"):
+        with pytest.raises(ActionError, match="timed out"):
             await Promote(two.instance, 2).apply(two.guard)
         disk.set()
     assert await two.ask("GET", "a") == "1"
@@ -182,7 +182,7 @@ async def test_a_server_that_hangs_once_it_is_master_keeps_its_data_and_its_time
 
 async def test_one_that_still_receives_is_not_promoted(one: RedisMember, two: RedisMember) -> None:
     await pair(one, two)
-    with pytest.raises(ActionError, match="still receives"):
+    with pytest.raises(ActionError, match="still replicating"):
         await Promote(two.instance, 2).apply(two.guard)
 
 
@@ -252,7 +252,7 @@ async def test_a_replicas_login_is_taken_from_the_configuration(redis_binary: Pa
         await one.ask("ACL", "SETUSER", "default", "-psync", "-sync")
         await two.do(Start(two.instance))
         two.instance = replace(two.instance, follow_timeout_s=0.5)
-        with pytest.raises(ActionError, match="its link to n1 does not come up"):
+        with pytest.raises(ActionError, match="link to n1 is still down"):
             await Follow(two.instance, one.upstream).apply(two.guard)
         two.instance = replace(two.instance, follow_timeout_s=10.0, replication=Login("replica", "hunter2"))
         await two.do(Follow(two.instance, one.upstream))
@@ -261,7 +261,7 @@ async def test_a_replicas_login_is_taken_from_the_configuration(redis_binary: Pa
 async def test_one_whose_files_do_not_load_starts_without_them_and_they_are_kept(one: RedisMember) -> None:
     snapshot = one.instance.data_dir / "dump.rdb"
     snapshot.write_bytes(b"REDIS9999")
-    with pytest.raises(ActionError, match="it does not start"):
+    with pytest.raises(ActionError, match="failed to start"):
         await Start(one.instance).apply(one.guard)
     await one.do(StartAnew(one.instance))
     assert (snapshot.parent / UNLOADABLE / snapshot.name).read_bytes() == b"REDIS9999"
@@ -275,7 +275,7 @@ async def test_data_that_is_not_at_fault_stays_where_it_is(one: RedisMember) -> 
     with socket.socket() as other:
         other.bind((LOOPBACK, one.port))
         other.listen()
-        with pytest.raises(ActionError, match="it does not start"):
+        with pytest.raises(ActionError, match="failed to start"):
             await StartAnew(one.instance).apply(one.guard)
     await one.do(Start(one.instance))
     assert await one.ask("GET", "a") == "1"
@@ -295,7 +295,7 @@ async def test_what_a_whole_copy_replaces_is_thrown_away_beside_the_work(one: Re
 async def test_a_master_neither_follows_nor_stops_receiving(one: RedisMember, two: RedisMember) -> None:
     await lead(one)
     for action in (Follow(one.instance, two.upstream), StopReceiving(one.instance), Start(one.instance)):
-        with pytest.raises(ActionError, match="takes writes"):
+        with pytest.raises(ActionError, match=r"is a primary|accepts writes"):
             await action.apply(one.guard)
     assert (await one.info())["role"] == "master"
 
@@ -332,7 +332,7 @@ async def test_a_replica_whose_stop_takes_too_long_is_ended_by_force(one: RedisM
 async def test_a_file_that_redis_does_not_understand_is_told(one: RedisMember) -> None:
     with one.instance.config_file.open("a") as file:
         file.write("no-such-setting 1\n")
-    with pytest.raises(ActionError, match=r"it does not start: .*[Bb]ad directive"):
+    with pytest.raises(ActionError, match=r"failed to start: .*[Bb]ad directive"):
         await Start(one.instance).apply(one.guard)
 
 
@@ -345,7 +345,7 @@ async def test_what_an_earlier_life_left_is_fenced_first(one: RedisMember) -> No
     await one.ask("BGSAVE")
     os.kill(server.pid, signal.SIGKILL)
     eventually(lambda: find_server(one.instance.data_dir) is None, 5, "the server is gone")
-    with pytest.raises(ActionError, match="fence first"):
+    with pytest.raises(ActionError, match="fenced first"):
         await Start(one.instance).apply(one.guard)
     await one.do(Fence(one.instance, 1.0))
     assert list(one.instance.data_dir.glob("temp-*.rdb")), "as large as the data"

@@ -54,7 +54,8 @@ async def test_a_slot_that_a_failover_would_lose_is_told_before(pair: tuple[Post
         pair[0].psql(f"SELECT pg_create_physical_replication_slot('{name}')")
     found = await judge(load(write_file(tmp_path, pair), {}), "main", "a")
     (told,) = [line for line in found.cautions if "slot" in line]
-    assert told.startswith("group main: slot archive: if a server outside the group uses it, name it in `keep_slots`")
+    assert told.startswith("group main: replication slot archive ")
+    assert "`keep_slots`" in told
     kept = await judge(load(write_file(tmp_path, pair, KEPT), {}), "main", "a")
     assert not [line for line in kept.cautions if "slot" in line]
 

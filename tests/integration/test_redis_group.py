@@ -135,9 +135,7 @@ async def test_a_leader_that_came_back_without_its_data_wipes_nobody_whose_agent
             group.end_agent(name)
         await says(group, "status", "only 0 voters besides the leader are heard")
         group.kill(leader)
-        await says(
-            group, "status", f"{leader} holds the lease and does not lead: it came back empty, and {others[0]}, {others[1]} may have more"
-        )
+        await says(group, "status", f"Redis restarted empty, and {others[0]}, {others[1]} may have more")
         assert group.masters() == ()
         assert all("one" in group.said(name, "GET", "a") for name in others)
 

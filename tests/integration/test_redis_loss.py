@@ -60,7 +60,7 @@ async def test_a_replica_that_came_back_empty_is_on_none_of_the_groups_timelines
 # ------------------------------------------------------------------ a copy in vain
 
 
-@pytest.mark.parametrize(("comes_back", "why"), [(False, "refuses connections"), (True, "n1 is no master any more")])
+@pytest.mark.parametrize(("comes_back", "why"), [(False, "refuses connections"), (True, "n1 is no longer the primary")])
 async def test_nobody_waits_for_a_copy_of_a_leader_that_is_gone(one: RedisMember, two: RedisMember, why: str, *, comes_back: bool) -> None:
     """Redis itself would ask it for ever, and meanwhile this replica could not be made the leader."""
     await one.do(Start(one.instance))
@@ -88,7 +88,7 @@ async def test_a_copy_that_never_ends_is_told_with_the_setting_that_is_too_small
 
         async def told() -> bool:
             await one.ask("SET", "b", "x" * 200_000)
-            return "raise client-output-buffer-limit" in (await replica.read(2.0)).unwell
+            return "client-output-buffer-limit" in (await replica.read(2.0)).unwell
 
         await eventually_async(told, 60, "it is unwell")
         await leader.close()
@@ -102,9 +102,9 @@ async def test_a_copy_that_never_ends_is_told_with_the_setting_that_is_too_small
 @pytest.mark.parametrize(
     ("settings", "why"),
     [
-        ({"rename-command": 'CONFIG ""'}, "it knows no CONFIG; take `rename-command CONFIG` out of its redis.conf"),
-        ({"rename-command": "REPLICAOF hidden"}, "it knows no REPLICAOF"),
-        ({"user": "default on nopass ~* &* +@all -config|set"}, "it refuses CONFIG SET to quorate's user default"),
+        ({"rename-command": 'CONFIG ""'}, "`rename-command CONFIG`"),
+        ({"rename-command": "REPLICAOF hidden"}, "REPLICAOF is disabled"),
+        ({"user": "default on nopass ~* &* +@all -config|set"}, "user default (`admin`) may not run CONFIG SET"),
     ],
     ids=["no CONFIG", "no REPLICAOF", "no right"],
 )
@@ -123,7 +123,7 @@ async def test_a_master_that_could_not_be_made_leader_again_is_not_stopped(redis
     with RedisMember(redis_binary, "n1", {"rename-command": 'CONFIG ""'}) as one:
         one.start_by_hand()
         await one.becomes(role="master")
-        with pytest.raises(ActionError, match=r"it goes on .*refused CONFIG"):
+        with pytest.raises(ActionError, match=r"was not stopped.*rejected CONFIG"):
             await one.do(Stop(one.instance))
         assert await one.ask("SET", "a", "1") == "OK"
 
@@ -140,7 +140,7 @@ async def test_why_it_does_not_start_is_known_until_it_does(redis_binary: Path, 
         (written,) = one.instance.data_dir.glob("appendonlydir/*.incr.aof")
         data = written.read_bytes()
         written.write_bytes(data[:2000] + b"\xff" * 100 + data[2100:])
-        with pytest.raises(ActionError, match="it does not start: Bad file format reading the append only file"):
+        with pytest.raises(ActionError, match="failed to start: Bad file format reading the append only file"):
             await member.start(one.guard)
         assert "Bad file format" in (await member.read(2.0)).unwell
         written.write_bytes(data)
@@ -267,7 +267,7 @@ async def test_a_lone_master_that_saves_for_long_is_left_to_end_by_itself(one: R
     await one.ask("EVAL", "for i = 1, 1000 do redis.call('SET', i, i) end", 0)
     await one.ask("CONFIG", "SET", "rdb-key-save-delay", 2000)
     hasty = replace(one.instance, start_timeout_s=0.2, stop_timeout_s=0.1)
-    with pytest.raises(ActionError, match="it is left to end by itself, for no replica has all its data"):
+    with pytest.raises(ActionError, match="still saving"):
         await Stop(hasty).apply(one.guard)
     await eventually_async(lambda: find_server(one.instance.data_dir) is None, 20, "it has saved")
     await one.do(Start(one.instance))
@@ -281,7 +281,7 @@ async def test_a_master_without_a_free_connection_goes_on(one: RedisMember) -> N
     async with connected(one.instance.local) as client:
         await client.do("SET", "a", "1")
         await client.do("CONFIG", "SET", "maxclients", 1)
-        with pytest.raises(ActionError, match="it lets nobody in who could have it save"):
+        with pytest.raises(ActionError, match="cannot connect to run SAVE"):
             await Stop(one.instance).apply(one.guard)
         assert await client.do("SET", "a", "2") == "OK"
 
@@ -298,7 +298,7 @@ async def test_a_master_that_hangs_while_it_is_asked_goes_on(one: RedisMember, m
         return await published(session)
 
     monkeypatch.setattr(redis_lifecycle, "published", hang)
-    with pytest.raises(ActionError, match="may have the only copy: it goes on"):
+    with pytest.raises(ActionError, match="may hold the only copy"):
         await Stop(one.instance).apply(one.guard)
     os.kill(server.pid, signal.SIGCONT)
     async with asyncio.timeout(60):
@@ -311,6 +311,6 @@ async def test_a_lone_master_that_cannot_save_goes_on(one: RedisMember) -> None:
     await one.becomes(role="master")
     await one.ask("SET", "a", "1")
     (one.instance.data_dir / "dump.rdb").mkdir()
-    with pytest.raises(ActionError, match="no replica has all its data, and it cannot save that"):
+    with pytest.raises(ActionError, match="cannot save its data"):
         await Stop(one.instance).apply(one.guard)
     assert await one.ask("SET", "a", "2") == "OK"

@@ -47,7 +47,7 @@ async def test_why_it_refuses(master: RedisMember) -> None:
     await master.ask("SET", "a", "1")
     await master.ask("CONFIG", "SET", "maxmemory", 1)
     full = await seen(master)
-    assert (full[0], "its memory is full" in full[1]) == (True, True), full
+    assert (full[0], "maxmemory" in full[1]) == (True, True), full
     await master.ask("CONFIG", "SET", "maxmemory", 0, "min-replicas-to-write", 1)
     alone = await seen(master)
     assert (alone[0], "too few replicas" in alone[1]) == (False, True), alone
@@ -56,7 +56,7 @@ async def test_why_it_refuses(master: RedisMember) -> None:
         await standby.do(Start(standby.instance))
         await standby.do(Copy(standby.instance, master.upstream))
         replica = await seen(standby)
-    assert (replica[0], "it is a replica" in replica[1]) == (False, True), replica
+    assert (replica[0], "is a replica" in replica[1]) == (False, True), replica
 
 
 async def test_one_that_cannot_save_refuses_writes(master: RedisMember) -> None:
@@ -137,7 +137,7 @@ async def test_one_that_is_busy_with_a_script_hangs(master: RedisMember) -> None
 
     async def is_hung() -> bool:
         view = await service.read(2.0)
-        return view.state is ServiceState.HUNG and "busy with a script" in view.sentence
+        return view.state is ServiceState.HUNG and "long-running script" in view.sentence
 
     await eventually_async(is_hung, 10, "it is busy")
     await master.ask("SCRIPT", "KILL")

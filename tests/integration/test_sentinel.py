@@ -218,7 +218,7 @@ async def test_sentinels_that_are_gone_take_nothing_away_and_refuse_a_switchover
         assert "no replica" not in str(scene.loops["eye"].status().blocking)
         assert not scene.loops["eye"].status().failover_possible
         await eventually_async(lambda: "NOQUORUM" in (scene.redis.sentinels[0].said("SENTINEL", "CKQUORUM", MASTER) or ""))
-        refusals = "refuses a failover: NOQUORUM|nobody can tell who is to be relieved"  # the second once `hold` is over
+        refusals = "refused the failover: NOQUORUM|master is unknown"  # the second once `hold` is over
         with pytest.raises(CoordinationRefused, match=refusals):
             await scene.loops["eye"].submit(IntentKind.SWITCHOVER, None, "me", "")
         scene.redis.sentinels[1].start()

@@ -163,7 +163,7 @@ def test_the_address_follows_the_master() -> None:
         order = ["env", f"PYTHONPATH={ROOT}", *site.agent("r1", "switchover", "cache", "--yes", "--reason", "a test")]
         said: list[str] = []
         assert site.moved_after_s(lambda: said.append(here.run(order, timeout_s=60).stdout)) < limit_s(LATEST_S)
-        assert "leads now" in said[0]
+        assert "is now the primary" in said[0]
         eventually(site.is_whole, 60, "all follow the new master")
         assert site.moved_after_s(site.hosts[site.master].crash) < limit_s(LATEST_S)
 

@@ -150,10 +150,10 @@ async def test_a_daemon_that_hangs_or_is_away_proves_nothing(docker: DockerServe
     stranger = make(docker_host="unix:///nowhere/docker.sock")
     stranger._container._link.unlink()  # type: ignore[union-attr]  # an agent that never heard of this container
     seen = await read(stranger)
-    assert (seen.state, seen.unwell) == (ServiceState.UNKNOWN, "docker cannot be reached: No such file or directory")
-    with pytest.raises(ActionError, match="docker cannot be reached"):
+    assert (seen.state, seen.unwell) == (ServiceState.UNKNOWN, "Docker is unreachable: No such file or directory")
+    with pytest.raises(ActionError, match="Docker is unreachable"):
         await stranger.start(GUARD)
-    with pytest.raises(ActionError, match="docker cannot be reached"):
+    with pytest.raises(ActionError, match="Docker is unreachable"):
         await stranger.fence(GUARD)
     docker.thaw()
     await eventually_async(lambda: is_in(make(), ServiceState.PRIMARY), what="an agent that restarts finds it")
@@ -163,10 +163,10 @@ async def test_a_daemon_that_hangs_or_is_away_proves_nothing(docker: DockerServe
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        (("--restart=always",), "has the restart policy always, so that it would come back after a fence: docker update --restart=no job"),
-        (("--restart=on-failure",), "has the restart policy on-failure"),
-        (("--rm",), "was made with --rm"),
-        (None, "docker has no container job"),
+        (("--restart=always",), "docker update --restart=no job"),
+        (("--restart=on-failure",), "restart policy on-failure"),
+        (("--rm",), "created with --rm"),
+        (None, "container job does not exist"),
     ],
 )
 async def test_what_a_fence_would_not_end_for_good_never_stands_by(

@@ -57,7 +57,7 @@ async def test_the_rights_of_the_policy_are_enough_and_needed(kind: str, consul:
     assert not (await one.look(leader(1))).here
     await one.turn(leader(1), GUARD)
     assert (await one.look(leader(1))).here
-    with pytest.raises(ActionError, match="denies it: its token lacks a right, or is none"):
+    with pytest.raises(ActionError, match="denied access"):
         await signpost(kind, consul, None).turn(leader(2), GUARD)
     assert (await one.look(leader(1))).here
 
@@ -78,7 +78,7 @@ async def test_of_two_leaders_at_once_the_newer_one_stays(kind: str, consul: Con
 @KINDS
 async def test_another_groups_signpost_is_left_alone(kind: str, consul: ConsulCluster, token_file: Path) -> None:
     await signpost(kind, consul, token_file).turn(leader(1), GUARD)
-    with pytest.raises(ActionError, match="belongs to the group pg-main: other needs one of its own"):
+    with pytest.raises(ActionError, match="belongs to group pg-main"):
         await signpost(kind, consul, token_file).turn(leader(9, "other"), GUARD)
     assert (await signpost(kind, consul, token_file).look(leader(1))).here
 
@@ -88,7 +88,7 @@ async def test_instances_of_somebody_else_are_told_of_and_stay(consul: ConsulClu
     strange = {"Node": "strange", "Address": "192.0.2.99", "Service": {"Service": "pg-main", "Port": 5432}}
     consul.servers[0].ask("/v1/catalog/register", "PUT", json.dumps(strange))
     one = signpost("consul_service", consul, token_file)
-    with pytest.raises(ActionError, match="has instances that are not quorate's, on strange: clients get those, too"):
+    with pytest.raises(ActionError, match="did not register, on strange"):
         await one.turn(leader(1), GUARD)
     direction = await one.look(leader(1))
     assert (direction.here, direction.epoch) == (False, 1)

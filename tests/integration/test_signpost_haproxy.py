@@ -47,12 +47,12 @@ async def test_one_that_is_away_holds_up_no_other(ports: Mapping[str, int], hapr
         other.kill()
         with pytest.raises(ActionError) as caught:
             await both.turn(PG2, GUARD)
-        assert str(caught.value) == f"HAProxy at {other.socket} cannot be reached: Connection refused"
+        assert str(caught.value) == f"HAProxy at {other.socket} is unreachable: Connection refused"
         assert name_behind("127.0.0.1", haproxy.port) == "pg2"
         direction = await both.look(PG2)
         assert (direction.here, direction.sentence) == (False, str(caught.value))
         other.start()
-        assert "sends clients to pg1, pg2" in (await both.look(PG2)).sentence
+        assert "routes clients to pg1, pg2" in (await both.look(PG2)).sentence
         await both.turn(PG2, GUARD)
         assert (await both.look(PG2)).here
 
@@ -116,7 +116,7 @@ async def test_a_weight_of_nothing_is_mended(haproxy: HAProxyServer) -> None:
     await signpost(haproxy).turn(PG1, GUARD)
     haproxy.said(f"set server {BACKEND}/pg1 weight 0")
     direction = await signpost(haproxy).look(PG1)
-    assert (direction.here, direction.sentence) == (False, f"HAProxy at {haproxy.socket} sends clients to nobody")
+    assert (direction.here, direction.sentence) == (False, f"HAProxy at {haproxy.socket} routes clients to no server")
     await signpost(haproxy).turn(PG1, GUARD)
     assert name_behind("127.0.0.1", haproxy.port) == "pg1"
 
@@ -129,7 +129,7 @@ async def test_a_leader_that_haproxy_calls_down_is_said(ports: Mapping[str, int]
         async def said() -> bool:
             direction = await signpost(haproxy).look(PG2)
             assert direction.here, "it points there, and another turn would change nothing"
-            return direction.sentence.endswith("has pg2 ready, but its own check says DOWN")
+            return direction.sentence.endswith("has pg2 ready, but its health check reports DOWN")
 
         await eventually_async(said, what="HAProxy calls it down")
 
@@ -137,9 +137,9 @@ async def test_a_leader_that_haproxy_calls_down_is_said(ports: Mapping[str, int]
 async def test_what_haproxy_refuses_is_one_sentence(haproxy: HAProxyServer) -> None:
     reader = str(haproxy.directory / "reader.sock")
     for more, words in (
-        ({"sockets": [reader]}, f"HAProxy at {reader} refuses: Permission denied"),
-        ({"backend": "nowhere"}, "does not tell of backend nowhere: Can't find backend."),
-        ({"servers": {"pg1": "db-1"}}, "has no server db-1: add it there, or name it in `servers`"),
+        ({"sockets": [reader]}, f"HAProxy at {reader} rejected the command: Permission denied"),
+        ({"backend": "nowhere"}, "did not return the state of backend nowhere: Can't find backend."),
+        ({"servers": {"pg1": "db-1"}}, "has no server db-1"),
     ):
         with pytest.raises(ActionError) as caught:
             await signpost(haproxy, **more).turn(PG1, GUARD)

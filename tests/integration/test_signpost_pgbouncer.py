@@ -82,7 +82,7 @@ async def test_a_running_transaction_is_waited_for(make: Make, nodes: Mapping[st
         client.execute("BEGIN")
         assert port_behind(client) == nodes["pg1"].port
         turning = asyncio.ensure_future(signpost(server, patience="5s").turn(to, GUARD))
-        said = f"PgBouncer at {server.socket} has clients of {DATABASE} with the old leader"
+        said = f"PgBouncer at {server.socket} still has clients of {DATABASE} on the old leader"
 
         async def is_turned() -> bool:
             return (await signpost(server).look(to)).sentence == said
@@ -156,7 +156,7 @@ async def test_a_file_that_was_not_prepared_is_named(make: Make, nodes: Mapping[
     missing = server.prepared.replace("leader", "missing")
     with pytest.raises(ActionError) as caught:
         await signpost(server, prepared=missing).turn(leader(nodes, "pg2"), GUARD)
-    assert f"leads {DATABASE} to 127.0.0.1:{nodes['pg1'].port}, although it was told otherwise" in str(caught.value)
+    assert f"routes {DATABASE} to 127.0.0.1:{nodes['pg1'].port} even after the update" in str(caught.value)
     assert str(caught.value).endswith(missing.replace("{node}", "pg2"))
     await signpost(server).turn(leader(nodes, "pg2"), GUARD)
     with server.connect() as client:
@@ -165,6 +165,6 @@ async def test_a_file_that_was_not_prepared_is_named(make: Make, nodes: Mapping[
 
 async def test_who_may_not_is_told_so(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
     server = make("transaction")
-    with pytest.raises(ActionError, match="takes no connection as postgres") as caught:
+    with pytest.raises(ActionError, match=r"cannot connect to .* as postgres") as caught:
         await signpost(server, user="postgres").look(leader(nodes, "pg1"))
     assert PASSWORDS["quorate"] not in str(caught.value)

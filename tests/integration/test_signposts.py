@@ -70,7 +70,7 @@ async def test_a_failover_turns_the_name_and_a_hand_is_corrected(group: TestGrou
     await eventually_async(lambda: points_to(leader), 5, f"{NAME} points to {leader}\n{group.logs()}")
     assert time.monotonic() - began_s < 2 * PATIENCE_S
     await tells(group, leader, f"signpost.turned dns {NAME} (rfc2136): points to {leader}")
-    await tells(group, leader, f"signpost.failed dns {NAME} (powerdns): PowerDNS cannot be reached")
+    await tells(group, leader, f"signpost.failed dns {NAME} (powerdns): PowerDNS is unreachable")
 
     servers[0].update(f"del {NAME} A", f"add {NAME} 5 A 192.0.2.99")
     await tells(group, leader, "signpost.drifted")
@@ -79,5 +79,5 @@ async def test_a_failover_turns_the_name_and_a_hand_is_corrected(group: TestGrou
     status = await group.status(leader)
     assert status is not None
     shown = {each.name: (each.here, each.sentence) for m in status.members if m.name == leader for each in m.signposts}
-    assert shown[f"dns {NAME} (powerdns)"] == (None, "PowerDNS cannot be reached: Connection refused")
+    assert shown[f"dns {NAME} (powerdns)"] == (None, "PowerDNS is unreachable: Connection refused")
     assert f"dns {NAME} (rfc2136)" in shown

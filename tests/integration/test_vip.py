@@ -212,7 +212,7 @@ def test_where_no_interface_fits_it_says_so(hosts: tuple[Host, Host, Host]) -> N
     hand = Hand(hosts[0], "198.51.100.7/24")
     try:
         said = hand.do("raise 5")
-        assert said == "198.51.100.7: no interface of this host has an address in 198.51.100.0/24; say which with `interface`"
+        assert said == "cannot assign 198.51.100.7: no interface of this host has an address in 198.51.100.0/24. Set `interface`"
         assert hand.do("drop") == "done"
     finally:
         hand.end()

@@ -31,11 +31,11 @@ async def test_the_end_of_what_it_prints_is_kept_bounded_and_printable() -> None
 
 
 async def test_one_that_fails_says_how_and_its_last_words() -> None:
-    with pytest.raises(ActionError, match=r"^command /bin/sh ended with 3: no space$"):
+    with pytest.raises(ActionError, match=r"^command /bin/sh exited with code 3: no space$"):
         await shell("echo no space >&2; exit 3")
-    with pytest.raises(ActionError, match="was ended by signal 9"):
+    with pytest.raises(ActionError, match="was killed by signal 9"):
         await shell("kill -9 $$")
-    with pytest.raises(ActionError, match="command /nowhere/x cannot be run: No such file"):
+    with pytest.raises(ActionError, match="cannot run command /nowhere/x: No such file"):
         await command("/nowhere/x")
 
 
@@ -48,7 +48,7 @@ def is_alive(pid: int) -> bool:
 
 async def test_one_that_takes_too_long_is_killed_with_all_that_it_started(tmp_path: Path) -> None:
     script = f"sleep 60 & echo $! > {tmp_path}/child; echo begun; wait"
-    with pytest.raises(ActionTimeout, match=r"took longer than 2 s and was ended: begun"):
+    with pytest.raises(ActionTimeout, match=r"was killed after the timeout of 2 s: begun"):
         await shell(script, timeout_s=2)
     child = int((tmp_path / "child").read_text(encoding="ascii"))
     assert eventually(lambda: not is_alive(child))
@@ -76,7 +76,7 @@ async def test_a_program_gets_its_words_and_no_secret_of_the_agents(monkeypatch:
     monkeypatch.setenv("CONSUL_HTTP_TOKEN", "secret")
     said = tmp_path / "said"
     script = f"import os, sys; open({str(said)!r}, 'w').write(' '.join(sys.argv[1:]) + str('CONSUL_HTTP_TOKEN' in os.environ))"
-    assert await run_program((sys.executable, "-c", script, "pg1", "$HOME;"), 20.0) == f"{sys.executable} ended well"
+    assert await run_program((sys.executable, "-c", script, "pg1", "$HOME;"), 20.0) == f"{sys.executable} succeeded"
     assert said.read_text() == "pg1 $HOME;False"
 
 
@@ -85,5 +85,5 @@ async def test_a_program_that_fails_hangs_or_is_not_there() -> None:
         await run_program((sys.executable, "-c", "import sys; print('no right'); sys.exit(3)"), 20.0)
     with pytest.raises(ActionTimeout, match=r"took longer than 0\.2 s"):
         await run_program((sys.executable, "-c", "import time; time.sleep(60)"), 0.2)
-    with pytest.raises(ActionError, match="cannot be run: No such file"):
+    with pytest.raises(ActionError, match=r"cannot run .*: No such file"):
         await run_program(("/nowhere/power-off",), 20.0)

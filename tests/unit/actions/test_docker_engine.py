@@ -34,20 +34,18 @@ async def test_what_it_says_of_a_container() -> None:
 @pytest.mark.parametrize("body", ["ill", [], {}, {"Id": "1", "State": {"Status": "dreaming"}}, {"Id": "1", "State": None}])
 async def test_nonsense_says_nothing_of_a_container(body: object) -> None:
     async with answering(http(200, body)) as port:
-        with pytest.raises(ActionError, match="docker does not say whether job runs: it answered 200"):
+        with pytest.raises(ActionError, match=r"state of container job.*HTTP 200"):
             await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).look("job")
-        with pytest.raises(ActionError, match="docker does not say how it keeps control groups"):
+        with pytest.raises(ActionError, match="cgroup driver"):
             await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).has_systemd_cgroups()
 
 
 async def test_a_refusal_is_told_in_the_engines_own_words() -> None:
     async with answering(http(500, {"message": "cannot start a paused container, try unpause instead"})) as port:
         engine = DockerEngine(f"tcp://127.0.0.1:{port}", 20.0)
-        with pytest.raises(
-            ActionError, match="docker did not start job: it answered 500: cannot start a paused container, try unpause instead"
-        ):
+        with pytest.raises(ActionError, match=r"failed to start job .HTTP 500.: cannot start a paused container, try unpause instead"):
             await engine.start("job", 20.0)
-        with pytest.raises(ActionError, match="docker did not stop job"):
+        with pytest.raises(ActionError, match="failed to stop job"):
             await engine.stop("job", 1.0)
     async with answering(http(304, "")) as port:
         await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).start("job", 20.0)
@@ -63,5 +61,5 @@ async def test_each_request_has_its_deadline() -> None:
             engine.start("job", 0.1),
             engine.stop("job", 0.1),
         ):
-            with pytest.raises(ActionTimeout, match="docker gave no answer within"):
+            with pytest.raises(ActionTimeout, match="Docker did not respond within"):
                 await asked

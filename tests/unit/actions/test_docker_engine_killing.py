@@ -47,7 +47,7 @@ async def test_a_container_is_killed_and_twice_is_harmless(by_socket: bool) -> N
         async with served(engine.answer, socket if by_socket else None) as port:
             docker = DockerEngine(f"unix://{socket}" if by_socket else f"tcp://127.0.0.1:{port}", 20.0)
             assert (await docker.look("db-1")).state is ContainerState.RUNNING
-            assert await docker.kill("db-1") == "docker killed db-1"
+            assert await docker.kill("db-1") == "Docker killed db-1"
             assert await docker.kill("db-1") == "db-1 was not running"
             assert (await docker.look("db-1")).state is ContainerState.EXITED
     assert "POST /v1.41/containers/db-1/kill" in engine.asked
@@ -56,7 +56,7 @@ async def test_a_container_is_killed_and_twice_is_harmless(by_socket: bool) -> N
 async def test_a_container_that_is_not_there_does_not_run() -> None:
     async with served(Engine().answer) as port:
         docker = DockerEngine(f"tcp://127.0.0.1:{port}", 20.0)
-        assert await docker.kill("gone") == "docker has no container gone"
+        assert await docker.kill("gone") == "container gone does not exist"
         assert (await docker.look("gone")).state is ContainerState.MISSING
 
 
@@ -73,22 +73,22 @@ async def test_an_engine_of_another_version_is_asked_by_that() -> None:
         docker = DockerEngine(f"tcp://127.0.0.1:{port}", 20.0)
         assert (await docker.look("db-1")).state is ContainerState.RUNNING
         engine.version = "1.40"
-        assert await docker.kill("db-1") == "docker killed db-1"
+        assert await docker.kill("db-1") == "Docker killed db-1"
 
 
 @pytest.mark.parametrize(("status", "text"), [(500, "engine is ill"), (409, "removal is in progress"), (302, "")])
 async def test_an_engine_that_did_not_kill_is_a_failure(status: int, text: str) -> None:
     async with served(answering(status, text)) as port:
         docker = DockerEngine(f"tcp://127.0.0.1:{port}", 20.0)
-        with pytest.raises(ActionError, match=f"did not kill db-1: it answered {status}"):
+        with pytest.raises(ActionError, match=f"failed to kill db-1 .HTTP {status}"):
             await docker.kill("db-1")
-        with pytest.raises(ActionError, match="does not say whether db-1 runs"):
+        with pytest.raises(ActionError, match="state of container db-1"):
             await docker.look("db-1")
 
 
 async def test_an_engine_that_is_away_or_hangs() -> None:
-    with pytest.raises(ActionError, match="cannot be reached"):
+    with pytest.raises(ActionError, match="is unreachable"):
         await DockerEngine("unix:///nowhere/docker.sock", 20.0).kill("db-1")
     async with served(never) as port:
-        with pytest.raises(ActionTimeout, match=r"gave no answer within 0\.2 s"):
+        with pytest.raises(ActionTimeout, match=r"did not respond within 0\.2 s"):
             await DockerEngine(f"tcp://127.0.0.1:{port}", 0.2).kill("db-1")

@@ -26,7 +26,7 @@ async def test_it_is_told_who_became_what_and_no_secret(monkeypatch: pytest.Monk
 
 
 async def test_one_that_fails_is_called_a_hook() -> None:
-    with pytest.raises(ActionError, match=r"^hook /bin/sh ended with 3: no space$"):
+    with pytest.raises(ActionError, match=r"^hook /bin/sh exited with code 3: no space$"):
         await hook("echo no space >&2; exit 3")
 
 

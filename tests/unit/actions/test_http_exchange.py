@@ -24,10 +24,10 @@ async def test_an_answer_is_taken_as_it_is() -> None:
 
 async def test_every_failure_is_a_sentence_about_the_other_side() -> None:
     async with hung() as port:
-        with pytest.raises(ActionTimeout, match=r"the other gave no answer within 0\.1 s"):
+        with pytest.raises(ActionTimeout, match=r"the other did not respond within 0\.1 s"):
             await ask(port, 0.1)
     async with answering(GARBAGE) as port:
-        with pytest.raises(ActionError, match="the other cannot be asked"):
+        with pytest.raises(ActionError, match="request to the other failed"):
             await ask(port)
     with refused() as port, pytest.raises(ActionError, match="the other cannot be reached"):
         await ask(port)
@@ -39,14 +39,14 @@ async def test_a_request_carries_its_body_and_the_headers_of_its_file(tmp_path: 
     seen: list[tuple[str, str, str, str]] = []
     async with served(web_servers.answering(202, seen=seen)) as port:
         request = Request("PUT", f"http://127.0.0.1:{port}/off/pg1?e=7", '{"x": 1}', headers)
-        assert await send("the remote fence", request, 20.0) == "the remote fence answered 202"
+        assert await send("the remote fence", request, 20.0) == "the remote fence returned HTTP 202"
     assert seen == [("PUT", "/off/pg1?e=7", '{"x": 1}', "Bearer s3cret")]
 
 
 @pytest.mark.parametrize("status", [302, 401, 500])
 async def test_anything_but_2xx_is_a_failure_and_a_redirect_is_not_followed(status: int) -> None:
     async with served(web_servers.answering(status, "no")) as port:
-        with pytest.raises(ActionError, match=f"answered {status}: no"):
+        with pytest.raises(ActionError, match=f"returned HTTP {status}: no"):
             await send("the remote fence", Request("POST", f"http://127.0.0.1:{port}/"), 20.0)
 
 
@@ -54,7 +54,7 @@ async def test_a_request_that_is_never_answered() -> None:
     async with served(never) as port:
         with pytest.raises(ActionTimeout):
             await send("the remote fence", Request("POST", f"http://127.0.0.1:{port}/"), 0.2)
-    with pytest.raises(ActionError, match="cannot be reached"):
+    with pytest.raises(ActionError, match="is unreachable"):
         await send("the remote fence", Request("POST", "http://127.0.0.1:1/"), 20.0)
 
 
@@ -72,12 +72,12 @@ async def test_an_answer_that_quotes_a_secret_is_not_told(tmp_path: Path) -> Non
     headers = tmp_path / "headers"
     headers.write_text("Authorization: Bearer s3cret")
     async with served(web_servers.answering(403, "no right for Bearer s3cret")) as port:
-        with pytest.raises(ActionError, match=r"answered 403$"):
+        with pytest.raises(ActionError, match=r"returned HTTP 403$"):
             await send("the remote fence", Request("POST", f"http://127.0.0.1:{port}/", "", headers), 20.0)
 
 
 async def test_a_headers_file_that_is_not_there() -> None:
-    with pytest.raises(ActionError, match="cannot be read: No such file"):
+    with pytest.raises(ActionError, match="/nowhere/headers: No such file"):
         await send("the remote fence", Request("POST", "http://127.0.0.1:1/", "", Path("/nowhere/headers")), 20.0)
 
 

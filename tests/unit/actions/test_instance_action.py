@@ -34,7 +34,7 @@ class Example(InstanceAction[int]):
 
 async def test_the_deadline_is_total_and_says_why_when_it_is_known() -> None:
     action = Example()
-    with pytest.raises(ActionTimeout, match=r"^example took longer than 0.1 s$"):
+    with pytest.raises(ActionTimeout, match=r"^example timed out after 0.1 s$"):
         await action.apply(GUARD)
     action.why = "replay is blocked"
     with pytest.raises(ActionTimeout, match=r"0\.1 s: replay is blocked"):
@@ -44,7 +44,7 @@ async def test_the_deadline_is_total_and_says_why_when_it_is_known() -> None:
 @pytest.mark.parametrize(
     ("raised", "sentence"),
     [
-        (PermissionError(1, "Operation not permitted", "/data/x"), "example: Operation not permitted (/data/x)"),
+        (PermissionError(1, "Operation not permitted", "/data/x"), "example failed: Operation not permitted (/data/x)"),
         (ActionError("as it is"), "as it is"),
     ],
 )
@@ -62,6 +62,6 @@ async def test_a_cancellation_goes_through() -> None:
 async def test_what_survives_a_kill_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
     killed: list[tuple[str, int, float]] = []
     monkeypatch.setattr(instance_action, "kill_tree", lambda *target: killed.append(target))
-    with pytest.raises(ActionError, match=r"survive SIGKILL: 4711$"):
+    with pytest.raises(ActionError, match=r"after SIGKILL: 4711$"):
         await Example()._kill(0.5)
     assert killed == [("/data", instance().owner_uid, 0.5)]

@@ -39,10 +39,10 @@ def test_what_a_link_leads_to_stays_whose_it_is(tmp_path: Path) -> None:
     for link in ("to a file", "to a pipe"):
         with pytest.raises((OSError, ActionError)):
             give_path(inside / link, OTHER)
-    with pytest.raises(ActionError, match="pipe is no plain file and no folder"):
+    with pytest.raises(ActionError, match="pipe: not a regular file or directory"):
         give_path(pipe, OTHER)
     handle = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
-    with pytest.raises(ActionError, match="pipe is no plain file and no folder"):
+    with pytest.raises(ActionError, match="pipe: not a regular file or directory"):
         give(handle, OTHER, OTHER)
     os.close(handle)
     give_tree(inside, OTHER)

@@ -24,15 +24,15 @@ def test_what_is_begun_works_in_its_folder_in_a_session_of_its_own(tmp_path: Pat
 
 
 def test_what_cannot_be_begun_is_one_line(tmp_path: Path) -> None:
-    with pytest.raises(ActionError, match=r"^/no/such cannot be run: No such file"):
+    with pytest.raises(ActionError, match=r"^cannot run /no/such: No such file"):
         begin(("/no/such",), tmp_path, tmp_path / "log", {})
 
 
 async def test_a_command_is_told_and_its_last_words_are_kept() -> None:
     await tell(("/bin/true",), 5, {})
-    with pytest.raises(ActionError, match=r"^/bin/sh ended with 3: no room$"):
+    with pytest.raises(ActionError, match=r"^/bin/sh exited with code 3: no room$"):
         await tell(("/bin/sh", "-c", "echo no room; exit 3"), 5, {})
-    with pytest.raises(ActionError, match="cannot be run"):
+    with pytest.raises(ActionError, match="cannot run"):
         await tell(("/no/such",), 5, {})
     with pytest.raises(ActionTimeout, match=r"took longer than 0\.05 s"):
         await tell(("/bin/sleep", "60"), 0.05, {})
@@ -41,7 +41,7 @@ async def test_a_command_is_told_and_its_last_words_are_kept() -> None:
 def test_whom_it_runs_as() -> None:
     assert rights_of(None) == {}
     assert rights_of(pwd.getpwuid(os.geteuid()).pw_name) == {}
-    with pytest.raises(ActionError, match="no system user nobody-here"):
+    with pytest.raises(ActionError, match="user nobody-here does not exist"):
         rights_of("nobody-here")
 
 
@@ -51,5 +51,5 @@ async def test_a_port_is_waited_for() -> None:
     server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", port)
     await waiting
     server.close()
-    with pytest.raises(ActionTimeout, match="nothing answers on port"):
+    with pytest.raises(ActionTimeout, match="did not accept connections"):
         await until_open("127.0.0.1", free_port(), 0.05)

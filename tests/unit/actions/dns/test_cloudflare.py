@@ -61,7 +61,7 @@ async def test_a_rate_limit_is_passed_on(server: Cloudflare) -> None:
 async def test_without_a_token_nobody_is_asked(server: Cloudflare, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("CLOUDFLARE_API_TOKEN")
     one = dns_cloudflare.Cloudflare(options(server))
-    with pytest.raises(ActionError, match="Cloudflare wants an API token: token_file, or the variable CLOUDFLARE_API_TOKEN"):
+    with pytest.raises(ActionError, match="token_file or the variable CLOUDFLARE_API_TOKEN"):
         await one.look(LEADER)
     assert server.asked == []
 

@@ -70,7 +70,7 @@ async def test_a_query_of_another_hand_is_mended(consul: ConsulServer) -> None:
     (query,) = [each for each in json.loads(consul.ask("/v1/query")) if each["Name"] == "mended"]
     consul.ask(f"/v1/query/{query['ID']}", "PUT", json.dumps({"Name": "mended", "Service": {"Service": "db"}}))
     direction = await one.look(FIRST)
-    assert (direction.here, direction.sentence) == (False, "the prepared query mended is another one")
+    assert (direction.here, direction.sentence) == (False, "the prepared query mended has a different definition")
     await one.turn(FIRST, GUARD)
     assert (await one.look(FIRST)).here
     await one.close()
@@ -96,7 +96,7 @@ async def test_what_is_no_consul(tmp_path: Path) -> None:
     with pytest.raises(ActionError, match=r"token_file: .* cannot be read"):
         await one.look(FIRST)
     secret.write_text("x", encoding="ascii")
-    with pytest.raises(ActionError, match="Consul cannot be reached: Connection refused"):
+    with pytest.raises(ActionError, match="Consul is unreachable: Connection refused"):
         await one.look(FIRST)
     await one.close()
 

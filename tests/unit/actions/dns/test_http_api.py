@@ -60,10 +60,10 @@ async def test_a_rate_limit_says_how_long(api: HttpApi, path: str, wait_s: float
 @pytest.mark.parametrize(
     ("path", "said"),
     [
-        ("/denied", "the keeper denies access (403): the key is wrong, or has no right to this"),
-        ("/bad", "the keeper answered 422: Name is not canonical"),
-        ("/moved", "the keeper answered 302"),
-        ("/cut", "the keeper cannot be asked: ServerDisconnectedError"),
+        ("/denied", "the keeper denied access (HTTP 403): the key is invalid or lacks the permission"),
+        ("/bad", "the keeper returned HTTP 422: Name is not canonical"),
+        ("/moved", "the keeper returned HTTP 302"),
+        ("/cut", "the request to the keeper failed (ServerDisconnectedError)"),
     ],
 )
 async def test_each_failure_is_one_sentence_without_the_secret(api: HttpApi, path: str, said: str) -> None:
@@ -74,7 +74,7 @@ async def test_each_failure_is_one_sentence_without_the_secret(api: HttpApi, pat
 
 async def test_nobody_there() -> None:
     api = HttpApi("the keeper", "http://127.0.0.1:1", dict)
-    with pytest.raises(ActionError, match="the keeper cannot be reached"):
+    with pytest.raises(ActionError, match="the keeper is unreachable"):
         await api.want("GET", "/")
     await api.close()
 

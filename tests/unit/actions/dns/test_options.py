@@ -38,7 +38,7 @@ def test_names_are_whole_and_compared_as_dns_compares_them() -> None:
 
 @pytest.mark.parametrize(("name", "below"), [("db.example.test", "db"), ("example.test", "@"), (("a", "b.c.Example.test."), "b.c")])
 def test_a_whole_name_is_no_part_below_its_zone(name: str, below: str) -> None:
-    with pytest.raises(ValidationError, match=f"expected name: {below}, which is the part below the zone"):
+    with pytest.raises(ValidationError, match=f"expected name: {below}, relative to the zone"):
         Rfc2136Options(provider="rfc2136", name=name, zone="example.test", server="192.0.2.53")
 
 
@@ -55,5 +55,5 @@ def test_what_is_no_address_of_an_api(url: str) -> None:
 
 
 def test_only_a_failover_record_has_a_health_check() -> None:
-    with pytest.raises(ValidationError, match="health_check needs set_identifier"):
+    with pytest.raises(ValidationError, match="health_check requires set_identifier"):
         Route53Options(provider="route53", name="db", zone="example.test", zone_id="Z1", health_check="abc")

@@ -72,7 +72,7 @@ async def test_a_zone_that_it_does_not_keep(server: PowerDnsServer) -> None:
 
 async def test_the_key_may_come_from_the_environment(server: PowerDnsServer, monkeypatch: pytest.MonkeyPatch) -> None:
     keeper = dns_powerdns.PowerDns(options(server).model_copy(update={"api_key_file": None}))
-    with pytest.raises(ActionError, match="denies access"):
+    with pytest.raises(ActionError, match="denied access"):
         await keeper.read((Place(ZONE, RecordType.A),))
     monkeypatch.setenv("PDNS_API_KEY", server.api_key)
     assert await keeper.read((Place(f"ns1.{ZONE}", RecordType.A),))

@@ -57,7 +57,7 @@ async def test_a_secondary_that_is_away_keeps_it_from_counting_as_done(servers: 
     await lonely.turn(LEADER, GUARD)
     direction = await lonely.look(LEADER)
     assert (direction.here, direction.epoch) == (False, 7)
-    assert direction.sentence == "127.0.0.1 cannot be asked: Connection refused"
+    assert direction.sentence == "cannot query 127.0.0.1: Connection refused"
 
 
 # ------------------------------------------------------------------ its part of tests/contract

@@ -29,11 +29,11 @@ def primary() -> Iterator[BindServer]:
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        ({"name": "other"}, "refuses the update: its key may not change these names"),
-        ({"zone": "elsewhere.test"}, "127.0.0.1 does not answer for elsewhere.test: REFUSED"),
-        ({"tsig_file": None}, "refuses the update"),
-        ({"tsig_file": Path("/no/such.key")}, "tsig_file: /no/such.key cannot be read: No such file or directory"),
-        ({"server": "127.0.0.1:1"}, "127.0.0.1 cannot be asked: Connection refused"),
+        ({"name": "other"}, "the key may not change these names"),
+        ({"zone": "elsewhere.test"}, "127.0.0.1 gave no authoritative answer for elsewhere.test (REFUSED)"),
+        ({"tsig_file": None}, "refused the update"),
+        ({"tsig_file": Path("/no/such.key")}, "tsig_file /no/such.key: No such file or directory"),
+        ({"server": "127.0.0.1:1"}, "cannot query 127.0.0.1: Connection refused"),
     ],
 )
 async def test_each_refusal_is_one_sentence(primary: BindServer, options: dict[str, Any], said: str) -> None:
@@ -45,11 +45,11 @@ async def test_each_refusal_is_one_sentence(primary: BindServer, options: dict[s
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("secret", "holds no key; expected key"),
-        ('key "quorate" { algorithm hmac-sha256; };', "holds no key; expected key"),
-        ('key "quorate" { algorithm hmac-sha256; secret "hunter2"; };', "is no base64"),
-        ('key "quorate" { algorithm hmac-sha256-80; secret "aHVudGVyMg=="; };', "has the algorithm hmac-sha256-80; expected hmac-sha256"),
-        ('key "stranger" { algorithm hmac-sha256; secret "aHVudGVyMg=="; };', "does not take the key of tsig_file"),
+        ("secret", "contains no key"),
+        ('key "quorate" { algorithm hmac-sha256; };', "contains no key"),
+        ('key "quorate" { algorithm hmac-sha256; secret "hunter2"; };', "not valid base64"),
+        ('key "quorate" { algorithm hmac-sha256-80; secret "aHVudGVyMg=="; };', "unsupported algorithm hmac-sha256-80"),
+        ('key "stranger" { algorithm hmac-sha256; secret "aHVudGVyMg=="; };', "rejected the key"),
     ],
 )
 async def test_a_wrong_key_file(primary: BindServer, tmp_path: Path, text: str, said: str) -> None:
@@ -72,6 +72,6 @@ async def test_a_server_that_hangs_is_given_up(primary: BindServer) -> None:
     with BindServer(require_part("BIND")) as frozen:
         frozen.start()
         frozen.freeze()
-        with pytest.raises(ActionError, match="gave no answer within 3 s"):
+        with pytest.raises(ActionError, match="did not respond within 3 s"):
             await signpost(frozen).look(LEADER)
     assert eventually(lambda: answers("127.0.0.1", primary.port, ZONE, "SOA"))

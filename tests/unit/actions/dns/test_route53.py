@@ -61,7 +61,7 @@ async def test_of_failover_records_only_the_primary_one_turns(keeper: Route53Kee
 async def test_a_name_that_is_of_another_kind_is_said(keeper: Route53Keeper) -> None:
     seeing, blind = keeper.signpost(), _blind(keeper)
     await seeing.turn(LEADER, GUARD)
-    with pytest.raises(ActionError, match=r"does not stand as it was read: .*already exists"):
+    with pytest.raises(ActionError, match=r"changed after it was read: .*already exists"):
         await blind.turn(Leader("pg-main", 8, "pg2", "192.0.2.12"), GUARD)
     await seeing.close()
     await blind.close()

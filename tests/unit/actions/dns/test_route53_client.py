@@ -39,7 +39,7 @@ async def throttling() -> AsyncIterator[str]:
 
 async def test_a_rate_limit_is_passed_on(throttling: str) -> None:
     one = Route53(Route53Options(provider="route53", name="db", zone=ZONE, zone_id="Z1", endpoint_url=throttling))
-    with pytest.raises(AskedToWait, match="asked too often"):
+    with pytest.raises(AskedToWait, match="rate limiting"):
         await one.look(LEADER)
     await one.close()
 
@@ -49,6 +49,6 @@ async def test_an_agent_that_is_nobody_there(monkeypatch: pytest.MonkeyPatch, tm
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "none"))
     one = Route53(Route53Options(provider="route53", name="db", zone=ZONE, zone_id="Z1", endpoint_url="http://127.0.0.1:1"))
-    with pytest.raises(ActionError, match="Route 53 cannot be asked: NoCredentialsError"):
+    with pytest.raises(ActionError, match="NoCredentialsError"):
         await one.look(LEADER)
     await one.close()

@@ -70,11 +70,14 @@ async def test_only_what_differs_is_changed_and_always_the_epoch_is_compared() -
 @pytest.mark.parametrize(
     ("found", "said"),
     [
-        ({}, "db.example.test A is not there at ns1, not 192.0.2.11"),
-        ({DB: records("192.0.2.12")}, "db.example.test A is 192.0.2.12 at ns1, not 192.0.2.11"),
-        ({DB: records("192.0.2.11", ttl=3600)}, "db.example.test A is 192.0.2.11 for 3600 s at ns1, not 192.0.2.11"),
-        ({DB: records("192.0.2.11"), Place(DB.name, RecordType.AAAA): records("2001:db8::1")}, "AAAA is 2001:db8::1 at ns1, not gone"),
-        ({DB: records("192.0.2.11"), RW: records("192.0.2.11"), MARK: records("6 pg1")}, "TXT is 6 pg1 at ns1, not 7 pg1"),
+        ({}, "db.example.test A is missing at ns1, expected 192.0.2.11"),
+        ({DB: records("192.0.2.12")}, "db.example.test A is 192.0.2.12 at ns1, expected 192.0.2.11"),
+        ({DB: records("192.0.2.11", ttl=3600)}, "db.example.test A is 192.0.2.11 with TTL 3600 s at ns1, expected 192.0.2.11"),
+        (
+            {DB: records("192.0.2.11"), Place(DB.name, RecordType.AAAA): records("2001:db8::1")},
+            "AAAA is 2001:db8::1 at ns1, expected no record",
+        ),
+        ({DB: records("192.0.2.11"), RW: records("192.0.2.11"), MARK: records("6 pg1")}, "TXT is 6 pg1 at ns1, expected 7 pg1"),
     ],
 )
 async def test_it_says_what_is_wrong_where(found: Found, said: str) -> None:
@@ -95,17 +98,17 @@ async def test_one_server_that_has_not_heard_of_it_is_enough() -> None:
 async def test_another_hand_at_the_same_moment() -> None:
     kept = Kept({MARK: records("6 pg2")})
     kept.meanwhile = {MARK: records("8 pg3")}
-    with pytest.raises(Overtaken, match=r"_quorate\.db\.example\.test says that epoch 8 .*this is epoch 7: .*delete that record"):
+    with pytest.raises(Overtaken, match=r"_quorate\.db\.example\.test .* epoch 8, which is newer than epoch 7.*delete that record"):
         await kept.turn(LEADER, GUARD)
     kept = Kept({MARK: records("6 pg2")})
     kept.meanwhile = {DB: records("192.0.2.99")}
-    with pytest.raises(ActionError, match="somebody else changed it just now"):
+    with pytest.raises(ActionError, match="another client"):
         await kept.turn(LEADER, GUARD)
 
 
 async def test_a_leader_that_is_a_name_has_no_address() -> None:
     named = Leader("pg-main", 7, "pg1", "db1.example.test")
-    with pytest.raises(ActionError, match="the address of pg1 is a name"):
+    with pytest.raises(ActionError, match="the address of pg1 is a host name"):
         await Kept({}).look(named)
     given = Kept({}, addresses={"pg1": ["192.0.2.11", "2001:DB8::11"]})
     await given.turn(named, GUARD)

@@ -17,5 +17,5 @@ class Refused(PostgresAction[None]):
 
 
 async def test_what_postgres_refuses_is_one_sentence() -> None:
-    with pytest.raises(ActionError, match=r"^refused: Postgres refused: must be superuser$"):
+    with pytest.raises(ActionError, match=r"^refused failed with a Postgres error: must be superuser$"):
         await Refused(instance(), PostgresSession(instance())).apply(GUARD)

@@ -33,7 +33,7 @@ def test_the_most_telling_line() -> None:
 
 
 async def test_a_late_one_is_named_with_its_last_words(tmp_path: Path) -> None:
-    with pytest.raises(ActionTimeout, match=r"tool took longer than 2 s and was ended: working"):
+    with pytest.raises(ActionTimeout, match=r"tool was killed after the timeout of 2 s: working"):
         await run(with_program(tmp_path, "echo working; sleep 60"), "tool", timeout_s=2)
 
 
@@ -46,10 +46,10 @@ async def test_the_password_goes_through_the_environment_and_ours_does_not(tmp_p
 
 
 async def test_what_cannot_be_run_is_one_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with pytest.raises(ActionError, match="cannot be run: No such file"):
+    with pytest.raises(ActionError, match=r"cannot run .*: No such file"):
         await run(instance(bin_dir=tmp_path), "pg_nothing", timeout_s=1)
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(ActionError, match=r"not on PATH: set postgres\.bin_dir"):
+    with pytest.raises(ActionError, match=r"not on PATH; set postgres\.bin_dir"):
         find_program(instance(), "pg_nothing")
     with_program(tmp_path, "")
     assert find_program(instance(), "tool") == tmp_path / "tool"

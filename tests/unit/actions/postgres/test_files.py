@@ -83,7 +83,7 @@ def test_links_are_not_followed(data_dir: Path, tmp_path: Path) -> None:
     files.write_durably(auto(data_dir), b"x")
     assert victim.read_text() == "untouched"
     os.mkfifo(data_dir / "pipe")
-    with pytest.raises(ActionError, match="no plain file"):
+    with pytest.raises(ActionError, match="not a regular file"):
         files.read_bytes(data_dir / "pipe")
 
 
@@ -156,7 +156,7 @@ def test_placeholders_below_the_own_timeline_stay_for_those_who_come_later(data_
 
 
 def test_an_absurd_number_is_refused(data_dir: Path) -> None:
-    with pytest.raises(ActionError, match="too far above"):
+    with pytest.raises(ActionError, match="too far ahead"):
         files.place_placeholders(data_dir, 1 << 30)
 
 
@@ -192,7 +192,7 @@ def test_where_the_wal_that_a_start_needs_has_its_first_gap(data_dir: Path, here
     for name in here:
         (data_dir / "pg_wal" / name).touch()
         os.truncate(data_dir / "pg_wal" / name, 1 << 24)
-    with pytest.raises(ActionError, match="does not say"):
+    with pytest.raises(ActionError, match="backup_label"):
         files.missing_from(data_dir)
     (data_dir / "backup_label").write_text("START WAL LOCATION: 0/2000028 (file 000000010000000000000002)\nBACKUP METHOD: pg_rewind\n")
     assert files.missing_from(data_dir) == missing

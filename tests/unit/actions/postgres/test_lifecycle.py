@@ -32,10 +32,10 @@ async def test_what_is_no_whole_cluster_is_not_started(tmp_path: Path) -> None:
     made = instance(data_dir=tmp_path / "data")
     made.data_dir.mkdir()
     start = Start(made, PostgresSession(made))
-    with pytest.raises(ActionError, match="no complete cluster"):
+    with pytest.raises(ActionError, match="not contain a complete database cluster"):
         await start.apply(GUARD)
     begin_keeping(made.data_dir)
-    with pytest.raises(ActionError, match="only a new base copy"):
+    with pytest.raises(ActionError, match="needs a new base backup"):
         await start.apply(GUARD)
     assert list(made.data_dir.iterdir()) == [], "nothing was written"
 
@@ -49,7 +49,7 @@ async def test_a_start_makes_the_folder_for_statistics_that_a_reboot_took(tmp_pa
     for name, script in (("postgres", f"echo {tmp_path}/14-main.pg_stat_tmp"), ("pg_ctl", "exit 1")):
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o755)
-    with pytest.raises(ActionError, match="it does not start"):
+    with pytest.raises(ActionError, match="failed to start"):
         await Start(made, PostgresSession(made)).apply(GUARD)
     assert (tmp_path / "14-main.pg_stat_tmp").is_dir() is is_made
 

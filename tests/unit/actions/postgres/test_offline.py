@@ -49,12 +49,12 @@ def test_a_crashed_primary_has_at_least_its_checkpoint(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("text", ["", TEXT.format(state="on holiday", recovered="0/0", timeline=0), "Database cluster state: shut down\n"])
 def test_what_is_not_understood_is_said_so(tmp_path: Path, text: str) -> None:
-    with pytest.raises(ActionError, match="nothing understood"):
+    with pytest.raises(ActionError, match="cannot parse"):
         parse_controldata(text, tmp_path)
 
 
 def test_a_shutdown_record_that_is_gone_is_said_so(tmp_path: Path) -> None:
-    with pytest.raises(ActionError, match=r"cannot be read: .*000000020000000000000003"):
+    with pytest.raises(ActionError, match=r"cannot read .*000000020000000000000003"):
         parse_controldata(TEXT.format(state="shut down", recovered="0/0", timeline=0), tmp_path)
 
 

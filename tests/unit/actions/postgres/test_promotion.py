@@ -21,11 +21,11 @@ def test_nobody_can_be_called_nobody() -> None:
 async def test_what_is_down_is_not_promoted(tmp_path: Path) -> None:
     made = instance(data_dir=tmp_path)
     action = Promote(made, PostgresSession(made))
-    with pytest.raises(ActionError, match="nothing to promote"):
+    with pytest.raises(ActionError, match="not running"):
         await action.apply(Guard(permit=lambda: None, step=no_step))
 
 
 async def test_names_of_what_is_down_cannot_be_set(tmp_path: Path) -> None:
     made = instance(socket_dir=tmp_path)
-    with pytest.raises(ActionError, match="takes no connection"):
+    with pytest.raises(ActionError, match="cannot connect to"):
         await SetSyncNames(made, PostgresSession(made), ("b",)).apply(Guard(permit=lambda: None, step=no_step))

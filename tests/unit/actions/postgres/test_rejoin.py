@@ -50,7 +50,7 @@ def test_a_swap_leaves_only_the_new(data_dir: Path) -> None:
 
 def test_without_a_complete_copy_nothing_is_touched(data_dir: Path) -> None:
     (rejoin.staging_folder(data_dir) / rejoin.COMPLETE).unlink()
-    with pytest.raises(ActionError, match="nothing is removed"):
+    with pytest.raises(ActionError, match="was not removed"):
         rejoin.swap(data_dir)
     assert (data_dir / "base" / "1" / "1").read_text() == "old"
     assert not rejoin.swap_is_unfinished(data_dir)

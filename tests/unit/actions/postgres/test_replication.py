@@ -20,11 +20,19 @@ def facts(timeline: int, *history: tuple[int, int]) -> UpstreamFacts:
     [
         (FinalPosition(1, 0x5000), facts(1), ""),
         (FinalPosition(1, 0x9000), facts(1), ""),
-        (FinalPosition(1, 0x9001), facts(1), "n2 is at 0/9000, behind this one at 0/9001"),
+        (FinalPosition(1, 0x9001), facts(1), "n2 is at 0/9000, behind this standby at 0/9001"),
         (FinalPosition(1, 0x5000), facts(2, (1, 0x5000)), ""),
-        (FinalPosition(1, 0x5001), facts(2, (1, 0x5000)), "n2 left timeline 1 at 0/5000, this one went on to 0/5001: it has to rewind"),
-        (FinalPosition(2, 0x5000), facts(3, (1, 0x4000)), "the own timeline 2 is no ancestor of timeline 3 of n2: it has to rejoin"),
-        (FinalPosition(3, 0x5000), facts(2), "n2 is on timeline 2, older than the own timeline 3"),
+        (
+            FinalPosition(1, 0x5001),
+            facts(2, (1, 0x5000)),
+            "n2 left timeline 1 at 0/5000, but this standby continued to 0/5001 and needs a rewind",
+        ),
+        (
+            FinalPosition(2, 0x5000),
+            facts(3, (1, 0x4000)),
+            "the local timeline 2 is not an ancestor of timeline 3 of n2, so this standby must rejoin",
+        ),
+        (FinalPosition(3, 0x5000), facts(2), "n2 is on timeline 2, which is older than the local timeline 3"),
     ],
 )
 def test_why_one_cannot_stream_from_the_other(own: FinalPosition, upstream: UpstreamFacts, sentence: str) -> None:

@@ -28,7 +28,7 @@ def test_an_errors_first_words(said: str, words: str) -> None:
 
 
 async def test_nobody_at_the_socket_is_one_sentence(tmp_path: Path) -> None:
-    with pytest.raises(ActionError, match=r"Postgres on port 5432 takes no connection: .*No such file"):
+    with pytest.raises(ActionError, match=r"cannot connect to Postgres on port 5432: .*No such file"):
         await PostgresSession(instance(socket_dir=tmp_path)).rows("SELECT 1")
 
 
@@ -37,7 +37,7 @@ async def test_a_listener_that_never_answers_is_not_waited_for(tmp_path: Path) -
         listener.bind(str(tmp_path / ".s.PGSQL.5432"))
         listener.listen()
         session = PostgresSession(instance(socket_dir=tmp_path))
-        with pytest.raises(ActionTimeout, match=r"did not answer within 0.2 s"):
+        with pytest.raises(ActionTimeout, match=r"did not respond within 0.2 s"):
             await asyncio.wait_for(session.rows("SELECT 1", timeout_s=0.2), PATIENCE_S)
         await session.drop()
 
@@ -45,10 +45,10 @@ async def test_a_listener_that_never_answers_is_not_waited_for(tmp_path: Path) -
 async def test_an_upstream_that_hangs_or_refuses_is_named_without_the_password() -> None:
     login = Login("u", "hunter2")
     async with hung() as port:
-        with pytest.raises(ActionTimeout, match=rf"n2 at 127.0.0.1:{port} did not answer within 0.2 s"):
+        with pytest.raises(ActionTimeout, match=rf"n2 at 127.0.0.1:{port} did not respond within 0.2 s"):
             async with upstream_connection(instance(), Upstream("n2", "127.0.0.1", port), login, 0.2):
                 pass
-    with refused() as port, pytest.raises(ActionError, match="takes no connection as u: ") as caught:
+    with refused() as port, pytest.raises(ActionError, match=r"cannot connect to .* as u: ") as caught:
         async with upstream_connection(instance(), Upstream("n2", "127.0.0.1", port), login, 2):
             pass
     assert "hunter2" not in str(caught.value)

@@ -45,7 +45,7 @@ async def test_what_a_standby_does_not_know_yet_is_zero() -> None:
 async def test_a_setting_that_does_not_come_through_is_named(tmp_path: Path) -> None:
     (tmp_path / "postgresql.auto.conf").write_text("primary_slot_name = 'x'\n")
     answers = Answers(current_setting=("theirs",), pg_settings=("command line",))
-    with pytest.raises(ActionError, match="primary_slot_name is set elsewhere"):
+    with pytest.raises(ActionError, match="primary_slot_name: it is overridden"):
         await change_settings(instance(data_dir=tmp_path), answers.as_session(), {"primary_slot_name": "ours"})
 
 

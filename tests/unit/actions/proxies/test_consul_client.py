@@ -51,11 +51,11 @@ async def test_it_reads_consistently_and_shows_its_token(tmp_path: Path) -> None
 @pytest.mark.parametrize(
     ("status", "text", "words"),
     [
-        (403, "Permission denied: token with AccessorID '1' lacks permission", "denies it: its token lacks a right, or is none"),
-        (409, json.dumps({"Errors": [{"What": "Permission denied: lacks 'key:write'"}]}), "denies it"),
-        (500, "No cluster leader\n", "answered 500: No cluster leader"),
-        (301, "", "answered 301"),
-        (200, "<html>", "makes no sense"),
+        (403, "Permission denied: token with AccessorID '1' lacks permission", "denied access"),
+        (409, json.dumps({"Errors": [{"What": "Permission denied: lacks 'key:write'"}]}), "denied access"),
+        (500, "No cluster leader\n", "returned HTTP 500: No cluster leader"),
+        (301, "", "returned HTTP 301"),
+        (200, "<html>", "invalid response"),
     ],
 )
 async def test_what_consul_refuses_is_one_sentence(status: int, text: str, words: str) -> None:
@@ -73,14 +73,14 @@ async def test_a_stale_index_is_told_from_errors() -> None:
 
 async def test_no_consul_there_is_one_sentence(tmp_path: Path) -> None:
     async with hung() as port:
-        with pytest.raises(ActionTimeout, match=f"^Consul at http://127.0.0.1:{port} gave no answer within 0.5 s$"):
+        with pytest.raises(ActionTimeout, match=f"^Consul at http://127.0.0.1:{port} did not respond within 0.5 s$"):
             await client(f"http://127.0.0.1:{port}", timeout="500ms").read("x")
     async with answering(b"who is there?") as port:
-        with pytest.raises(ActionError, match="cannot be asked"):
+        with pytest.raises(ActionError, match=r"request to Consul .* failed"):
             await client(f"http://127.0.0.1:{port}").read("x")
-    with refused() as port, pytest.raises(ActionError, match="cannot be reached: Connection refused"):
+    with refused() as port, pytest.raises(ActionError, match="is unreachable: Connection refused"):
         await client(f"http://127.0.0.1:{port}").read("x")
-    with pytest.raises(ActionError, match="holds no certificates to trust"):
+    with pytest.raises(ActionError, match="cannot load CA certificates"):
         await client("https://127.0.0.1:1", ca=str(tmp_path / "missing.pem")).read("x")
 
 

@@ -65,17 +65,17 @@ def test_a_weight_of_ones_own() -> None:
 
 
 def test_a_leader_without_a_server_is_an_error() -> None:
-    with pytest.raises(ActionError, match="backend app of HAProxy has no server pg1"):
+    with pytest.raises(ActionError, match="backend app has no server pg1"):
         commands({"pg2": (0, 10)})
 
 
 async def test_something_else_at_the_socket_is_one_sentence() -> None:
     async with answering(b"\xff\x00 who is there?\r\n") as port:
-        with pytest.raises(ActionError, match=f"^HAProxy at 127.0.0.1:{port} does not tell of backend app: . who is there"):
+        with pytest.raises(ActionError, match=f"^HAProxy at 127.0.0.1:{port} did not return the state of backend app: . who is there"):
             await signpost(f"127.0.0.1:{port}").look(LEADER)
-    with refused() as port, pytest.raises(ActionError, match="cannot be reached: Connection refused"):
+    with refused() as port, pytest.raises(ActionError, match="is unreachable: Connection refused"):
         await signpost(f"127.0.0.1:{port}").turn(LEADER, GUARD)
-    with pytest.raises(ActionError, match=r"HAProxy at /nowhere\.sock cannot be reached: No such file or directory"):
+    with pytest.raises(ActionError, match=r"HAProxy at /nowhere\.sock is unreachable: No such file or directory"):
         await asyncio.wait_for(signpost("/nowhere.sock").look(LEADER), 5)
 
 

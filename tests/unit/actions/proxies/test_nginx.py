@@ -41,10 +41,10 @@ def of(nginx: NginxServer, **more: object) -> NginxSignpost:
         ({"listen": ("localhost:8099", "127.0.0.1:8098")}, "an IP address of this host with a free port"),
         ({"listen": ("127.0.0.1:0", "127.0.0.1:8098")}, "an IP address of this host with a free port"),
         ({"listen": ("::1:8099", "127.0.0.1:8098")}, "an IP address of this host with a free port"),
-        ({"listen": ("127.0.0.1:8098",)}, "two addresses that differ"),
-        ({"listen": ("127.0.0.1:8098", "127.0.0.1:8098")}, "two addresses that differ"),
+        ({"listen": ("127.0.0.1:8098",)}, "two different addresses"),
+        ({"listen": ("127.0.0.1:8098", "127.0.0.1:8098")}, "two different addresses"),
         ({"path": "pg-main.conf"}, "an absolute path"),
-        ({"reload": ("nginx", "-s", "reload")}, "the program's absolute path first"),
+        ({"reload": ("nginx", "-s", "reload")}, "absolute path"),
         ({"block": "events"}, "'stream' or 'http'"),
         ({"upstream": "pg main"}, "should match pattern"),
         ({"settings": {"server": "192.0.2.12"}}, "the leader is the only one"),
@@ -75,7 +75,7 @@ async def test_a_port_that_somebody_else_has_is_told_before_anything_is_written(
     file = tmp_path / "leader.conf"
     async with answering(b"HTTP/1.0 404 Not Found\r\n\r\nwho asks?") as port:
         one = signpost(path=str(file), block="http", listen=(f"127.0.0.1:{free_port()}", f"127.0.0.1:{port}"))
-        with pytest.raises(ActionError, match=f"^127.0.0.1:{port} has another server than this upstream's, .* free ports: who asks"):
+        with pytest.raises(ActionError, match=f"another server responds on 127.0.0.1:{port}: who asks"):
             await one.turn(LEADER, GUARD)
     assert not file.exists()
 
@@ -87,10 +87,10 @@ async def test_one_that_does_not_run_begins_with_the_new_leader(tmp_path: Path) 
         listen=[f"127.0.0.1:{free_port()}" for _ in range(2)],
         reload=("/bin/sh", "-c", "echo nginx.pid is not there; exit 1"),
     )
-    with pytest.raises(ActionError, match=r"^nginx's reload ended with 1: nginx.pid is not there$"):
+    with pytest.raises(ActionError, match=r"reload command exited with code 1: nginx.pid is not there$"):
         await one.turn(LEADER, GUARD)
     assert "server [2001:db8::11]:5432;" in file.read_text(encoding="utf-8")
-    assert "nginx does not run, or its stream block does not include" in (await one.look(LEADER)).sentence
+    assert "nginx is not running, or its stream block does not include" in (await one.look(LEADER)).sentence
 
 
 # ------------------------------------------------------------------ on a real one
@@ -107,7 +107,7 @@ def nginx() -> Iterator[NginxServer]:
 async def test_what_nginx_refuses_is_told_and_does_not_stay(nginx: NginxServer) -> None:
     first, second = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
     broken = {"settings": {"no_such_directive": "1"}}
-    with pytest.raises(ActionError, match=r"\[emerg\] .* unknown directive .*; it goes on as before"):
+    with pytest.raises(ActionError, match=r"\[emerg\] .* unknown directive .*; nginx keeps its previous configuration"):
         await of(nginx, **broken).turn(first, GUARD)
     assert nginx.file.read_text(encoding="utf-8") == NOBODY
     await of(nginx).turn(first, GUARD)
@@ -135,13 +135,13 @@ async def test_once_it_is_turned_no_client_reaches_the_old_leader(nginx: NginxSe
 async def test_a_reload_that_did_not_happen_is_not_believed(nginx: NginxServer) -> None:
     first, second = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
     idle = of(nginx, reload=("/bin/true",), timeout="200ms")
-    with pytest.raises(ActionError, match=r"was not taken within 0.2 s, .*: nobody answers at .* does not include the file"):
+    with pytest.raises(ActionError, match=r"did not load .* within 0.2 s .*; nothing is listening on .* does not include the file"):
         await idle.turn(first, GUARD)
     await of(nginx).turn(first, GUARD)
-    with pytest.raises(ActionError, match=r"was not taken within 0.2 s, .*: nginx app sends clients to pg1"):
+    with pytest.raises(ActionError, match=r"did not load .* within 0.2 s .*; nginx app routes clients to pg1"):
         await idle.turn(second, GUARD)
     direction = await idle.look(second)
-    assert (direction.here, direction.epoch, direction.sentence) == (False, 2, "nginx app sends clients to pg1")
+    assert (direction.here, direction.epoch, direction.sentence) == (False, 2, "nginx app routes clients to pg1")
     await of(nginx).turn(second, GUARD)
     assert (await idle.look(second)).here
 
@@ -149,7 +149,7 @@ async def test_a_reload_that_did_not_happen_is_not_believed(nginx: NginxServer) 
 @pytest.mark.slow
 async def test_two_upstreams_cannot_share_their_ports(nginx: NginxServer, tmp_path: Path) -> None:
     await of(nginx).turn(LEADER, GUARD)
-    with pytest.raises(ActionError, match=r"has another server than this upstream's, .* free ports: quorate app: "):
+    with pytest.raises(ActionError, match=r"another server responds on .*: quorate app: "):
         await of(nginx, upstream="other", path=str(tmp_path / "other.conf")).look(LEADER)
 
 
@@ -158,7 +158,7 @@ async def test_an_older_leader_gives_way_to_what_runs_even_without_the_file(ngin
     older, newer = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
     await of(nginx).turn(newer, GUARD)
     nginx.file.write_text(NOBODY, encoding="utf-8")
-    with pytest.raises(Overtaken, match="was turned to pg2 in epoch 2, which is newer than 1"):
+    with pytest.raises(Overtaken, match="pg2 in epoch 2, which is newer than epoch 1"):
         await of(nginx).turn(older, GUARD)
     assert nginx.file.read_text(encoding="utf-8") == NOBODY
 

@@ -43,7 +43,7 @@ async def test_a_name_stands_for_its_addresses() -> None:
 def test_a_service_without_a_port_needs_one_of_the_signposts() -> None:
     portless = Leader("files", 1, "pg1", "192.0.2.11")
     assert (port_of(LEADER, None), port_of(LEADER, 80), port_of(portless, 80)) == (5432, 80, 80)
-    with pytest.raises(ActionError, match="files has no port of its own"):
+    with pytest.raises(ActionError, match="files has no port"):
         port_of(portless, None)
 
 
@@ -52,7 +52,7 @@ def test_a_secret_is_read_anew_and_never_said(tmp_path: Path) -> None:
     file.write_text("hunter2\nmore\n", encoding="utf-8")
     assert read_secret(file) == "hunter2"
     file.write_bytes(b"hunter2\xff")
-    with pytest.raises(ActionError, match=r"it is no text") as caught:
+    with pytest.raises(ActionError, match=r"text") as caught:
         read_secret(file)
     assert "hunter2" not in str(caught.value)
     for nothing in ("\n", " \n"):
@@ -75,9 +75,9 @@ def test_a_mark_is_read_as_it_was_written() -> None:
 def test_only_a_newer_epoch_of_the_same_group_wins() -> None:
     for mark in (None, Mark("pg-main", 6, "pg2"), Mark("pg-main", 7, "pg1")):
         may_turn(LEADER, mark, "it")
-    with pytest.raises(Overtaken, match="it was turned to pg2 in epoch 8, which is newer than 7"):
+    with pytest.raises(Overtaken, match="pg2 in epoch 8, which is newer than epoch 7"):
         may_turn(LEADER, Mark("pg-main", 8, "pg2"), "it")
-    with pytest.raises(ActionError, match=r"it belongs to the group other: .*, or delete it if that group is no more"):
+    with pytest.raises(ActionError, match=r"belongs to group other.*delete it"):
         may_turn(LEADER, Mark("other", 1, "pg2"), "it")
 
 
@@ -101,13 +101,13 @@ async def test_a_file_is_replaced_whole_and_keeps_its_mode(tmp_path: Path) -> No
 async def test_somebody_elses_file_is_left_alone(tmp_path: Path) -> None:
     path = tmp_path / "traefik.yaml"
     path.write_text("http: {}\n", encoding="utf-8")
-    with pytest.raises(ActionError, match="is not quorate's"):
+    with pytest.raises(ActionError, match="not written by quorate"):
         await MarkedFile(path, "#", 1.0).turn(LEADER, "a: 1\n", GUARD)
     assert path.read_text(encoding="utf-8") == "http: {}\n"
 
 
 async def test_a_file_that_cannot_be_written_says_why(tmp_path: Path) -> None:
-    with pytest.raises(ActionError, match=r"leader\.yaml cannot be written: No such file or directory"):
+    with pytest.raises(ActionError, match=r"cannot write .*leader\.yaml: No such file or directory"):
         await MarkedFile(tmp_path / "missing" / "leader.yaml", "#", 1.0).turn(LEADER, "", GUARD)
 
 
@@ -115,9 +115,9 @@ async def test_a_disk_that_hangs_costs_one_thread(tmp_path: Path) -> None:
     path = tmp_path / "pipe"
     os.mkfifo(path)
     file = MarkedFile(path, "#", 0.05)
-    with pytest.raises(ActionTimeout, match=r"gave no answer within 0\.05 s"):
+    with pytest.raises(ActionTimeout, match=r"did not respond within 0\.05 s"):
         await file.read()
-    with pytest.raises(ActionTimeout, match="its disk hangs"):
+    with pytest.raises(ActionTimeout, match="disk is not responding"):
         await file.read()
     with path.open("w", encoding="utf-8"):
         pass
@@ -164,6 +164,6 @@ async def test_what_ends_a_turn_for_good_is_not_hidden_among_errors(error: Excep
 
 
 async def test_an_error_of_the_connection_is_one_sentence() -> None:
-    with pytest.raises(ActionError, match=r"^HAProxy cannot be reached: Connection refused$"):
+    with pytest.raises(ActionError, match=r"^HAProxy is unreachable: Connection refused$"):
         async with asking("HAProxy", 1.0):
             raise ConnectionRefusedError(111, "Connection refused")

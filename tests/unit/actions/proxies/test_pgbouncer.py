@@ -30,11 +30,11 @@ def test_the_include_names_the_leader_for_each_database() -> None:
 def test_all_that_is_not_right_is_said() -> None:
     assert Bearings({}, (), ()).here
     assert Bearings({}, (), (), all_paused=None).here, "an old one does not tell"
-    assert Bearings({}, (), (), all_paused=True).sentence == "has everything paused"
+    assert Bearings({}, (), (), all_paused=True).sentence == "has all databases paused"
     for off in (Bearings({"app": "nowhere"}, (), ()), Bearings({}, ("app",), ()), Bearings({}, (), ("app",)), Bearings({}, (), (), True)):  # noqa: FBT003
         assert not off.here
     everything = Bearings({"app": "192.0.2.12:5432"}, ("log",), ("app",))
-    assert everything.sentence == "leads app to 192.0.2.12:5432, has log paused, has clients of app with the old leader"
+    assert everything.sentence == "routes app to 192.0.2.12:5432, has log paused, still has clients of app on the old leader"
 
 
 async def test_what_is_no_host_has_no_address() -> None:

@@ -30,10 +30,10 @@ async def test_a_newer_one_says_whether_everybody_waits(said: str, all_paused: b
 
 async def test_no_pgbouncer_there_is_one_sentence() -> None:
     async with hung() as port:
-        with pytest.raises(ActionError, match=f"^PgBouncer at 127.0.0.1:{port} gave no answer within 0.5 s$"):
+        with pytest.raises(ActionError, match=f"^PgBouncer at 127.0.0.1:{port} did not respond within 0.5 s$"):
             await PgBouncerSignpost(options(consoles=[f"127.0.0.1:{port}"])).look(LEADER)
     async with answering(b"who is there?") as port:
-        with pytest.raises(ActionError, match="takes no connection as quorate") as caught:
+        with pytest.raises(ActionError, match=r"cannot connect to .* as quorate") as caught:
             await PgBouncerSignpost(options(consoles=[f"127.0.0.1:{port}"])).look(LEADER)
         assert "\n" not in str(caught.value)
     with refused() as port, pytest.raises(ActionError, match="Connection refused"):

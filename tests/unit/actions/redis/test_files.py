@@ -63,7 +63,7 @@ def test_a_file_that_is_a_mount_of_its_own_is_sealed_in_place(tmp_path: Path) ->
 
 
 def test_a_file_that_is_not_there_is_told(tmp_path: Path) -> None:
-    with pytest.raises(ActionError, match=r"redis\.conf cannot be read: No such file"):
+    with pytest.raises(ActionError, match=r"cannot read .*redis\.conf: No such file"):
         seal(tmp_path / "redis.conf")
 
 

@@ -21,7 +21,7 @@ def instance_in(folder: Path) -> RedisInstance:
 
 async def test_a_start_needs_its_file_and_its_program(tmp_path: Path) -> None:
     instance = instance_in(tmp_path)
-    with pytest.raises(ActionError, match=r"redis\.conf cannot be read"):
+    with pytest.raises(ActionError, match=r"cannot read .*redis\.conf"):
         await Start(instance).apply(GUARD)
     instance.config_file.write_text("port 1\n")
     with pytest.raises(ActionError, match="/no/such/redis-server"):

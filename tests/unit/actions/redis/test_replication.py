@@ -41,5 +41,5 @@ async def test_a_timeline_is_said_in_the_title_and_read_again() -> None:
 
 
 async def test_who_does_not_answer_says_nothing() -> None:
-    with pytest.raises(ActionError, match="takes no connection"):
+    with pytest.raises(ActionError, match="cannot connect to"):
         await ask_timeline(Address("127.0.0.1", 1), 1.0)

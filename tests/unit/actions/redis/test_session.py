@@ -49,10 +49,10 @@ async def test_what_an_answer_means(answer: bytes, value: object) -> None:
 @pytest.mark.parametrize(
     ("answer", "sentence"),
     [
-        (b"", "ended the connection at PING"),
-        (b"HTTP/1.1 400\r\n", "does not answer as Redis"),
-        (b"$1000000000\r\nabc", "answers PING with more than 8 MiB"),
-        (b"*1000000000\r\n" + b"$4000000\r\n" + b"x" * 4_000_000 + b"\r\n$5000000\r\n", "answers PING with more than 8 MiB"),
+        (b"", "closed the connection during PING"),
+        (b"HTTP/1.1 400\r\n", "did not send a valid Redis response"),
+        (b"$1000000000\r\nabc", "PING larger than the limit of 8 MiB"),
+        (b"*1000000000\r\n" + b"$4000000\r\n" + b"x" * 4_000_000 + b"\r\n$5000000\r\n", "PING larger than the limit of 8 MiB"),
     ],
 )
 async def test_what_is_no_answer(answer: bytes, sentence: str) -> None:
@@ -63,7 +63,7 @@ async def test_what_is_no_answer(answer: bytes, sentence: str) -> None:
 
 async def test_a_refusal_names_its_code_and_no_password() -> None:
     async with answering(b"-WRONGPASS invalid username-password pair\r\n") as (address, _):
-        with pytest.raises(RedisRefused, match="refused AUTH: WRONGPASS") as refused:
+        with pytest.raises(RedisRefused, match="rejected AUTH: WRONGPASS") as refused:
             async with connected(address(Login("a", "hunter2"))):
                 pass
     assert refused.value.code == "WRONGPASS"
@@ -71,6 +71,6 @@ async def test_a_refusal_names_its_code_and_no_password() -> None:
 
 
 async def test_nobody_there() -> None:
-    with pytest.raises(ActionError, match="takes no connection"):
+    with pytest.raises(ActionError, match="cannot connect to"):
         async with connected(Address("127.0.0.1", 1)):
             pass

@@ -153,7 +153,7 @@ async def test_a_right_that_ends_while_it_is_added_takes_it_off_again(vip: Vip) 
 
 @pytest.mark.usefixtures("network")
 async def test_where_it_goes_is_said_or_found() -> None:
-    with pytest.raises(ActionError, match=r"^192.0.2.100: this host has no interface eth7$"):
+    with pytest.raises(ActionError, match=r"^cannot assign 192.0.2.100: this host has no interface eth7$"):
         await NetlinkVip(Vip(FOUR.address, "eth7")).raise_here(GUARD, lambda: 1.0)
     with pytest.raises(ActionError, match=r"no interface of this host has an address in 198\.51\.100\.0/24"):
         await NetlinkVip(Vip(ip_interface("198.51.100.7/24"))).rival()

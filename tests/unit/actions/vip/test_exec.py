@@ -46,9 +46,9 @@ async def test_commands_are_told_what_it_is_about(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("scripts", "sentence"),
     [
-        ({"up": "echo no right >&2; exit 4"}, "^vip 192.0.2.100: up /bin/sh ended with 4: no right$"),
-        ({"up": "true"}, "^vip 192.0.2.100: up /bin/sh ended well, but check /bin/sh says that it is not here$"),
-        ({"check": "exit 3"}, "^vip 192.0.2.100: check /bin/sh ended with 3$"),
+        ({"up": "echo no right >&2; exit 4"}, "^vip 192.0.2.100: up /bin/sh exited with code 4: no right$"),
+        ({"up": "true"}, "^vip 192.0.2.100: up /bin/sh succeeded, but check /bin/sh .* not assigned here$"),
+        ({"check": "exit 3"}, "^vip 192.0.2.100: check /bin/sh exited with code 3$"),
     ],
 )
 async def test_what_goes_wrong_is_one_sentence(tmp_path: Path, scripts: dict[str, str], sentence: str) -> None:

@@ -88,7 +88,7 @@ async def test_one_that_was_lost_counts_as_here_only_when_it_is_seen(slow: Slow)
 
 async def test_a_drop_ends_what_brings_it_and_says_when_it_is_not_over(slow: Slow) -> None:
     await slow.raise_here(GUARD, lambda: 5.0)
-    with pytest.raises(ActionError, match=r"^vip 192\.0\.2\.100 is still being taken away$"):
+    with pytest.raises(ActionError, match=r"^vip 192\.0\.2\.100 is still being removed$"):
         await slow.drop()
     slow.done.set()
     await slow.drop()

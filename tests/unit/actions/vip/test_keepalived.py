@@ -33,12 +33,12 @@ def held(file: Path) -> KeepalivedVip:
 async def test_file_and_address_have_to_agree(tmp_path: Path) -> None:
     file = tmp_path / "leads"
     one = held(file)
-    with pytest.raises(ActionError, match=r"^192\.0\.2\.100 does not stand here, although .*/leads says nothing$"):
+    with pytest.raises(ActionError, match=r"^192\.0\.2\.100 is not assigned to this host, although .*/leads contains nothing$"):
         await one.points_here()
     file.write_text("0\n")
     assert not await one.points_here()
     ip("addr", "add", ADDRESS, "dev", "near")
-    with pytest.raises(ActionError, match=r"^192\.0\.2\.100 stands here, although .*/leads says 0$"):
+    with pytest.raises(ActionError, match=r"^192\.0\.2\.100 is assigned to this host, although .*/leads contains 0$"):
         await one.points_here()
     file.write_text("100")
     assert await one.points_here()
@@ -46,7 +46,7 @@ async def test_file_and_address_have_to_agree(tmp_path: Path) -> None:
 
 async def test_a_keepalived_that_does_nothing_is_told(tmp_path: Path) -> None:
     one = held(tmp_path / "leads")
-    with pytest.raises(ActionError, match=r"^keepalived has not raised 192\.0\.2\.100 within 0\.1 s, although .*/leads says 100"):
+    with pytest.raises(ActionError, match=r"^keepalived did not assign 192\.0\.2\.100 within 0\.1 s, although .*/leads contains 100"):
         await one.raise_here(GUARD, lambda: 5.0)
     assert (tmp_path / "leads").read_text() == "100\n"
 
@@ -54,7 +54,7 @@ async def test_a_keepalived_that_does_nothing_is_told(tmp_path: Path) -> None:
 async def test_what_a_dead_one_left_is_taken_off(tmp_path: Path) -> None:
     ip("addr", "add", ADDRESS, "dev", "near")
     one = held(tmp_path / "leads")
-    with pytest.raises(ActionError, match=r"it was taken off; is keepalived running"):
+    with pytest.raises(ActionError, match=r"the agent removed it"):
         await one.drop()
     assert "192.0.2.100" not in ip("addr", "show")
     await one.drop()

@@ -84,7 +84,7 @@ async def test_a_storm_does_not_hold_it_up(far: socket.socket) -> None:
 
 @pytest.mark.usefixtures("far")
 async def test_a_link_that_is_not_there_is_said() -> None:
-    with pytest.raises(ActionError, match="nowhere: no raw packets can be sent there"):
+    with pytest.raises(ActionError, match="raw packets on nowhere"):
         announce(NOWHERE, VIP)
     for address in (VIP, VIP6):
         with pytest.raises(ActionError, match="nowhere"):

@@ -51,6 +51,6 @@ async def test_the_route_that_the_host_has_is_not_given_a_lifetime() -> None:
 
 
 async def test_what_the_kernel_refuses_is_one_sentence() -> None:
-    with pytest.raises(ActionError, match=r"^the kernel refused: No such device$"):
+    with pytest.raises(ActionError, match=r"netlink request: No such device$"):
         async with conversation() as kernel:
             await kernel.put(99, VIP6, 7, covered=True)

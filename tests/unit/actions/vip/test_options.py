@@ -26,15 +26,15 @@ def test_the_mode_says_which_keys_there_are() -> None:
 @pytest.mark.parametrize(
     ("keys", "sentence"),
     [
-        ({"mode": "exec", "up": ("vip",), "down": RUN, "check": RUN}, "the program's absolute path first"),
+        ({"mode": "exec", "up": ("vip",), "down": RUN, "check": RUN}, "absolute path"),
         ({"label": "longer than that"}, "a label of 1 to 15 characters"),
         ({"label": "sixteen-letters!"}, "a label of 1 to 15 characters"),
-        ({"address": SIX, "label": "eth0:db"}, "the kernel knows none for IPv6"),
-        ({"routes": ({"to": "192.0.2.7/24", "via": "192.0.2.1"},)}, "no bit behind its prefix may be set"),
+        ({"address": SIX, "label": "eth0:db"}, "label requires an IPv4 address"),
+        ({"routes": ({"to": "192.0.2.7/24", "via": "192.0.2.1"},)}, "without host bits"),
         ({"routes": ({"to": "default", "via": "gateway"},)}, "expected the gateway's address"),
         ({"routes": ({"to": "2001:db8::/32", "via": "192.0.2.1"},)}, "a gateway of the same family as the network"),
-        ({"routes": ({"to": "default", "via": "fe80::1"},)}, "an address of the same family as each of the routes"),
-        ({"mode": "keepalived", "track_file": "/run/vip", "leader": 1}, "could not tell who leads"),
+        ({"routes": ({"to": "default", "via": "fe80::1"},)}, "an address of the same family as each route"),
+        ({"mode": "keepalived", "track_file": "/run/vip", "leader": 1}, "leader and others to differ"),
     ],
 )
 def test_what_cannot_be_is_one_sentence(keys: dict[str, object], sentence: str) -> None:

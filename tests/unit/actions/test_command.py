@@ -81,9 +81,9 @@ async def test_a_program_gets_its_words_and_no_secret_of_the_agents(monkeypatch:
 
 
 async def test_a_program_that_fails_hangs_or_is_not_there() -> None:
-    with pytest.raises(ActionError, match="ended with 3: no right"):
+    with pytest.raises(ActionError, match="exited with code 3: no right"):
         await run_program((sys.executable, "-c", "import sys; print('no right'); sys.exit(3)"), 20.0)
-    with pytest.raises(ActionTimeout, match=r"took longer than 0\.2 s"):
+    with pytest.raises(ActionTimeout, match=r"timeout of 0\.2 s"):
         await run_program((sys.executable, "-c", "import time; time.sleep(60)"), 0.2)
     with pytest.raises(ActionError, match=r"cannot run .*: No such file"):
         await run_program(("/nowhere/power-off",), 20.0)

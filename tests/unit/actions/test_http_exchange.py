@@ -29,7 +29,7 @@ async def test_every_failure_is_a_sentence_about_the_other_side() -> None:
     async with answering(GARBAGE) as port:
         with pytest.raises(ActionError, match="request to the other failed"):
             await ask(port)
-    with refused() as port, pytest.raises(ActionError, match="the other cannot be reached"):
+    with refused() as port, pytest.raises(ActionError, match="the other is unreachable"):
         await ask(port)
 
 

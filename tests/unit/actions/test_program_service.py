@@ -34,7 +34,7 @@ async def test_a_command_is_told_and_its_last_words_are_kept() -> None:
         await tell(("/bin/sh", "-c", "echo no room; exit 3"), 5, {})
     with pytest.raises(ActionError, match="cannot run"):
         await tell(("/no/such",), 5, {})
-    with pytest.raises(ActionTimeout, match=r"took longer than 0\.05 s"):
+    with pytest.raises(ActionTimeout, match=r"timeout of 0\.05 s"):
         await tell(("/bin/sleep", "60"), 0.05, {})
 
 

@@ -38,7 +38,7 @@ async def test_what_makes_no_sense_is_the_commands_fault(printed: str, why: str)
 
 
 async def test_a_command_that_fails_is_a_provider_that_does_not_answer() -> None:
-    with pytest.raises(ProbeFailed, match="ended with 7") as caught:
+    with pytest.raises(ProbeFailed, match="exited with code 7") as caught:
         await ask("raise SystemExit(7)")
     assert caught.value.failure.status is Status.UNHEALTHY
 

@@ -27,8 +27,8 @@ def after(*links: LinkFacts | None) -> str:
 
 def test_one_copy_after_another_is_in_vain() -> None:
     assert "started 3 times" in after(*(COPYING, DOWN) * IN_VAIN)
-    assert "begun 3 times" in after(*(COPYING, UP) * IN_VAIN), "the link is up for a moment in between"
-    assert "begun 3 times" in after(*(COPYING, None) * (IN_VAIN - 1), COPYING), "it was told again to follow"
+    assert "started 3 times" in after(*(COPYING, UP) * IN_VAIN), "the link is up for a moment in between"
+    assert "started 3 times" in after(*(COPYING, None) * (IN_VAIN - 1), COPYING), "it was told again to follow"
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Addresses as quorate.yaml has them. Without the model of the file: `quorate status` has no time for that."""
+"""Parsing of the addresses in quorate.yaml. Does not import the configuration model, which would slow `quorate status` down."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is not wrong in a file and yet costs something: `config check` says it, one sentence each. Pure."""
+"""Warnings about a configuration that is valid but risky. `config check` prints one line for each. Pure."""
 
 from __future__ import annotations
 
@@ -34,20 +34,23 @@ def cautions_of_words(document: Document) -> Iterator[str]:
     """What was written and may not be what was meant."""
     for path, spot in document.spots.items():
         if "$$" in (spot.written or "") and any(isinstance(step, str) and is_secret_key(step) for step in path):
-            yield f"line {spot.line}: {dotted(path)}: `$$` stands for one dollar sign: write `$$$$` for two, or put the secret into a file"
+            yield f"line {spot.line}: {dotted(path)}: `$$` is read as one dollar sign. Write `$$$$` for two, or put the secret in a file"
 
 
 def _unfenced(configuration: Configuration) -> Iterator[str]:
     for name, group in configuration.groups.items():
         if group.fence != "auto" and FenceLayer.WATCHDOG not in group.fence and not group.is_led_elsewhere:
-            yield f"group {name}: fence does without the watchdog: nothing ends a leader whose agent hangs, and there may be two"
+            yield (
+                f"group {name}: fence does not include watchdog, so the primary is not fenced if its agent hangs. This can cause split "
+                "brain"
+            )
 
 
 def _nobody_may(configuration: Configuration) -> Iterator[str]:
     """Without tokens an agent takes orders over loopback only."""
     on_network = [name for name, node in configuration.nodes.items() if not is_only_here(host_and_port(node.api)[0])]
     if configuration.api.tokens_file is None and configuration.groups and on_network:
-        yield "there is no api.tokens_file, so agents that listen on the network take no orders: no pause, resume or switchover"
+        yield "api.tokens_file is not set, so agents that listen on the network reject pause, resume and switchover requests"
 
 
 def _lone_addresses(configuration: Configuration) -> Iterator[str]:
@@ -59,7 +62,9 @@ def _lone_addresses(configuration: Configuration) -> Iterator[str]:
         for key, hosts in (("address", members), ("api", voters)):
             lone = [node for node, host in hosts.items() if is_only_here(host)]
             if len(lone) < len(hosts):
-                yield from (f"group {name}: nodes.{node}.{key} is {hosts[node]}: other hosts find themselves there" for node in lone)
+                yield from (
+                    f"group {name}: nodes.{node}.{key} is {hosts[node]}, which other hosts cannot use to reach {node}" for node in lone
+                )
 
 
 def _unjudged(configuration: Configuration) -> Iterator[str]:
@@ -69,7 +74,10 @@ def _unjudged(configuration: Configuration) -> Iterator[str]:
         for check in sorted(health):
             for other in configuration.checks[check].requires:
                 if other not in health:
-                    yield f"group {name}: health has {check} but not {other}, which it requires: with that one unhealthy nobody gives up"
+                    yield (
+                        f"group {name}: health lists {check} but not {other}, which it requires. No failover happens while {other} is "
+                        "unhealthy; add it to health"
+                    )
 
 
 def _parts(configuration: Configuration) -> Iterator[str]:
@@ -78,7 +86,7 @@ def _parts(configuration: Configuration) -> Iterator[str]:
         for check, part in sorted(need.split("/", 1) for need in named(gate) if "/" in need):
             pools = getattr(getattr(configuration.checks[check].options, "provider", None), "pools", {})
             if pools and part not in pools:
-                yield f"gate {name}: {check} names no pool {part}{nearest(part, pools)}; it has {', '.join(pools)}"
+                yield f"gate {name}: check {check} has no pool {part}{nearest(part, pools)}; configured pools are {', '.join(pools)}"
 
 
 def _one_cluster(configuration: Configuration) -> Iterator[str]:
@@ -90,7 +98,7 @@ def _one_cluster(configuration: Configuration) -> Iterator[str]:
     for key in ("kubeconfig", "url"):
         place = getattr(one, key, None)
         if place is not None and place == getattr(other, key, None) and getattr(one, "context", None) == getattr(other, "context", None):
-            yield f"ha: {ha.primary} and {ha.secondary} ask the same cluster: both have {key}: {place}"
+            yield f"ha: {ha.primary} and {ha.secondary} check the same Kubernetes cluster ({key} is {place} for both)"
 
 
 def device_cautions(configuration: Configuration) -> Iterator[str]:
@@ -106,8 +114,8 @@ def device_cautions(configuration: Configuration) -> Iterator[str]:
                 continue
             given, most = format_duration(node.watchdog.timeout), format_duration(longest_s(group.lease))
             yield (
-                f"node {name}: watchdog.timeout {given} is longer than a lease of group {group_name} leaves (ttl + fence_budget - renew = "
-                f"{most}): the machine is reset when another member may lead already"
+                f"node {name}: watchdog.timeout {given} exceeds the lease margin of group {group_name} (ttl + fence_budget - renew = "
+                f"{most}), so another member may be promoted before this host is reset"
             )
 
 
@@ -122,4 +130,7 @@ def failsafe_cautions(configuration: Configuration) -> Iterator[str]:
         return
     for name, group in configuration.groups.items():
         if not group.is_led_elsewhere and failsafe_absence(configuration, name) == NO_KEY:
-            yield f"group {name}: failsafe is off, an election of Consul that is longer than ttl is an outage: {NO_KEY}"
+            yield (
+                f"group {name}: failsafe mode is off because {NO_KEY}. A Consul leader election that takes longer than ttl causes a "
+                "write outage"
+            )

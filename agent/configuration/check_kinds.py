@@ -1,6 +1,7 @@
-"""What the configuration needs to know of the kinds of checks: their names, and the options that one entry of the catalogue holds.
+"""Validation of a check's type, level and type-specific options.
 
-The only part of the configuration that loads a kind's module, and with it its client library: only for kinds that the file names.
+This is the only part of the configuration code that imports a check's module, and with it the client library. It does so only for the types
+that the file uses.
 """
 
 from __future__ import annotations
@@ -41,7 +42,9 @@ def judge_options(name: str, entry: CheckEntry, spots: Mapping[Path, Spot]) -> t
     base: Path = ("checks", name)
     if entry.type not in known_kinds():
         kinds = ", ".join(known_kinds())
-        return None, [Problem((*base, "type"), f"unknown type {entry.type}{nearest(entry.type, known_kinds())}; known: {kinds}")]
+        return None, [
+            Problem((*base, "type"), f"unknown type {entry.type}{nearest(entry.type, known_kinds())}; available types are {kinds}")
+        ]
     try:
         kind = loaded_kind(entry.type)
     except KindUnavailable as error:
@@ -60,7 +63,7 @@ def _level(base: Path, entry: CheckEntry, kind: type[AnyCheck]) -> list[Problem]
     return [
         Problem(
             (*base, "level"),
-            f"checks of type {entry.type} have no level {entry.level}; expected {levels}",
+            f"checks of type {entry.type} do not support level {entry.level}; set level to {levels}",
             ((*base, "level"), (*base, "type")),
         )
     ]

@@ -1,9 +1,9 @@
-"""Text to a plain tree of values, strictly, with the line of everything. It knows YAML and `${ENV}`, and no key of quorate's.
+"""Strict YAML parser that yields a tree of plain values with line numbers. It expands `${ENV}` and knows none of quorate's keys.
 
-YAML 1.1 reads `12:30` as 750, `NO` as false and `0755` as 493, and keeps the last of two equal keys. Here only `true` and `false` are
-booleans, only plain decimal digits are whole numbers, all else is the text that was written; a key given twice is a problem. In two things
-people are right and YAML 1.1 is not: a tab may stand before a comment, and `[2001:db8::1]:8480` is an address, no list. Everything is
-bounded: depth, number of values (also through anchors) and length. Nothing here ever puts a value into a message: it may be a secret.
+YAML 1.1 reads `12:30` as 750, `NO` as false and `0755` as 493, and keeps the last of two duplicate keys. Here only `true` and `false` are
+booleans, only plain decimal digits are integers, everything else stays text, and a duplicate key is an error. Two things that YAML 1.1
+rejects are accepted: a tab before a comment, and `[2001:db8::1]:8480` as an address instead of a list. Depth, number of values (also
+through anchors) and length are limited. Messages never include a value, because it may be a secret.
 """
 
 from __future__ import annotations
@@ -41,15 +41,15 @@ _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f\ud800-\udfff]")
 _ADDRESS = re.compile(r"\[[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*\]:[0-9]{1,5}(?=[\s,\]}\0]|$)", re.ASCII)
 _NOTHING_MORE = re.compile(r"[ \t]*[#\r\n\0]")
 _LOOKALIKES = {
-    "\xa0": "a no-break space (U+00A0), as copied from a web page: write a plain one",
-    "\u202f": "a narrow no-break space (U+202F), as copied from a web page: write a plain one",
-    "\u200b": "an invisible character (U+200B), as copied from a web page: delete it",
-    "\ufeff": "an invisible character (U+FEFF) in the middle: delete it",
-    "\u201c": "a curly quotation mark (U+201C): write a plain one",
-    "\u201d": "a curly quotation mark (U+201D): write a plain one",
-    "\u2018": "a curly quotation mark (U+2018): write a plain one",
-    "\u2019": "a curly quotation mark (U+2019): write a plain one",
-    "\u2013": "a long dash (U+2013): write a plain -",
+    "\xa0": "a no-break space (U+00A0), probably copied from a web page. Replace it with a plain space",
+    "\u202f": "a narrow no-break space (U+202F), probably copied from a web page. Replace it with a plain space",
+    "\u200b": "an invisible character (U+200B), probably copied from a web page. Delete it",
+    "\ufeff": "an invisible byte order mark (U+FEFF). Delete it",
+    "\u201c": "a curly quotation mark (U+201C). Replace it with a straight one",
+    "\u201d": "a curly quotation mark (U+201D). Replace it with a straight one",
+    "\u2018": "a curly quotation mark (U+2018). Replace it with a straight one",
+    "\u2019": "a curly quotation mark (U+2019). Replace it with a straight one",
+    "\u2013": "an en dash (U+2013). Replace it with a hyphen",
 }
 """Characters that look like others, or like nothing, and are put there by programs that mean it well."""
 _INVISIBLE = re.compile("[\xa0\u202f\u200b\ufeff]")
@@ -57,7 +57,7 @@ _CURLY = re.compile("[\u201c\u201d\u2018].*[\u201c\u201d\u2019]|\u2013 .*", re.D
 
 
 class UnreadableDocument(Exception):
-    """The text is no document at all: `sentence` says why, `line` where."""
+    """The text cannot be parsed. `sentence` gives the reason and `line` the position."""
 
     def __init__(self, line: int, sentence: str) -> None:
         super().__init__(sentence)
@@ -67,9 +67,10 @@ class UnreadableDocument(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One thing that is wrong at `path`. `rests_on`: places whose own problems would make this one void; the path if not given.
+    """One validation error at `path`.
 
-    `line` is given only for what is not in the tree, such as the second of two equal keys.
+    `rests_on` lists the paths whose own errors suppress this one (default: `path`). `line` is set only for something that is not in the
+    tree, such as the second of two duplicate keys.
     """
 
     path: Path
@@ -80,7 +81,7 @@ class Problem:
 
 @dataclass(frozen=True, slots=True)
 class Spot:
-    """Where a value stands, and for a scalar the text as it is in the file, before environment variables."""
+    """The line of a value and, for a scalar, its text before environment variables are expanded."""
 
     line: int
     written: str | None = None
@@ -88,7 +89,7 @@ class Spot:
 
 @dataclass(slots=True)
 class Document:
-    """A file's values, the spot of each, and what was wrong already. A value that could not be read is None, and one of `blanks`."""
+    """A parsed file: its values, their positions and the errors so far. An unreadable value is None and is listed in `blanks`."""
 
     values: dict[str, Tree] = field(default_factory=dict)
     spots: dict[Path, Spot] = field(default_factory=dict)
@@ -116,7 +117,7 @@ def read_document(text: str, environment: Mapping[str, str]) -> Document:
     if not isinstance(node, MappingNode):
         line = 1 if node is None else node.start_mark.line + 1
         raise UnreadableDocument(
-            line, "expected keys and values, such as `nodes:`" if node is not None else "is empty; expected keys and values"
+            line, "expected keys and values, such as `nodes:`" if node is not None else "the file is empty; expected keys and values"
         )
     builder = _Builder(environment)
     builder.document.values = builder.mapping(node, ())
@@ -135,10 +136,10 @@ class _Bounded(Composer, BaseResolver):
         event = self.peek_event()  # type: ignore[attr-defined]  # the parser's
         line = event.start_mark.line + 1
         if getattr(event, "tag", None) is not None:
-            raise UnreadableDocument(line, "tags are not used here; put text that begins with `!` in quotes")
+            raise UnreadableDocument(line, "YAML tags are not supported; put text that begins with `!` in quotes")
         self.depth += 1
         if self.depth > MAX_DEPTH:
-            raise UnreadableDocument(line, f"is nested deeper than {MAX_DEPTH} levels")
+            raise UnreadableDocument(line, f"the file is nested deeper than {MAX_DEPTH} levels")
         node: Node | None = super().compose_node(parent, index)
         self.depth -= 1
         if isinstance(node, ScalarNode):
@@ -198,14 +199,16 @@ def _composed(text: str) -> Node | None:
     try:
         node: Node | None = _BoundedComposer(text).get_single_node()
     except ReaderError as error:
-        raise UnreadableDocument(text.count("\n", 0, error.position) + 1, "holds a character that YAML does not allow") from None
+        raise UnreadableDocument(
+            text.count("\n", 0, error.position) + 1, "the line contains a character that YAML does not allow"
+        ) from None
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = 1 if mark is None else mark.line + 1
         hint = "; between { } and [ ] put `${…}` in quotes" if "${" in "".join(text.splitlines()[line - 1 : line]) else ""
         raise _lookalike_above(text, line) or UnreadableDocument(line, _syntax_sentence(error) + hint) from None
     except (ValueError, OverflowError):  # an escape such as "\UFFFFFFFF" names no character
-        raise UnreadableDocument(1, "holds an escape that names no character") from None
+        raise UnreadableDocument(1, "the file contains an escape sequence that is not a valid character") from None
     return node
 
 
@@ -214,19 +217,19 @@ def _lookalike_above(text: str, line: int) -> UnreadableDocument | None:
     for number in (line, line - 1):
         for character in "".join(text.split("\n")[max(number, 1) - 1 : number]).partition(" #")[0]:
             if character in _LOOKALIKES:
-                return UnreadableDocument(number, f"holds {_LOOKALIKES[character]}")
+                return UnreadableDocument(number, f"the line contains {_LOOKALIKES[character]}")
     return None
 
 
 _SYNTAX = (
     ("undefined alias", "`*` refers to an anchor that is not in this file; put text that begins with `*` in quotes"),
-    ("second occurrence", "this anchor is given twice"),
-    ("found another document", "a second document begins here; one file holds one"),
-    (r"character '\t'", "a tab cannot stand here; indent with spaces"),
-    ("cannot start any token", "text that begins with this character must stand in quotes"),
-    ("mapping values are not allowed", "`:` is not expected here; mind the indentation, and put text that holds `: ` in quotes"),
+    ("second occurrence", "duplicate anchor"),
+    ("found another document", "a second YAML document begins here; the file must contain only one"),
+    (r"character '\t'", "a tab is not allowed here; indent with spaces"),
+    ("cannot start any token", "text that begins with this character must be in quotes"),
+    ("mapping values are not allowed", "unexpected `:`; check the indentation, and put text that contains `: ` in quotes"),
     ("could not find expected ':'", "expected `key: value`"),
-    ("expected <block end>", "the indentation does not fit what stands above"),
+    ("expected <block end>", "the indentation does not match the lines above"),
     ("expected ',' or '}'", "expected `,` or `}`"),
     ("expected ',' or ']'", "expected `,` or `]`"),
     ("unexpected end of stream", "a quote is not closed"),
@@ -239,7 +242,7 @@ def _syntax_sentence(error: yaml.MarkedYAMLError) -> str:
     for piece, sentence in _SYNTAX:
         if piece in problem:
             return sentence
-    return "is no valid YAML: " + " ".join(re.sub(r"'[^']{2,}'", "something else", problem).split())
+    return "invalid YAML: " + " ".join(re.sub(r"'[^']{2,}'", "something else", problem).split())
 
 
 # ------------------------------------------------------------------ nodes to values
@@ -279,12 +282,12 @@ class _Builder:
             if not isinstance(key, ScalarNode) or _CONTROL.search(key.value):
                 self._problem(path, line, "a key must be plain text")
             elif strange := _lookalike(key):
-                raise UnreadableDocument(line + 1, f"a key holds {strange}")
+                raise UnreadableDocument(line + 1, f"a key contains {strange}")
             elif key.value == "<<" and key.style is None:
                 for source in value.value if isinstance(value, SequenceNode) else [value]:
                     merged = {**self._source(source, path, depth), **merged}
             elif key.value in own:
-                self._problem((*path, key.value), line, f"this key is given twice; the first is on line {own[key.value][0] + 1}")
+                self._problem((*path, key.value), line, f"duplicate key; the first is on line {own[key.value][0] + 1}")
             else:
                 own[key.value] = (line, value)
         return {**merged, **own}
@@ -299,16 +302,16 @@ class _Builder:
         written = str(node.value)
         if node.style is None and written in _EMPTY:
             self.document.unsaid.add(path)
-            return self._blank(path, "has no value; give it one or delete the key")
+            return self._blank(path, "the key has no value; set one or remove the key")
         if strange := _lookalike(node):
-            return self._blank(path, f"holds {strange}")
+            return self._blank(path, f"the value contains {strange}")
         try:
             text = expand(written, self.environment)
         except ValueError as error:
             return self._blank(path, str(error))
         self.characters += len(text)
         if _CONTROL.search(text):
-            return self._blank(path, "holds a control character")
+            return self._blank(path, "the value contains a control character")
         # Between { } and [ ] YAML wants `${PORT}` in quotes; it may be a number all the same.
         return _resolved(text) if node.style is None or _VARIABLE.fullmatch(written) else text
 
@@ -316,12 +319,12 @@ class _Builder:
         self.values += 1
         line = node.start_mark.line + 1
         if self.values > MAX_VALUES:
-            sentence = f"is too much: more than {MAX_VALUES} keys and values once its anchors are followed; that is some 3300 checks"
+            sentence = f"the file is too large (more than {MAX_VALUES} keys and values after expanding anchors, or about 3300 checks)"
             raise UnreadableDocument(line, sentence)
         if self.characters > MAX_CHARACTERS:
-            raise UnreadableDocument(line, f"is too much: more than {MAX_CHARACTERS >> 20} MiB of text once its anchors are followed")
+            raise UnreadableDocument(line, f"the file is too large (more than {MAX_CHARACTERS >> 20} MiB of text after expanding anchors)")
         if depth > MAX_DEPTH:
-            raise UnreadableDocument(line, f"is nested deeper than {MAX_DEPTH} levels once its anchors are followed")
+            raise UnreadableDocument(line, f"the file is nested deeper than {MAX_DEPTH} levels after expanding anchors")
 
     def _blank(self, path: Path, sentence: str) -> Tree:
         self.document.blanks.add(path)
@@ -357,10 +360,10 @@ def expand(text: str, environment: Mapping[str, str]) -> str:
             return "$"
         named = _VARIABLE_NAME.fullmatch(found[1])
         if named is None or not found[2]:
-            raise ValueError("`${` does not begin a variable: write ${NAME} or ${NAME:-default}, and $$ for a dollar sign")
+            raise ValueError("invalid variable reference after `${`; write ${NAME} or ${NAME:-default}, or $$ for a dollar sign")
         given = environment.get(named[1], "")
         if not given and named[2] is None and named[1] not in environment:
-            raise ValueError(f"the environment variable {named[1]} is not set; ${{{named[1]}:-default}} would give a default")
+            raise ValueError(f"the environment variable {named[1]} is not set; set it, or write ${{{named[1]}:-default}}")
         return given or named[2] or ""
 
     return _VARIABLE.sub(replacement, text)

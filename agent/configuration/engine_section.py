@@ -1,4 +1,4 @@
-"""The engine's section of a group with each member's own keys over it. Pure."""
+"""Merges a group's engine section with each member's overrides. Pure."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def instance_of(group: Group, node: str) -> Instance:
     Raises ConfigurationError when `node` is no member; the sections of a loaded configuration are right.
     """
     if node not in group.members:
-        raise ConfigurationError((f"{node}: is no member of this group; its members are {', '.join(sorted(group.members))}",))
+        raise ConfigurationError((f"{node} is not a member of this group; its members are {', '.join(sorted(group.members))}",))
     merged = merged_section(group, node, "", {})
     if merged.model is None or merged.problems:
         raise ConfigurationError(tuple(f"{node}: {problem.sentence}" for problem in merged.problems))

@@ -1,6 +1,6 @@
-"""The keys of `follows_leader` whose options stand beside their own class in actions/: they are found there, and read by them.
+"""The `follows_leader` keys whose option models are defined in actions/, next to the class that uses them.
 
-A kind is imported when the first entry names it, and for the schema. Until then its key alone is known.
+A type is imported when an entry first uses it, or when the schema is generated. Until then only its key is known.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ CHOOSER = "provider"
 
 @dataclass(frozen=True, slots=True)
 class OptionsOf:
-    """Beside a type: it is read as the options of this kind, or of the provider that the entry names, are."""
+    """Type annotation that validates a value with the option model of `kind`, or of the provider that the entry names."""
 
     folder: Folder
     kind: str = ""

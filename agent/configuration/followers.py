@@ -1,6 +1,6 @@
-"""What follows the leader, as the file says it: its problems, and what the agent makes of it. Pure.
+"""Validation and accessors for client routing (`follows_leader`). Pure.
 
-An address that two groups raise, or that is a node's own, is worse than none: it is refused here, before anybody has it.
+A VIP that two groups use, or that is a node's own address, is rejected here, before any node assigns it.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def commands_of(hook: Hook) -> tuple[tuple[HookRole, tuple[str, ...]], ...]:
 
 
 class OneVip(NamedTuple):
-    """One address of an entry."""
+    """One address of a `vip` entry, with the entry's options."""
 
     address: str
     options: Vip
@@ -58,12 +58,12 @@ def judge_followers(configuration: Configuration) -> Iterator[Problem]:
     for name, group in configuration.groups.items():
         at: Path = ("groups", name, "follows_leader")
         if len(vips_of(group)) > MOST_VIPS:
-            yield Problem(at, f"{len(vips_of(group))} addresses; at most {MOST_VIPS} can follow one leader")
+            yield Problem(at, f"a group can have at most {MOST_VIPS} VIP addresses, not {len(vips_of(group))}")
         for place, follower in enumerate(group.follows_leader):
             kinds = tuple(Follower.model_fields)
             if sum(getattr(follower, kind) is not None for kind in kinds) != 1:
                 one_of = f"{', '.join(kinds[:-1])} and {kinds[-1]}"
-                yield Problem((*at, place), f"expected exactly one of {one_of}; begin another entry of the list for the next")
+                yield Problem((*at, place), f"expected exactly one of {one_of}; use a separate list entry for each")
             if follower.vip is not None:
                 yield from _vip((*at, place, "vip"), name, follower.vip, configuration, raised)
                 yield from _beside_the_vip((*at, place, "vip"), follower.vip, taken)
@@ -76,25 +76,25 @@ def judge_followers(configuration: Configuration) -> Iterator[Problem]:
 def _hook(at: Path, hook: Hook) -> Iterator[Problem]:
     commands = commands_of(hook)
     if not commands:
-        yield Problem(at, "runs nothing; expected on_elected, on_defeated or on_error: [/path/of/program, argument]")
+        yield Problem(at, "the hook has no command; set on_elected, on_defeated or on_error to [/path/to/program, argument]")
     for role, command in commands:
         if not command[0].startswith("/"):
-            yield Problem((*at, f"on_{role.value}", 0), "expected the program's absolute path, one that begins with /")
+            yield Problem((*at, f"on_{role.value}", 0), "expected an absolute path to the program")
 
 
 def _dns(at: Path, group: Group, dns: DnsOptions, configuration: Configuration, turned: set[tuple[str, str]]) -> Iterator[Problem]:
     """A name follows one leader, and there has to be an address for whoever leads."""
     for name in turned_by(dns):
         if (dns.provider, name) in turned:
-            yield Problem((*at, "name"), f"{name} follows a leader already; a name has one leader")
+            yield Problem((*at, "name"), f"{name} is already used by another dns entry; a DNS name can follow only one leader")
         turned.add((dns.provider, name))
     for node in dns.addresses:
         if node not in group.members:
-            yield Problem((*at, "addresses", node), f"no such member of the group{nearest(node, group.members)}")
+            yield Problem((*at, "addresses", node), f"{node} is not a member of this group{nearest(node, group.members)}")
     for node in group.members:
         entry = configuration.nodes.get(node)
         if entry is not None and node not in dns.addresses and not is_number(entry.address):
-            sentence = f"the address of node {node} is a name; say its IP addresses here: addresses: {{{node}: [...]}}"
+            sentence = f"the address of node {node} is a host name; list its IP addresses as addresses: {{{node}: [...]}}"
             yield Problem(at, sentence, (at, ("nodes", node)))
 
 
@@ -107,11 +107,11 @@ def _vip(at: Path, group: str, vip: Vip, configuration: Configuration, raised: d
         other = raised.setdefault(str(address.ip), group)
         first = vips_of(configuration.groups[other])
         if other != group or sum(ip_interface(one.address).ip == address.ip for one in first) > 1:
-            yield Problem(here, f"{address.ip} follows the leader of {other} already; an address can stand in one place only")
+            yield Problem(here, f"{address.ip} is already a VIP of group {other}; each address can be used only once")
         for node, entry in configuration.nodes.items():
             for own in (entry.address, host_and_port(entry.api)[0]):
                 if is_number(own) and ip_address(own) == address.ip:
-                    yield Problem(here, f"{address.ip} is the own address of node {node}", (at, ("nodes", node)))
+                    yield Problem(here, f"{address.ip} is already the address of node {node}", (at, ("nodes", node)))
                     break
 
 
@@ -119,11 +119,11 @@ def _beside_the_vip(at: Path, vip: Vip, taken: set[object]) -> Iterator[Problem]
     """What two VIPs cannot share. One node may lead several groups, so it holds for the whole file."""
     if isinstance(vip, KeepalivedVipOptions):
         if vip.track_file in taken:
-            yield Problem((*at, "track_file"), "tells of another VIP already: whoever writes last would speak for both")
+            yield Problem((*at, "track_file"), "another VIP already uses this file; each VIP needs its own")
         taken.add(vip.track_file)
     for place, route in enumerate(vip.routes if isinstance(vip, NetlinkVipOptions) else ()):
         if _place_of(route) in taken:
-            yield Problem((*at, "routes", place), "comes with another VIP already; give one of them another metric or table")
+            yield Problem((*at, "routes", place), "another VIP already has this route; give one of them a different metric or table")
         taken.add(_place_of(route))
 
 
@@ -135,12 +135,12 @@ def _place_of(route: GatewayOptions) -> object:
 def _why_unfit(address: IPv4Interface | IPv6Interface) -> str:
     """Why nobody could be reached there; empty: nothing against it."""
     if address.ip.is_loopback or address.ip.is_unspecified or address.ip.is_multicast:
-        return "is no address that a host of a network can have"
+        return "is a loopback, multicast or unspecified address and cannot be a VIP"
     if address.network.prefixlen == 0:
-        return "has a prefix of 0: every address there is would be its neighbour"
+        return "has prefix length 0, which would make every address part of the local network"
     wide = address.network.prefixlen < address.max_prefixlen - 1
     if wide and address.ip == address.network.network_address:
-        return "is the network itself, no address in it"
+        return "is the network address, not a host address"
     if wide and isinstance(address, IPv4Interface) and address.ip == address.network.broadcast_address:
         return "is the network's broadcast address"
     return ""

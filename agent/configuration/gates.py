@@ -1,4 +1,4 @@
-"""The sections `gates` and `ha`: their keys, the gates as the core decides about them, and what is wrong with them. Pure."""
+"""The `gates` and `ha` sections: their models, their validation and their conversion for the decision core. Pure."""
 
 from __future__ import annotations
 
@@ -34,38 +34,38 @@ Alternative = Need | tuple[Need, ...]
 
 
 class Choice(Section):
-    """Of several needs some are enough: `any`, or `at_least` with `of`."""
+    """A requirement that only some of several checks have to meet: `any`, or `at_least` with `of`."""
 
     any: tuple[Alternative, ...] | None = None
-    """One of these is enough."""
+    """At least one of these must be healthy."""
     at_least: Annotated[int, Field(ge=1)] | None = None
-    """So many of `of` are enough."""
+    """Number of entries in `of` that must be healthy."""
     of: tuple[Alternative, ...] | None = None
-    """What `at_least` counts."""
+    """The entries that `at_least` counts."""
 
 
 class Gate(Section):
-    """Holds back what depends on several things being well, and lets it through when they are."""
+    """A condition over several checks. The gate is open while they are healthy, so that deployments and jobs can wait for it."""
 
     needs: tuple[Need | Choice, ...]
-    """Checks, or CHECK/PART, that all have to be well. An entry may be a choice: {any: [...]} or {at_least: 2, of: [...]}."""
+    """Checks, or CHECK/PART, that must all be healthy. An entry can also be {any: [...]} or {at_least: 2, of: [...]}."""
     hold: Duration = 60.0
-    """How long all has to be well before it opens. It closes at once."""
+    """How long all requirements must be met before the gate opens. It closes immediately."""
     allow_degraded: bool = False
-    """Whether a degraded check counts as well, too."""
+    """Treat a degraded check as healthy."""
 
 
 class Ha(Section):
-    """Two cloudspaces: `quorate ha-status` tells where they are and whether what depends on both may begin."""
+    """A pair of Kubernetes clusters (cloudspaces). `quorate ha-status` reports their state and whether both can be used."""
 
     enabled: bool = True
-    """false: there is one cloudspace, the primary. The gate then leaves out what it needs of the secondary."""
+    """If false, only the primary cluster is used, and the gate ignores its requirements on the secondary."""
     primary: Name
-    """The check of the first cloudspace."""
+    """Name of the check for the primary cluster."""
     secondary: Name | None = None
-    """The check of the second."""
+    """Name of the check for the secondary cluster."""
     gate: Name
-    """The gate that says whether both may be used."""
+    """Name of the gate that decides whether both clusters can be used."""
 
 
 MOST_COMPONENTS = 200
@@ -136,14 +136,16 @@ def judge_gates(configuration: Configuration, document: Document) -> Iterator[Pr
                 yield from _choice((*base, place), each)
     yield from _ha(configuration, checks)
     if len({need for gate in configuration.gates.values() for _, need in _named((), gate)}) > MOST_COMPONENTS:
-        yield Problem(("gates",), f"needs more than {MOST_COMPONENTS} different checks and parts together")
+        yield Problem(
+            ("gates",), f"the gates together need more than {MOST_COMPONENTS} different checks and components, which is the limit"
+        )
 
 
 def _unknown(gate: str, need: str, configuration: Configuration, checks: tuple[str, ...]) -> str:
     if need == gate:
-        return "a gate cannot need itself; name the checks that it needs"
+        return "a gate cannot need itself; list checks instead"
     if need in configuration.gates:
-        return f"{need} is a gate, and a gate needs checks: name those of {need}"
+        return f"{need} is a gate, but only checks are allowed here; list the checks of {need} instead"
     return f"unknown check {check_of(need)}{nearest(check_of(need), checks)}"
 
 
@@ -177,13 +179,13 @@ def _choice(path: Path, choice: Choice) -> Iterator[Problem]:
         if not isinstance(each, str):
             yield from _list((*path, key, place), each)
     if choice.at_least is not None and of and choice.at_least > len(of):
-        yield Problem((*path, "at_least"), f"expected at most {len(of)}, for so many stand in `of`, not {choice.at_least}")
+        yield Problem((*path, "at_least"), f"expected at most {len(of)} (the number of entries in `of`), not {choice.at_least}")
 
 
 def _list(path: Path, of: Sequence[object]) -> Iterator[Problem]:
     if not of:
-        yield Problem(path, "names nothing; expected names of checks, such as [east, west]")
-    yield from (Problem((*path, place), "is given twice") for place, each in enumerate(of) if each in of[:place])
+        yield Problem(path, "the list is empty; expected names of checks, such as [east, west]")
+    yield from (Problem((*path, place), "duplicate entry") for place, each in enumerate(of) if each in of[:place])
 
 
 def _ha(configuration: Configuration, checks: tuple[str, ...]) -> Iterator[Problem]:
@@ -194,11 +196,15 @@ def _ha(configuration: Configuration, checks: tuple[str, ...]) -> Iterator[Probl
         if name is not None and name not in checks:
             yield Problem(("ha", key), f"unknown check {name}{nearest(name, checks)}")
     if ha.secondary is None and ha.enabled:
-        yield Problem(("ha",), "says no secondary; name the check of the second cloudspace, or write enabled: false")
+        yield Problem(("ha",), "secondary is not set; name the check of the second cloudspace, or set enabled to false")
     if ha.secondary == ha.primary:
-        yield Problem(("ha", "secondary"), "is the same check as primary; each cloudspace has its own")
+        yield Problem(("ha", "secondary"), "primary and secondary are the same check; each cloudspace needs its own")
     gate = configuration.gates.get(ha.gate)
     if gate is None:
         yield Problem(("ha", "gate"), f"unknown gate {ha.gate}{nearest(ha.gate, configuration.gates)}", (("gates",), ("ha", "gate")))
     elif not ha.enabled and all(check_of(need) == ha.secondary for _, need in _named((), gate)) and gate.needs:
-        yield Problem(("ha", "gate"), f"without the secondary {ha.gate} needs nothing: let it need the primary, too", (("gates",), ("ha",)))
+        yield Problem(
+            ("ha", "gate"),
+            f"gate {ha.gate} needs only the secondary, which is disabled; add the primary to its needs",
+            (("gates",), ("ha",)),
+        )

@@ -1,4 +1,4 @@
-"""From the file's words to what the core is given: a group's GroupSpec, and which of the nodes this one is. Pure."""
+"""Builds a group's GroupSpec for the decision core, and determines the name of the local node. Pure."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from agent.toolkit.errors import ConfigurationError, UsageError
 NODE_VARIABLE = "QUORATE_NODE"
 AUTO_FENCES = frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG})
 """What `fence: auto` demands; the kernel layer, where the host can do it, stands beside these. One that fails is taken away again."""
-NO_KEY = "there is no api.peer_key_file, so the agents cannot prove to each other who they are"
+NO_KEY = "api.peer_key_file is not set, so the agents cannot authenticate each other"
 
 
 def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
     """The group as the core reads it. Raises UsageError for an unknown group, naming the nearest."""
     if group_name not in configuration.groups:
-        raise UsageError(f"there is no group {group_name}{nearest(group_name, configuration.groups) or _list(configuration.groups)}")
+        raise UsageError(f"unknown group {group_name}{nearest(group_name, configuration.groups) or _list(configuration.groups)}")
     group, absence = configuration.groups[group_name], failsafe_absence(configuration, group_name)
     return GroupSpec(
         name=group_name,
@@ -52,7 +52,7 @@ def failsafe_absence(configuration: Configuration, group_name: str) -> str:
     """Why the group's holder does not ask the voters for promises; empty: it does. Without a shared key nobody asks and nobody promises."""
     group = configuration.groups[group_name]
     if not group.lease.failsafe:
-        return "it is switched off"
+        return "lease.failsafe is false"
     alone = len({*group.members, *group.witnesses}) == 1
     return "" if alone or configuration.api.peer_key_file is not None else NO_KEY
 
@@ -71,18 +71,18 @@ def node_named(configuration: Configuration, given: str | None, environment: Map
     """
     if given is not None:
         if given not in configuration.nodes:
-            raise UsageError(f"--node {given}: no such node{_hint(given, configuration)}")
+            raise UsageError(f"unknown node {given} in --node{_hint(given, configuration)}")
         return given
     named = environment.get(NODE_VARIABLE)
     if named:
         if named not in configuration.nodes:
-            raise ConfigurationError((f"{NODE_VARIABLE}={named}: no such node{_hint(named, configuration)}",))
+            raise ConfigurationError((f"unknown node {named} in {NODE_VARIABLE}{_hint(named, configuration)}",))
         return named
     small = hostname.lower()
     for candidate in (hostname, small, small.partition(".")[0], small.replace(".", "-")):
         if candidate in configuration.nodes:
             return candidate
-    sentence = f"host name {hostname}: no such node{_hint(hostname, configuration)}; say which with --node or {NODE_VARIABLE}"
+    sentence = f"host name {hostname} matches no node{_hint(hostname, configuration)}. Select the node with --node or {NODE_VARIABLE}"
     raise ConfigurationError((sentence,))
 
 
@@ -91,4 +91,4 @@ def _hint(name: str, configuration: Configuration) -> str:
 
 
 def _list(names: Mapping[str, object]) -> str:
-    return f"; there {'is' if len(names) == 1 else 'are'} {', '.join(sorted(names)[:20]) or 'none'}"
+    return f"; the configuration has {', '.join(sorted(names)[:20]) or 'none'}"

@@ -1,6 +1,6 @@
-"""How to reach and control one member's instance: a model for each engine, whose keys stand in the group's section of that name.
+"""Connection and control settings of a member's instance. Each engine has a model, read from the group's section of that name.
 
-Adding an engine: its model here, its line in INSTANCES, its section in `model.Group`, its parts in `agent/engines/parts.py`.
+To add an engine, add its model here, an entry in INSTANCES, a section in `model.Group` and its parts in `agent/engines/parts.py`.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ Port = Annotated[int, Field(ge=1, le=65535)]
 
 
 class Instance(Section):
-    """What every engine's instance has: the group's section with one member's own keys over it."""
+    """Settings common to all engines: the group's engine section merged with one member's overrides."""
 
     port: Port | None = None
-    """TCP port of its clients."""
+    """TCP port for clients."""
     published_port: Port | None = None
-    """The port by which other hosts reach it, where that is another one: a container's published port."""
+    """Port that other hosts connect to, if it differs from `port` (for example a container's published port)."""
     why_not_sync: ClassVar[str] = ""
     """Why the engine cannot promise `durability: sync`, in one sentence; empty: it can."""
 
@@ -61,33 +61,33 @@ class Instance(Section):
 
 
 class Login(Section):
-    """How to log in as one role."""
+    """Credentials of one database role."""
 
     user: Text
-    """The role's name."""
+    """Role or user name."""
     password: Secret | None = None
-    """Its password. Better: password_file."""
+    """Password. Prefer password_file."""
     password_file: AbsolutePath | None = None
-    """File that holds the password and nothing else."""
+    """File that contains only the password."""
 
     @model_validator(mode="after")
     def _one_password(self) -> Self:
         if self.password is not None and self.password_file is not None:
-            raise ValueError("password and password_file exclude each other")
+            raise ValueError("password and password_file are mutually exclusive")
         return self
 
 
 class PostgresTls(Section):
-    """How the nodes reach one another's Postgres, in the way of libpq: receivers, copies, rewinds and observers."""
+    """libpq TLS settings for connections between nodes: replication, base backups, pg_rewind and monitoring."""
 
     mode: Literal["disable", "allow", "prefer", "require", "verify-ca", "verify-full"] = "verify-full"
-    """libpq's sslmode. verify-full wants `address` of each node in its server's certificate."""
+    """libpq's sslmode. With verify-full, each server's certificate must include the `address` of its node."""
     ca: AbsolutePath | None = None
-    """Authorities that may vouch for a server, PEM (sslrootcert)."""
+    """CA certificates for verifying servers, in PEM format (sslrootcert)."""
     cert: AbsolutePath | None = None
-    """Certificate to show, where the servers ask for one (sslcert)."""
+    """Client certificate, if the servers require one (sslcert)."""
     key: AbsolutePath | None = None
-    """Its private key (sslkey)."""
+    """Private key of the client certificate (sslkey)."""
 
     @property
     def parameters(self) -> dict[str, str]:
@@ -97,42 +97,42 @@ class PostgresTls(Section):
 
 
 class Postgres(Instance):
-    """How to reach and control one Postgres instance: the group's `postgres` section with one member's own keys over it."""
+    """Settings of one Postgres instance: the group's `postgres` section merged with the member's overrides."""
 
     data_dir: AbsolutePath
-    """The cluster's directory."""
+    """Data directory (PGDATA)."""
     config_file: AbsolutePath | None = None
-    """postgresql.conf where it is not in data_dir (Debian)."""
+    """Path of postgresql.conf, if it is outside data_dir (as on Debian)."""
     bin_dir: AbsolutePath | None = None
-    """Folder of pg_ctl, pg_rewind, pg_basebackup; those on PATH if not given."""
+    """Directory of pg_ctl, pg_rewind and pg_basebackup. Default: search PATH."""
     socket_dir: AbsolutePath
-    """Folder of the local socket."""
+    """Directory of the Unix socket."""
     port: Port = 5432
-    """TCP port, for standbys, observers and clients."""
+    """TCP port for clients, standbys and monitoring."""
     os_user: Text | None = None
-    """The system user that runs it; the agent's own if not given."""
+    """System user that runs Postgres. Default: the agent's user."""
     control: Literal["pg_ctl"] = "pg_ctl"
-    """What starts and stops it."""
+    """Method of starting and stopping Postgres."""
     database: Text = "postgres"
     """Database to connect to."""
     tls: PostgresTls | None = None
-    """TLS between the nodes; if not given, libpq uses it where a server offers it, and verifies nothing."""
+    """TLS between nodes. By default libpq uses TLS if the server offers it, without verification."""
     admin: Login = Login(user="postgres")
-    """Superuser, over the local socket."""
+    """Superuser credentials, used over the Unix socket."""
     monitor: Login = Login(user="quorate")
-    """Observers of all nodes, over the network."""
+    """Credentials with which all nodes monitor this instance over the network."""
     replication: Login = Login(user="replicator")
-    """Standbys' receivers and base copies."""
+    """Credentials for streaming replication and base backups."""
     rewind: Login | None = None
-    """pg_rewind's login at the leader; `admin`'s user over the network if not given."""
+    """Credentials with which pg_rewind connects to the primary. Default: the `admin` user, over the network."""
     keep_slots: tuple[Annotated[str, Field(pattern=r"^[a-z0-9_]{1,63}$")], ...] = ()
-    """Physical replication slots of servers outside the group: every member has them, so that a failover keeps them."""
+    """Physical replication slots of servers outside the group. They are kept on every member so that they survive a failover."""
     start_timeout: Duration = 60.0
-    """A start that takes longer has failed."""
+    """Maximum time for Postgres to start."""
     stop_timeout: Duration = 5.0
-    """A clean stop that takes longer is ended by force."""
+    """Maximum time for a clean shutdown, after which Postgres is stopped by force."""
     rejoin_timeout: Duration = 3600.0
-    """A rewind or base copy that does not go on for so long is ended and begun anew."""
+    """A rewind or base backup that makes no progress for this long is aborted and restarted."""
 
     @property
     def folder(self) -> Path:
@@ -140,52 +140,52 @@ class Postgres(Instance):
 
 
 class RedisTls(Section):
-    """How quorate reaches a Redis over TLS. Between the servers it is Redis' own settings that count (tls-replication and others)."""
+    """TLS settings for quorate's connections to Redis. Replication uses Redis' own settings (tls-replication and others)."""
 
     ca: AbsolutePath
-    """Authorities that may vouch for a server, PEM."""
+    """CA certificates for verifying servers, in PEM format."""
     cert: AbsolutePath | None = None
-    """Certificate to show, where the servers ask for one."""
+    """Client certificate, if the servers require one."""
     key: AbsolutePath | None = None
-    """Its private key, if it is not in the same file."""
+    """Private key of the client certificate, if it is in a separate file."""
 
 
 class Redis(Instance):
-    """How to reach and control one Redis (7.0 or later) or Valkey: the group's `redis` section with one member's own keys over it."""
+    """Settings of one Redis (7.0 or later) or Valkey instance: the group's `redis` section merged with the member's overrides."""
 
     data_dir: AbsolutePath
-    """Redis' own `dir`, which no other program works in."""
+    """Redis' `dir`. No other program may use it as its working directory."""
     config_file: AbsolutePath
-    """Its redis.conf. quorate keeps a line `replicaof` in it, so that whoever starts it gets a replica."""
+    """Path of redis.conf. quorate keeps a `replicaof` line in it, so that Redis always starts as a replica."""
     bin_dir: AbsolutePath | None = None
-    """Folder of the server's program; that on PATH if not given."""
+    """Directory of the server executable. Default: search PATH."""
     socket: AbsolutePath | None = None
-    """Its `unixsocket`, for the agent of this host; 127.0.0.1 and the port if not given."""
+    """Redis' `unixsocket`, used by the local agent. Default: connect to 127.0.0.1 on `port`."""
     port: Port = 6379
-    """TCP port, for replicas, observers and clients."""
+    """TCP port for clients, replicas and monitoring."""
     tls: RedisTls | None = None
-    """For a port that speaks TLS."""
+    """TLS settings, if the port uses TLS."""
     os_user: Text | None = None
-    """The system user that runs it; the agent's own if not given."""
+    """System user that runs Redis. Default: the agent's user."""
     control: Literal["redis-server", "valkey-server"] | None = None
-    """The server's program; if not given, redis-server, or valkey-server where only that is there."""
+    """Server executable. Default: redis-server, or valkey-server if only that is installed."""
     admin: Login = Login(user="default")
-    """An ACL user that may do everything, on its own host."""
+    """ACL user with all permissions, used by the local agent."""
     monitor: Login = Login(user="default")
-    """Observers of all nodes: +info +config|get +setrange, and the key quorate:probe."""
+    """ACL user with which all nodes monitor this instance. Needs +info +config|get +setrange and the key quorate:probe."""
     replication: Login = Login(user="default")
-    """Replicas at their master: +psync +sync +replconf +ping. Without a password the server's own masterauth stands."""
+    """ACL user for replication. Needs +psync +sync +replconf +ping. Without a password, the server's own masterauth applies."""
     min_replicas_to_write: Annotated[int, Field(ge=0, le=100)] | None = None
-    """So many replicas must have answered within the lease's ttl (2 s at least), or Redis itself refuses writes. Else redis.conf counts."""
+    """Redis rejects writes unless this many replicas responded within the lease ttl (at least 2 s). Default: as in redis.conf."""
     start_timeout: Duration = 60.0
-    """A start has failed if loading makes no progress for this long."""
+    """A start fails if loading makes no progress for this long."""
     stop_timeout: Duration = 5.0
-    """A clean stop that takes longer is ended by force, once a replica has everything."""
+    """Maximum time for a clean shutdown. After it, Redis is stopped by force once a replica has all data."""
     rejoin_timeout: Duration = 3600.0
-    """A whole copy that takes longer is begun anew."""
+    """A full resynchronisation that takes longer than this is restarted."""
     why_not_sync: ClassVar[str] = (
-        "Redis acknowledges a write before any replica has it, so nothing here can promise that none is lost; "
-        "expected async (clients that send WAIT lose fewer)"
+        "sync is not supported because Redis acknowledges a write before any replica has it; use async (clients can reduce data "
+        "loss with WAIT)"
     )
 
     @property
@@ -194,40 +194,40 @@ class Redis(Instance):
 
 
 class Service(Instance):
-    """Anything of which one instance is active: the group's `service` section with one member's own keys over it."""
+    """Settings of a service with one active instance: the group's `service` section merged with the member's overrides."""
 
     runs: Literal["everywhere", "leader"]
-    """everywhere: it always runs on each member, and to lead is to have what follows the leader. leader: it runs on the leader alone."""
+    """Where the service runs. everywhere: on all members, and only client routing moves. leader: only on the leader."""
     unit: Annotated[str, Field(pattern=r"^[A-Za-z0-9:_.@-]+\.service$", max_length=255)] | None = None
-    """Its systemd unit; where it runs on the leader alone, without a restart of its own. Or one of the next three."""
+    """systemd unit, without automatic restart if `runs` is leader. Alternatives: container, program, or start and stop."""
     container: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]+$", max_length=255)] | None = None
-    """Its Docker container, which is there already; where it runs on the leader alone, with the restart policy `no` and without --rm."""
+    """Existing Docker container. If `runs` is leader, it must have the restart policy `no` and must not use --rm."""
     docker_host: Annotated[Text, AfterValidator(docker_address)] = "unix:///var/run/docker.sock"
-    """Where this node's Docker Engine answers: unix:///path or tcp://HOST:PORT."""
+    """Address of this node's Docker Engine: unix:///path or tcp://HOST:PORT."""
     program: tuple[Text, ...] | None = None
-    """A program that quorate runs itself in `directory`: its absolute path and its arguments. No shell."""
+    """Program that quorate runs in `directory`: absolute path and arguments. No shell is used."""
     start: tuple[Text, ...] | None = None
-    """Command that starts it and ends. All of its processes must work in `directory`."""
+    """Command that starts the service and exits. All service processes must have `directory` as their working directory."""
     stop: tuple[Text, ...] | None = None
-    """Command that stops it and ends."""
+    """Command that stops the service and exits."""
     directory: AbsolutePath | None = None
-    """Working directory of all of its processes and of nothing else: so they are found, and killed by a fence."""
+    """Working directory of all service processes and of no others. Fencing finds and kills the processes by this directory."""
     os_user: Text | None = None
-    """The system user that it runs as; the agent's own if not given."""
+    """System user that runs the service. Default: the agent's user."""
     port: Port | None = None
-    """TCP port of its clients. Where it runs on the leader alone, the other nodes see by it whether it is active."""
+    """TCP port for clients. If `runs` is leader, other nodes probe it to see whether the instance is active."""
     health: tuple[Name, ...] = ()
-    """Checks of the catalogue: a leader gives up at once when one of them is unhealthy and another member is well."""
+    """Names of checks. The leader releases the lease as soon as one of them is unhealthy and another member is healthy."""
     rest: Duration = 60.0
-    """For runs: leader, whose health nobody can ask elsewhere: so long it is not chosen again after it was unwell."""
+    """If `runs` is leader: how long a member is ineligible after it was unhealthy, since a stopped instance cannot be checked."""
     preempt: bool = False
-    """Whether the lead goes back to a member of higher priority."""
+    """Fail back automatically to a member with a higher priority."""
     preempt_after: Duration = 30.0
-    """Once that one has been well for so long."""
+    """How long that member must be healthy before the failback."""
     start_timeout: Duration = 30.0
-    """A start that takes longer has failed."""
+    """Maximum time for the service to start."""
     stop_timeout: Duration = 10.0
-    """A clean stop that takes longer is ended by force."""
+    """Maximum time for a clean shutdown, after which the service is stopped by force."""
 
     @model_validator(mode="after")
     def _one_way_to_run_it(self) -> Self:
@@ -235,11 +235,11 @@ class Service(Instance):
         if sum(ways) > 1:
             raise ValueError("expected only one of unit, program, container, and start with stop")
         if (self.start is None) != (self.stop is None):
-            raise ValueError("expected start and stop together")
+            raise ValueError("start and stop must be set together")
         if self.runs == "leader" and not any(ways):
-            raise ValueError("expected unit, program, container, or start and stop: what runs on the leader alone has to be started there")
+            raise ValueError("a service that runs only on the leader needs unit, program, container, or start and stop")
         if self.directory is None and (self.program is not None or self.start is not None):
-            raise ValueError("expected directory: the working directory by which its processes are found")
+            raise ValueError("directory is required with program or start, because the processes are found by their working directory")
         return self
 
     @property
@@ -270,58 +270,58 @@ class Service(Instance):
 
 
 class SentinelTls(Section):
-    """TLS towards the sentinels."""
+    """TLS settings for connections to the Sentinels."""
 
     ca: AbsolutePath | None = None
-    """Authorities that may vouch for them, PEM; the system's if not given."""
+    """CA certificates for verifying the Sentinels, in PEM format. Default: the system trust store."""
     verify: bool = True
-    """Whether their certificates must be trusted."""
+    """Verify the Sentinels' certificates."""
     cert: AbsolutePath | None = None
-    """Certificate to show where they ask for one, PEM. Needs `key`."""
+    """Client certificate in PEM format, if the Sentinels require one. Requires `key`."""
     key: AbsolutePath | None = None
-    """Its key, PEM, without a passphrase."""
+    """Private key of the client certificate, in PEM format, without a passphrase."""
 
     @model_validator(mode="after")
     def _whole(self) -> Self:
         if (self.cert is None) != (self.key is None):
-            raise ValueError("cert and key need each other")
+            raise ValueError("cert and key must be set together")
         return self
 
 
 class Sentinel(Instance):
-    """A Redis that Sentinel fails over: quorate asks the sentinels who is master, and has everything else follow."""
+    """Settings of a Redis that Sentinel fails over. quorate queries the Sentinels for the primary and updates client routing."""
 
     sentinels: Annotated[tuple[HostPort, ...], Field(max_length=15)]
-    """HOST:PORT of every sentinel that watches this master."""
+    """HOST:PORT of every Sentinel that monitors this master."""
     master: Text = "mymaster"
     """The master's name in sentinel.conf."""
     port: Port = 6379
-    """TCP port of a member's Redis, as the sentinels name it."""
+    """TCP port of a member's Redis, as the Sentinels report it."""
     address: Host | None = None
-    """A member's address as the sentinels name it, where that is not the one of its node."""
+    """A member's address as the Sentinels report it, if it differs from the node's address."""
     user: Text | None = None
-    """As whom the sentinels are asked; the default user if not given."""
+    """User name for the Sentinels. Default: the default user."""
     password: Secret | None = None
-    """Its password. Better: password_file."""
+    """Password. Prefer password_file."""
     password_file: AbsolutePath | None = None
-    """File that holds the password and nothing else."""
+    """File that contains only the password."""
     tls: SentinelTls | None = None
-    """Plain TCP if not given."""
+    """TLS settings. Default: plain TCP."""
     every: Duration = 1.0
-    """How often each sentinel is asked. What they publish is heard at once."""
+    """Polling interval for each Sentinel. Events that they publish are handled immediately."""
     hold: Duration = 5.0
-    """How long what points to the master stands when the sentinels are not heard any more."""
+    """How long client routing stays in place after the Sentinels become unreachable."""
 
     @model_validator(mode="after")
     def _fits_together(self) -> Self:
         if self.password is not None and self.password_file is not None:
-            raise ValueError("password and password_file exclude each other")
+            raise ValueError("password and password_file are mutually exclusive")
         if not self.sentinels:
-            raise ValueError("sentinels names none: expected HOST:PORT of each")
+            raise ValueError("sentinels is empty; list the HOST:PORT of each Sentinel")
         if len(set(self.sentinels)) < len(self.sentinels):
-            raise ValueError("a sentinel is given twice")
+            raise ValueError("sentinels contains a duplicate address")
         if self.every * 2 >= self.hold:
-            raise ValueError("expected every to be less than half of hold: one lost answer must not take the address away")
+            raise ValueError("`every` must be less than half of `hold`, so that one lost reply does not remove client routing")
         return self
 
 

@@ -1,7 +1,7 @@
-"""A file to a Configuration, or to all that is wrong with it in one go: one line each, `FILE:LINE: path.to.key: what was expected`.
+"""Loads the configuration file, or reports all of its errors at once, one per line: `FILE:LINE: path.to.key: message`.
 
-Nothing is half taken: a file with one problem gives no Configuration. It reads the one file it is given and never the process's
-environment: that is handed in. No value of the file gets into a message except short ones under keys that cannot hold a secret.
+A file with any error yields no Configuration. The loader reads only the given file, and the caller passes the environment in. Messages
+quote only short values, and only under keys that cannot hold a secret.
 """
 
 from __future__ import annotations
@@ -64,19 +64,19 @@ def read_text(path: Path) -> str:
     try:
         with open(path, "rb", opener=_without_waiting) as file:
             if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
-                raise ConfigurationError((f"{path}: is not a file",))
+                raise ConfigurationError((f"{path} is not a regular file",))
             content = file.read(MAX_FILE_BYTES + 1)
     except IsADirectoryError:
-        raise ConfigurationError((f"{path}: is not a file",)) from None
+        raise ConfigurationError((f"{path} is not a regular file",)) from None
     except OSError as error:
-        raise ConfigurationError((f"{path}: cannot be read: {error.strerror or 'the system refused'}",)) from None
+        raise ConfigurationError((f"cannot read {path}: {error.strerror or 'unknown error'}",)) from None
     if len(content) > MAX_FILE_BYTES:
-        raise ConfigurationError((f"{path}: is longer than {MAX_FILE_BYTES >> 20} MiB: this is no configuration",))
+        raise ConfigurationError((f"{path} is larger than {MAX_FILE_BYTES >> 20} MiB, the limit for a configuration file",))
     try:
         return content.decode("utf-16" if content[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else "utf-8")
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
-        raise ConfigurationError((f"{path}:{line}: is not UTF-8 text: save the file as UTF-8",)) from None
+        raise ConfigurationError((f"{path}:{line}: invalid UTF-8; save the file as UTF-8",)) from None
 
 
 def _without_waiting(path: str, flags: int) -> int:
@@ -91,7 +91,7 @@ def lines_of(name: str, document: Document, problems: Iterable[Problem]) -> tupl
 
 
 class Places:
-    """Places that are at fault. There may be thousands, and as many problems."""
+    """A set of paths that have errors, indexed for fast lookup because there may be thousands."""
 
     def __init__(self, places: Iterable[Place]) -> None:
         self._places = frozenset(places)

@@ -1,8 +1,8 @@
-"""The configuration as types: every key, its unit, its default and one sentence on it. The generated schema and reference read this.
+"""The configuration model: every key with its type, default and description. The JSON Schema is generated from it.
 
-Values that depend on other parts of the file (does this node exist? does this check?) are judged in `references.py`; the file itself
-is read in `loader.py`, which gives every problem its line. It never reads a file, a clock or the environment. Secrets are `SecretStr`, and
-sections that also hold another model's keys show only the names of those: no secret appears in a repr, a log or `config show`.
+References between parts of the file (does this node or check exist?) are validated in `references.py`. `loader.py` reads the file and adds
+line numbers to errors. This module never reads a file, a clock or the environment. Secrets are `SecretStr`, and sections that hold another
+model's keys show only their names, so no secret appears in a repr, a log or `config show`.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ Text = Annotated[str, Field(min_length=1, max_length=4096)]
 
 
 class OpenSection(Section):
-    """A section that also holds keys of another model, which validates them. They may be secrets: a repr shows only their names."""
+    """A section that also holds keys which another model validates. They may be secrets, so the repr shows only their names."""
 
     model_config = ConfigDict(extra="allow", frozen=True, defer_build=True)
 
@@ -80,24 +80,24 @@ class OpenSection(Section):
 
 
 class Consul(Section):
-    """Consul as coordinator."""
+    """Connection to Consul, which stores the leases and the shared state."""
 
     url: ConsulUrl | tuple[ConsulUrl, ...] = "http://127.0.0.1:8500"
-    """Address of an agent or server; of a list, the next one is asked when one does not answer."""
+    """URL of a Consul agent or server. With a list, the next URL is tried when one does not respond."""
     token: Secret | None = None
-    """ACL token. Better: token_file."""
+    """ACL token. Prefer token_file."""
     token_file: AbsolutePath | None = None
-    """File that holds the ACL token; read again when it changes."""
+    """File that contains the ACL token. Reloaded when it changes."""
     prefix: Annotated[str, AfterValidator(key_folder), Field(max_length=200)] = "quorate"
-    """Folder of all keys, without a slash at its end."""
+    """Prefix of all keys in the KV store, without a trailing slash."""
     ca_file: AbsolutePath | None = None
-    """Authorities that may vouch for a server (https), PEM; the system's if not given."""
+    """CA certificates for verifying Consul (https), in PEM format. Default: the system trust store."""
     cert: AbsolutePath | None = None
-    """Certificate to show to a server (https), PEM. Needs `key`. Read again when it changes, as are the others."""
+    """Client certificate (https), in PEM format. Requires `key`. All TLS files are reloaded when they change."""
     key: AbsolutePath | None = None
-    """Its key, PEM, without a passphrase."""
+    """Private key of the client certificate, in PEM format, without a passphrase."""
     tls_server_name: Text | None = None
-    """What the servers' certificates (https) name, if not their addresses: those that Consul makes say server.DATACENTER.consul."""
+    """Name to verify in the server certificates (https) instead of the address. Consul's own use server.DATACENTER.consul."""
 
     @property
     def urls(self) -> tuple[str, ...]:
@@ -105,30 +105,30 @@ class Consul(Section):
 
 
 class Local(Section):
-    """A file on this host as coordinator: for a demo, a test, one machine with several instances. Does not survive the host."""
+    """A local file as the coordinator, for demos, tests or several instances on one host. Does not protect against host failure."""
 
     path: AbsolutePath
-    """The SQLite file that all agents of this host share. Not on a network file system."""
+    """SQLite file shared by all agents on this host. Must not be on a network file system."""
 
 
 class Coordination(Section):
-    """Where the nodes meet: exactly one of `consul` and `local`."""
+    """The coordinator, which stores the leases and the shared state. Set exactly one of `consul` and `local`."""
 
     consul: Consul | None = None
-    """The coordinator for several hosts."""
+    """Use Consul. Required for more than one host."""
     local: Local | None = None
-    """The coordinator for one host."""
+    """Use a local file. For a single host only."""
 
 
 class ApiTls(Section):
-    """TLS of the agent's own address."""
+    """TLS settings of the agent's HTTP API."""
 
     cert: AbsolutePath
-    """Certificate and chain, PEM."""
+    """Server certificate and chain, in PEM format."""
     key: AbsolutePath
-    """Its key, PEM."""
+    """Private key, in PEM format."""
     client_ca: AbsolutePath | None = None
-    """Clients must show a certificate of this authority."""
+    """Require client certificates signed by this CA."""
 
     @property
     def files(self) -> tuple[Path, ...]:
@@ -136,40 +136,40 @@ class ApiTls(Section):
 
 
 class Api(Section):
-    """The agent's HTTP edge. Addresses are those of `nodes`."""
+    """The agent's HTTP API. Its addresses are set under `nodes`."""
 
     tls: ApiTls | None = None
-    """Plain HTTP if not given."""
+    """TLS settings. Default: plain HTTP."""
     tokens_file: AbsolutePath | None = None
-    """Tokens and their roles, for writes and for reads from other hosts."""
+    """File of API tokens and their roles. Required for write requests and for reads from other hosts."""
     peer_key_file: AbsolutePath | None = None
-    """Shared key by which agents know one another."""
+    """File with the shared secret with which agents authenticate each other."""
     private: bool = False
-    """Ask for a token on /livez, /readyz, /groups and /metrics, too."""
+    """Also require a token for /livez, /readyz, /groups and /metrics."""
 
 
 class WatchdogDevice(Section):
-    """The device that resets the machine unless this node's watchdog feeds it. Needs the right to open it; one node a machine."""
+    """Watchdog device that resets the host unless quorate's watchdog feeds it. Requires access to the device, and one node per host."""
 
     device: AbsolutePath = Path("/dev/watchdog")
-    """Its file."""
+    """Path of the device."""
     timeout: Duration = 3.0
-    """After how long without being fed it resets the machine: whole seconds, at most ttl + fence_budget - renew of the node's groups."""
+    """Time without a keepalive until the host is reset. Whole seconds, at most ttl + fence_budget - renew of the node's groups."""
 
 
 class Node(Section):
-    """One agent and where the others reach it."""
+    """One agent and its addresses."""
 
     address: Host = "127.0.0.1"
-    """Address by which the other nodes reach this node's services."""
+    """Address at which other nodes reach this node's services."""
     api: HostPort = "127.0.0.1:8480"
-    """HOST:PORT by which everybody reaches this agent. It listens there."""
+    """HOST:PORT of this agent's API. The agent listens on it unless `listen` is set."""
     listen: HostPort | None = None
-    """HOST:PORT on which it listens instead, where that is not what the others use: in a container."""
+    """HOST:PORT to listen on, if it differs from `api` (for example in a container)."""
     site: Text | None = None
-    """Where it stands, for people."""
+    """Location of the node. Informational only."""
     watchdog: WatchdogDevice | None = None
-    """The device that resets the machine; none is used if not given."""
+    """Watchdog device that can reset the host. Default: none."""
 
     @property
     def listens_on(self) -> str:
@@ -177,37 +177,37 @@ class Node(Section):
 
 
 class Defaults(Section):
-    """What a check has when it does not say."""
+    """Default settings for all checks."""
 
     every: Duration = 5.0
-    """Interval."""
+    """Interval between runs."""
     timeout: Duration = 2.0
-    """Deadline of one run."""
+    """Timeout of one run."""
     rise: Annotated[int, Field(ge=1, le=100)] = 2
-    """Healthy runs in a row until it counts as healthy again."""
+    """Consecutive successful runs before the check is healthy again."""
     fall: Annotated[int, Field(ge=1, le=100)] = 3
-    """Unhealthy runs in a row until it counts as unhealthy."""
+    """Consecutive failed runs before the check is unhealthy."""
 
 
 class CheckEntry(OpenSection):
-    """One check of the catalogue. The keys of its `type` stand beside these; they are validated by the kind's own model."""
+    """One health check. Options specific to its `type` are set next to these keys."""
 
     type: Annotated[Name, BeforeValidator(_lower)]
-    """The kind: a file of checks/ or a plugin's name."""
+    """Check type: built in, or the name of a plugin."""
     level: Level = Level.LIVENESS
-    """How deep it asks."""
+    """Depth of the check: liveness, readiness or deep."""
     on: tuple[Name, ...] | None = None
-    """The nodes that run it; all if not given."""
+    """Nodes that run the check. Default: all nodes."""
     every: Duration | None = None
-    """Interval; that of `defaults` if not given. So are the next three."""
+    """Interval between runs. Default: `defaults.every`."""
     timeout: Duration | None = None
-    """Deadline of one run."""
+    """Timeout of one run. Default: `defaults.timeout`."""
     rise: Annotated[int, Field(ge=1, le=100)] | None = None
-    """Healthy runs in a row until it counts as healthy again."""
+    """Consecutive successful runs before the check is healthy again. Default: `defaults.rise`."""
     fall: Annotated[int, Field(ge=1, le=100)] | None = None
-    """Unhealthy runs in a row until it counts as unhealthy."""
+    """Consecutive failed runs before the check is unhealthy. Default: `defaults.fall`."""
     requires: tuple[Name, ...] = ()
-    """Checks without which this one cannot tell: while one of them is unhealthy this one is unknown."""
+    """Checks that this one depends on. While one of them is unhealthy, this check is unknown."""
     _options: CheckOptions | None = PrivateAttr(None)
 
     @property
@@ -220,139 +220,139 @@ class CheckEntry(OpenSection):
 
 
 class Lease(Section):
-    """The time limits of a group's lease."""
+    """Timing of a group's lease."""
 
     ttl: Duration = 5.0
-    """How long a renewal lasts for its holder."""
+    """How long the lease is valid after each renewal."""
     renew: Duration = 1.0
-    """How often the holder renews."""
+    """Interval between renewals."""
     fence_budget: Duration = 0.5
-    """How long fencing may take."""
+    """Time allowed for fencing."""
     failsafe: bool = True
-    """Ask the voters directly when the coordinator takes no writes. For that the agents need api.peer_key_file."""
+    """Keep the lease with direct acknowledgements from the voters while the coordinator is unavailable. Requires api.peer_key_file."""
 
 
 class Quorum(Section):
-    """When a quorum of observers is believed."""
+    """Forced failover, in which a quorum of voters replaces a leader that still renews its lease."""
 
     patience: Duration = 10.0
-    """How long a quorum must call the service unusable while its holder still renews."""
+    """How long a quorum must see the service as down before it replaces a leader that still renews its lease."""
     forced_takeovers: Annotated[int, Field(ge=1, le=16)] = 3
-    """So many leaders may be replaced within an hour although they renew; then none until an operator resumes the group."""
+    """Maximum number of forced failovers per hour. After that, none happens until an operator resumes the group."""
 
 
 class DockerFence(Section):
-    """Kill the old primary's container."""
+    """Fence the old primary by killing its container."""
 
     engine: Text = "unix:///var/run/docker.sock"
-    """Where its Docker Engine answers: unix:///path or tcp://HOST:PORT; HOST may be {address}."""
+    """Address of the old primary's Docker Engine: unix:///path or tcp://HOST:PORT. HOST can be {address}."""
     containers: dict[Name, Text]
-    """The container of each member."""
+    """Container name of each member."""
 
 
 class HttpFence(Section):
-    """Send a request; a status of 2xx means that the old primary is ended."""
+    """Fence the old primary with an HTTP request. A 2xx status confirms that it is fenced."""
 
     url: Text
-    """May hold {node}, {address} and {epoch}. So may the body."""
+    """Request URL. It and the body can contain {node}, {address} and {epoch}."""
     method: Literal["POST", "PUT", "PATCH", "DELETE"] = "POST"
-    """The request's method."""
+    """HTTP method."""
     body: Annotated[str, Field(max_length=4096)] = ""
-    """What is sent."""
+    """Request body."""
     headers_file: AbsolutePath | None = None
-    """File of `Name: value` lines, for secrets; read at each use."""
+    """File of `Name: value` lines with secret headers. Read for each request."""
 
 
 class RemoteFence(Section):
-    """How to end an old primary from another host when it goes on taking writes with its lease over: exactly one way."""
+    """Fences, from another host, an old primary that still accepts writes after its lease expired. Set exactly one method."""
 
     docker: DockerFence | None = None
-    """Its container is killed."""
+    """Kill the container."""
     exec: tuple[Text, ...] | None = None
-    """A program is run: its absolute path and its arguments, which may hold {node}, {address} and {epoch}. No shell."""
+    """Run a program: absolute path and arguments, which can contain {node}, {address} and {epoch}. No shell is used."""
     http: HttpFence | None = None
-    """A request is sent."""
+    """Send an HTTP request."""
     timeout: Duration = 10.0
-    """What takes longer is ended, and tried again."""
+    """An attempt that takes longer is aborted and retried."""
 
 
 class Member(OpenSection):
-    """A node that runs the service. Also takes the keys of the engine's section, to override them here."""
+    """A node that runs the service. Any key of the engine section can be overridden here."""
 
     priority: Annotated[int, Field(ge=0, le=1000)] = 100
-    """Preference among equals; 0: never chosen."""
+    """Preference among otherwise equal failover candidates. A member with priority 0 is never promoted."""
     nofailover: bool = False
-    """Never chosen."""
+    """Never promote this member."""
 
 
 class EngineSection(OpenSection):
-    """The engine's keys as written for the whole group. They are whole only together with a member's own: `engine_section.instance_of`."""
+    """Engine settings for the whole group. Each member can override them or add missing ones."""
 
 
 class Hook(Section):
-    """Fixed commands that are run when a node was elected or defeated, or its service failed: lists of words, never a shell."""
+    """Commands that run when a node gains or loses the lease, or its service fails. Each is an argument list; no shell is used."""
 
     on_elected: tuple[Text, ...] = ()
-    """Run on the new leader once its service takes writes and everything else that follows it points there."""
+    """Runs on the new leader once its service accepts writes and all client routing points to it."""
     on_defeated: tuple[Text, ...] = ()
-    """Run on a node that led, once its lease is gone and nothing points to it any more."""
+    """Runs on the former leader once it has lost the lease and no client routing points to it."""
     on_error: tuple[Text, ...] = ()
-    """Run on the leader when its service ended by itself, does not come up or is unwell; whether another one takes over or not."""
+    """Runs on the leader when its service crashes, fails to start or is unhealthy, whether or not a failover follows."""
     timeout: Duration = 10.0
-    """A command that takes longer is killed with all that it started."""
+    """A command that takes longer is killed, with its child processes."""
 
 
 @with_proxies
 class Follower(Section):
-    """One thing that follows the leader: exactly one of these keys."""
+    """One client routing target or hook that follows the leader. Set exactly one of these keys."""
 
     vip: Vip | None = None
     """A virtual IP address."""
     hook: Hook | None = None
-    """Commands of your own."""
+    """Custom commands."""
     dns: Dns | None = None
     """A DNS name."""
 
 
 class Group(Section):
-    """One failover group: one lease, one leader."""
+    """A failover group: the members that run one service, with one lease and one leader."""
 
     engine: EngineName
-    """The kind of service. The section of its name says how to reach and control it."""
+    """Type of service. Its settings are in the section of the same name."""
     members: Annotated[dict[Name, Member], Field(min_length=1)]
-    """Nodes that run it."""
+    """Nodes that run the service."""
     witnesses: tuple[Name, ...] = ()
-    """Nodes that only observe and vote."""
+    """Nodes that monitor the service and vote, but do not run it."""
     lease: Lease = Lease()
-    """Its time limits."""
+    """Timing of the lease."""
     fence: Literal["auto"] | tuple[FenceLayer, ...] = "auto"
-    """Layers that must stand; auto: all that this host can do, at least seal and watchdog. An empty list fences NOTHING."""
+    """Required fencing layers. auto: all that the host supports, at least seal and watchdog. An empty list DISABLES fencing."""
     quorum: Quorum = Quorum()
-    """When the observers are believed."""
+    """Forced failover of a leader that still renews its lease."""
     durability: Durability = Durability.ASYNC
-    """Whose acknowledgement a commit waits for: nobody's, or that of every standby of the set."""
+    """Replication mode. async: commits wait for no standby. sync: commits wait for every standby in the sync set."""
     max_lag: Size = 1 << 20
-    """A member further behind is not chosen."""
+    """Maximum replication lag of a failover candidate."""
     on_crash: OnCrash = OnCrash.FAILOVER
-    """What the leader does when its service alone crashed."""
+    """Action of the leader when its service crashes while the agent keeps running."""
     restart_timeout: Duration = 10.0
-    """For on_crash: restart, before it gives up."""
+    """If `on_crash` is restart: time allowed for the restart before the leader releases the lease."""
     sync_timeout: Duration = 3.0
-    """In `sync`: how long commits wait for a standby that is gone or silent before the set shrinks without it."""
+    """If `durability` is sync: how long commits wait for an unresponsive standby before it is removed from the sync set."""
     cooldown: Duration = 60.0
-    """After a leader that renews was replaced: so long until the next one may be; twice as long after each further one of an hour."""
+    """Minimum time between forced failovers. It doubles with each further one within an hour."""
     remote_fence: RemoteFence | None = None
-    """How to end an old primary from another host; nobody does if not given."""
+    """How to fence an old primary from another host. Default: no remote fencing."""
     follows_leader: tuple[Follower, ...] = ()
-    """What follows the leader."""
+    """Client routing (VIPs, DNS records, proxies) and hooks that follow the leader."""
     postgres: EngineSection | None = None
-    """For engine postgres: what holds for every member that does not say otherwise."""
+    """Settings for engine postgres. Each member can override them."""
     redis: EngineSection | None = None
-    """For engine redis: the same."""
+    """Settings for engine redis. Each member can override them."""
     service: EngineSection | None = None
-    """For engine service, anything of which one instance is active: the same."""
+    """Settings for engine service (any service with one active instance). Each member can override them."""
     sentinel: EngineSection | None = None
-    """For engine sentinel: the same."""
+    """Settings for engine sentinel. Each member can override them."""
 
     @property
     def is_led_elsewhere(self) -> bool:
@@ -366,29 +366,29 @@ class Group(Section):
 
 
 class Configuration(Section):
-    """quorate.yaml: one file, the same on every node."""
+    """The configuration file, quorate.yaml. It is the same on every node."""
 
     state_dir: AbsolutePath = Path("/var/lib/quorate")
-    """Each node keeps what it must remember in a folder of its own name below this."""
+    """Directory for persistent state. Each node uses a subdirectory with its own name."""
     coordination: Coordination
-    """Where the nodes meet."""
+    """The coordinator, which stores the leases and the shared state."""
     api: Api = Api()
-    """The agents' HTTP edge."""
+    """The agents' HTTP API."""
     nodes: Annotated[dict[Name, Node], Field(min_length=1)]
-    """Every agent."""
+    """All nodes that run an agent."""
     defaults: Defaults = Defaults()
-    """What a check has when it does not say."""
+    """Default settings for all checks."""
     checks: dict[Name, CheckEntry] = Field(default={})
-    """The check catalogue."""
+    """Health checks, by name."""
     groups: dict[Name, Group] = Field(default={})
-    """The failover groups."""
+    """Failover groups, by name."""
     gates: dict[Name, Gate] = Field(default={})
-    """What depends on several checks at once: a gate is open while all that it needs is well."""
+    """Conditions over several checks, by name. A gate is open while all checks that it needs are healthy."""
     alerts: Alerts = Alerts()
-    """Alertmanager's alerts: POST /api/v1/alerts."""
+    """Handling of alerts that Alertmanager sends to POST /api/v1/alerts."""
     remediations: dict[Name, Remediation] = Field(default={})
-    """What is done about alerts that are found to be true."""
+    """Automatic responses to confirmed alerts, by name."""
     notifications: dict[Name, Channel] = Field(default={})
-    """Who is told of what, and how; and a pulse, so that silence is noticed."""
+    """Notification channels and heartbeats, by name."""
     ha: Ha | None = None
-    """Two cloudspaces of which one stands in for the other; nothing is said of them if not given."""
+    """A primary and a secondary Kubernetes cluster (cloudspace) for `quorate ha-status`. Default: none."""

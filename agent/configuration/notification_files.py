@@ -1,6 +1,6 @@
-"""The files that `notifications` names, with addresses that are secrets: read at each use. And the package that one of them needs.
+"""Reads the secret URL files of `notifications` at each use, and checks that Apprise is installed if it is needed.
 
-No sentence repeats an address: whoever knows it may write there.
+Messages never include a URL, because the URL alone grants access to the channel.
 """
 
 from __future__ import annotations
@@ -25,27 +25,27 @@ def missing_package(configuration: Configuration) -> tuple[str, ...]:
     wants = [name for name, channel in configuration.notifications.items() if channel.urls_file is not None]
     if not wants or find_spec("apprise") is not None:
         return ()
-    return (f"notifications.{wants[0]}.urls_file needs the Python package apprise: pip install 'quorate[notify]'",)
+    return (f"notifications.{wants[0]}.urls_file requires the Python package apprise. Install it with pip install 'quorate[notify]'",)
 
 
 def address_in(file: Path) -> str:
     """A webhook's address. Raises ConfigurationError with one line that does not show it."""
     url = read_secret(file).strip()
     if not is_address(url):
-        raise ConfigurationError((f"{file}: expected one address of HTTP or HTTPS without a login in it",))
+        raise ConfigurationError((f"{file}: expected one HTTP or HTTPS URL without credentials",))
     return url
 
 
 def addresses_in(file: Path) -> list[tuple[int, str]]:
     """With their lines. Raises ConfigurationError with one line that shows none of them."""
-    text = read_small_file(file, MOST_FILE_BYTES, "these are no addresses")
+    text = read_small_file(file, MOST_FILE_BYTES, "expected a list of URLs")
     lines = ((number, line.strip()) for number, line in enumerate(text.splitlines(), start=1))
     found = [(number, line) for number, line in lines if line and not line.startswith("#")]
     wrong = next((number for number, line in found if "://" not in line), None)
     if wrong is not None:
-        raise ConfigurationError((f"{file}:{wrong}: expected an address of Apprise's, such as json://HOST/PATH",))
+        raise ConfigurationError((f"{file}:{wrong}: expected an Apprise URL, such as json://HOST/PATH",))
     if not found or len(found) > MOST_ADDRESSES:
-        raise ConfigurationError((f"{file}: expected one address a line, at least one and at most {MOST_ADDRESSES}",))
+        raise ConfigurationError((f"{file}: expected between 1 and {MOST_ADDRESSES} URLs, one per line",))
     return found
 
 

@@ -1,6 +1,6 @@
-"""The section `notifications`: its keys, and what is wrong with them. Pure.
+"""The `notifications` section: its models and their validation. Pure.
 
-No sentence repeats an address: whoever knows it may write there.
+Messages never include a URL, because the URL alone grants access to the channel.
 """
 
 from __future__ import annotations
@@ -28,42 +28,42 @@ DEFAULT_EVENTS = (
 
 
 class Webhook(Section):
-    """One JSON request for each message. Whoever knows the address may write there, so it is a secret."""
+    """Sends each notification as one JSON request. The URL is treated as a secret."""
 
     url: Secret | None = None
-    """Where it goes. May hold {node}."""
+    """Webhook URL. Can contain {node}."""
     url_file: AbsolutePath | None = None
-    """File with the address instead; read at each use."""
+    """File that contains the URL, instead of `url`. Read for each request."""
     headers_file: AbsolutePath | None = None
-    """File of `Name: value` lines, for secrets; read at each use."""
+    """File of `Name: value` lines with secret headers. Read for each request."""
 
 
 class AtMost(Section):
-    """So many messages within a time, from each node."""
+    """Rate limit for notifications, per node."""
 
     messages: Annotated[int, Field(ge=1, le=10000)] = 20
-    """How many. The last quarter is kept for what cannot wait."""
+    """Maximum number of notifications. The last quarter is reserved for urgent ones."""
     within: Duration = 3600.0
-    """In which time."""
+    """Time window of the limit."""
 
 
 class Channel(Section):
-    """One way to tell people: `webhook` or `urls_file`. With `every` it is a pulse."""
+    """A notification channel. Set either `webhook` or `urls_file`. With `every`, the channel is a heartbeat."""
 
     webhook: Webhook | None = None
-    """One JSON request; needs no package."""
+    """Send JSON requests. Requires no extra package."""
     urls_file: AbsolutePath | None = None
-    """Apprise's addresses, one a line: pip install 'quorate[notify]'."""
+    """File of Apprise URLs, one per line. Requires pip install 'quorate[notify]'."""
     events: Annotated[tuple[Annotated[str, Field(min_length=1, max_length=100)], ...], Field(min_length=1, max_length=100)] = DEFAULT_EVENTS
-    """What is told: names of events, also such as group.*."""
+    """Events to notify about. Patterns such as group.* are allowed."""
     after: Duration = 10.0
-    """A group that takes no writes for so long is told. All else that lasts has six times as long to pass by itself."""
+    """How long a write outage must last before it is reported. Other conditions must last six times as long."""
     repeat: Duration = 14400.0
-    """What lasts is told again so often."""
+    """Interval between reminders while a condition lasts."""
     at_most: AtMost = AtMost()
-    """What is more comes as one message."""
+    """Rate limit. Notifications over the limit are combined into one."""
     every: Duration | None = None
-    """A pulse: one request so often, whatever happens. Whoever misses it tells people that quorate is silent."""
+    """Send a heartbeat at this interval instead of events, so that a dead man's switch can detect that quorate is down."""
 
 
 EVENTS = tuple(sorted({*(kind.value for kind in EventKind), *(kind.value for kind in Lasting)}))
@@ -77,23 +77,21 @@ def judge_notifications(configuration: Configuration) -> Iterator[Problem]:
     for name, channel in configuration.notifications.items():
         at: Path = ("notifications", name)
         if (channel.webhook is None) == (channel.urls_file is None):
-            yield Problem(at, "expected exactly one of webhook and urls_file: how people are told")
+            yield Problem(at, "expected exactly one of webhook and urls_file")
         if channel.webhook is not None:
             yield from _webhook((*at, "webhook"), channel.webhook)
         if channel.every is not None:
             yield from _pulse(at, channel, channel.every)
         for number, pattern in enumerate(channel.events):
             if not any(fnmatchcase(event, pattern) for event in EVENTS):
-                yield Problem((*at, "events", number), f"no event has this name{nearest(pattern, EVENTS)}")
+                yield Problem((*at, "events", number), f"unknown event{nearest(pattern, EVENTS)}")
 
 
 def _webhook(at: Path, given: Webhook) -> Iterator[Problem]:
     if (given.url is None) == (given.url_file is None):
         yield Problem(at, "expected exactly one of url and url_file")
     if given.url is not None and not is_address(given.url.get_secret_value()):
-        yield Problem(
-            (*at, "url"), "expected an address of HTTP or HTTPS without a login in it; {node} may stand there, and no other braces"
-        )
+        yield Problem((*at, "url"), "expected an HTTP or HTTPS URL without credentials; {node} is the only placeholder allowed")
 
 
 def _pulse(at: Path, channel: Channel, every_s: float) -> Iterator[Problem]:
@@ -101,7 +99,7 @@ def _pulse(at: Path, channel: Channel, every_s: float) -> Iterator[Problem]:
         yield Problem((*at, "every"), "expected at least 1s")
     for key in NOT_OF_A_PULSE:
         if key in channel.model_fields_set:
-            yield Problem((*at, key), "is of no use in a pulse, which tells of no events: delete this, or `every`")
+            yield Problem((*at, key), "this key has no effect on a heartbeat channel; remove it, or remove `every`")
 
 
 def is_address(url: str) -> bool:

@@ -1,4 +1,4 @@
-"""Whom quorate trusts when it asks a Redis over TLS, and what it shows of itself."""
+"""The TLS client context for quorate's connections to Redis."""
 
 from __future__ import annotations
 
@@ -29,5 +29,5 @@ def _context(tls: RedisTls) -> ssl.SSLContext:
         if tls.cert is not None:
             context.load_cert_chain(tls.cert, tls.key)
     except (OSError, ssl.SSLError) as error:
-        raise ConfigurationError((f"redis.tls: its files cannot be used: {error.strerror or error}",)) from None
+        raise ConfigurationError((f"cannot load the files of redis.tls: {error.strerror or error}",)) from None
     return context

@@ -1,7 +1,7 @@
-"""What one part of the file says of another: names that must exist, values that must fit together. Pure judgement over the model.
+"""Cross-validation of the configuration: names that must exist and values that must be consistent. Pure.
 
-Each function looks at one thing and yields its problems; none changes anything. A problem that `rests_on` places which are themselves at
-fault is dropped by the loader: nobody is told that a section is missing because it held a mistake.
+Each function validates one aspect and yields its errors. The loader drops an error that `rests_on` a path which has an error itself, so a
+section that contains a mistake is not also reported as missing.
 """
 
 from __future__ import annotations
@@ -60,32 +60,34 @@ def judge(configuration: Configuration, document: Document, *, skip_plugins: boo
 def _coordination(configuration: Configuration) -> Iterator[Problem]:
     given = configuration.coordination
     if given.consul is not None and given.local is not None:
-        yield Problem(("coordination",), "consul and local exclude each other; give exactly one of them")
+        yield Problem(("coordination",), "consul and local are mutually exclusive; set exactly one of them")
     elif given.consul is not None:
         yield from _consul(("coordination", "consul"), given.consul)
     elif given.local is None:
-        sentence = "says no coordinator; expected consul: {url: http://127.0.0.1:8500} or, on one host, local: {path: ...}"
+        sentence = "no coordinator is configured; set consul.url or, for a single host, local.path"
         yield Problem(("coordination",), sentence)
 
 
 def _consul(base: Path, consul: Consul) -> Iterator[Problem]:
     if not consul.urls:
-        yield Problem((*base, "url"), "names no address; delete the key for http://127.0.0.1:8500")
+        yield Problem((*base, "url"), "the list is empty; remove the key to use http://127.0.0.1:8500")
         return
     for place, url in enumerate(consul.urls):
         if url in consul.urls[:place]:
-            yield Problem((*base, "url", place), "this address is given twice")
+            yield Problem((*base, "url", place), "duplicate URL")
         elif url.split(":")[0] != consul.urls[0].split(":")[0]:
-            yield Problem((*base, "url", place), "expected http for all addresses or https for all: the token goes to each of them")
+            yield Problem(
+                (*base, "url", place), "all URLs must use the same scheme (http or https), because the token is sent to each of them"
+            )
     if consul.token is not None and consul.token_file is not None:
-        yield Problem((*base, "token"), "token and token_file exclude each other")
+        yield Problem((*base, "token"), "token and token_file are mutually exclusive")
     if (consul.cert is None) != (consul.key is None):
         given, missing = ("cert", "key") if consul.key is None else ("key", "cert")
-        yield Problem((*base, given), f"needs {missing}, too", ((*base, missing),))
+        yield Problem((*base, given), f"{given} requires {missing}", ((*base, missing),))
     if all(url.startswith("http:") for url in consul.urls):
         for name in ("ca_file", "cert", "key"):
             if getattr(consul, name) is not None:
-                yield Problem((*base, name), "is of no use without https", ((*base, "url"),))
+                yield Problem((*base, name), "this key requires an https URL", ((*base, "url"),))
 
 
 def _api_addresses(configuration: Configuration) -> Iterator[Problem]:
@@ -103,7 +105,7 @@ def _node_names(path: Path, given: tuple[str, ...], nodes: tuple[str, ...]) -> I
         if name not in nodes:
             yield Problem((*path, place), f"unknown node {name}{nearest(name, nodes)}")
         elif name in given[:place]:
-            yield Problem((*path, place), f"node {name} is given twice")
+            yield Problem((*path, place), f"node {name} is listed twice")
 
 
 # ------------------------------------------------------------------ checks
@@ -116,7 +118,7 @@ def _checks(configuration: Configuration, document: Document, *, skip_plugins: b
         if entry.on is not None:
             yield from _node_names(("checks", name, "on"), entry.on, document.names("nodes"))
             if not entry.on:
-                yield Problem(("checks", name, "on"), "names no node; delete the key for all nodes")
+                yield Problem(("checks", name, "on"), "the list is empty; remove the key to run the check on all nodes")
 
 
 def _requires(configuration: Configuration, checks: tuple[str, ...]) -> Iterator[Problem]:
@@ -131,7 +133,7 @@ def _requires(configuration: Configuration, checks: tuple[str, ...]) -> Iterator
     for ring in _rings(required):
         first = ring[0]
         place = required[first].index(ring[1])
-        yield Problem(("checks", first, "requires", place), f"checks require each other in a ring: {' -> '.join(ring)}")
+        yield Problem(("checks", first, "requires", place), f"circular dependency {' -> '.join(ring)}")
 
 
 def _rings(required: Mapping[str, tuple[str, ...]]) -> Iterator[tuple[str, ...]]:
@@ -164,9 +166,9 @@ def _group(name: str, group: Group, known: tuple[str, ...], nodes: Mapping[str, 
     yield from _node_names((*base, "witnesses"), group.witnesses, known)
     for place, witness in enumerate(group.witnesses):
         if witness in group.members:
-            yield Problem((*base, "witnesses", place), f"{witness} is a member already, and members observe, too; delete it here")
+            yield Problem((*base, "witnesses", place), f"{witness} is already a member, and members also vote; remove it from witnesses")
     if all(member.nofailover or member.priority == 0 for member in group.members.values()):
-        yield Problem((*base, "members"), "no member may become leader: each has nofailover or priority 0")
+        yield Problem((*base, "members"), "no member can become the leader, because each has nofailover or priority 0")
     if group.durability is Durability.QUORUM:
         yield Problem((*base, "durability"), not_yet("quorum", ("async", "sync")))
     if group.durability is Durability.SYNC and INSTANCES[group.engine].why_not_sync:
@@ -180,11 +182,13 @@ def _fences(base: Path, group: Group, nodes: Mapping[str, Node]) -> Iterator[Pro
         return
     for place, layer in enumerate(group.fence):
         if layer in group.fence[:place]:
-            yield Problem((*base, "fence", place), f"{layer} is given twice")
+            yield Problem((*base, "fence", place), f"{layer} is listed twice")
     if FenceLayer.KERNEL in group.fence:
         for name in sorted({*group.members, *group.witnesses} & nodes.keys()):
             if not is_number(nodes[name].address):
-                sentence = "expected a number, not a name: the fence `kernel` lets the group's nodes in by their addresses, and asks nobody"
+                sentence = (
+                    "expected an IP address, because the `kernel` fence admits the group's nodes by address and does not resolve host names"
+                )
                 yield Problem(("nodes", name, "address"), sentence)
 
 
@@ -196,16 +200,18 @@ def _limits(base: Path, group: Group) -> Iterator[Problem]:
         yield Problem((*at, "ttl"), f"expected at least {format_duration(SHORTEST_TTL_S)}, not {ttl}", (at,))
     if lease.renew * 2 >= lease.ttl:
         half = format_duration(lease.ttl / 2)
-        sentence = f"expected less than half of ttl ({half}), not {format_duration(lease.renew)}: one lost renewal must not end the lease"
+        sentence = (
+            f"expected less than half of ttl ({half}), not {format_duration(lease.renew)}, so that the lease survives one lost renewal"
+        )
         yield Problem((*at, "renew"), sentence, (at,))
     if lease.fence_budget < SHORTEST_FENCE_BUDGET_S:
         shortest = format_duration(SHORTEST_FENCE_BUDGET_S)
         yield Problem((*at, "fence_budget"), f"expected at least {shortest}, not {format_duration(lease.fence_budget)}", (at,))
     if lease.renew > group.quorum.patience:
-        sentence = f"expected at least one renewal ({format_duration(lease.renew)}), not {format_duration(group.quorum.patience)}"
+        sentence = f"expected at least lease.renew ({format_duration(lease.renew)}), not {format_duration(group.quorum.patience)}"
         yield Problem((*base, "quorum", "patience"), sentence, (at, (*base, "quorum")))
     if group.cooldown < lease.ttl:
-        sentence = f"expected at least ttl ({ttl}), not {format_duration(group.cooldown)}: takeovers would follow one another"
+        sentence = f"expected at least ttl ({ttl}), not {format_duration(group.cooldown)}, to prevent back-to-back failovers"
         yield Problem((*base, "cooldown"), sentence, (at, (*base, "cooldown")))
 
 
@@ -221,7 +227,7 @@ def _engines(configuration: Configuration, document: Document) -> Iterator[Probl
         if group.section() is None and at_section in document.spots:
             continue  # it is there, but at fault, and that is told already
         if group.section() is None and not any(member.others for member in group.members.values()):
-            yield Problem(at_section, f"this section is missing: it says how to reach and control engine {group.engine}")
+            yield Problem(at_section, f"this section is required for engine {group.engine}")
             continue
         told: dict[Problem, list[str]] = {}
         for node in group.members:
@@ -246,17 +252,17 @@ def _judged(configuration: Configuration, document: Document, path: Path, node: 
         if name not in known:
             yield Problem((*at, group.engine, "health"), f"unknown check {name}{nearest(name, known)}")
         elif entry is not None and entry.on is not None and node not in entry.on:
-            yield Problem((*at, group.engine, "health"), f"{name} does not run on {node}: add it to the check's `on`")
+            yield Problem((*at, group.engine, "health"), f"check {name} does not run on {node}; add the node to the check's `on`")
     if instance.shut_port is None and group.fence != "auto" and FenceLayer.KERNEL in group.fence:
-        yield Problem((*at, "fence"), f"kernel: the instance on {node} has no port that is to be shut")
+        yield Problem((*at, "fence"), f"the kernel fence needs a port to block, but the instance on {node} has none that can be blocked")
     if not instance.has_data and group.durability is not Durability.ASYNC:
-        yield Problem((*at, "durability"), f"engine {group.engine} has no data that a member could lack: delete this")
+        yield Problem((*at, "durability"), f"engine {group.engine} does not replicate data; remove this key")
 
 
 def _sections_of_others(name: str, group: Group) -> Iterator[Problem]:
     for engine in INSTANCES:
         if engine != group.engine and getattr(group, engine) is not None:
-            yield Problem(("groups", name, engine), f"this group's engine is {group.engine}: delete this section, or change the engine")
+            yield Problem(("groups", name, engine), f"this group's engine is {group.engine}; remove this section or change the engine")
 
 
 def _collisions(configuration: Configuration, instances: list[tuple[Path, str, Instance]]) -> Iterator[Problem]:
@@ -265,14 +271,14 @@ def _collisions(configuration: Configuration, instances: list[tuple[Path, str, I
     by_folder: dict[str, str] = {}
     for path, node, instance in instances:
         rests_on = (path[:2], ("nodes",))
-        who = other = f"{path[1]}'s {node}"
+        who = other = f"{node} in group {path[1]}"
         if instance.outer_port is not None:
             other = by_address.setdefault((configuration.nodes[node].address.lower(), instance.outer_port), who)
         if other != who:
-            yield Problem((*path, "port"), f"the same address and port as {other}; each instance needs its own", rests_on)
+            yield Problem((*path, "port"), f"{other} uses the same address and port; each instance needs its own", rests_on)
         other = who if instance.folder is None else by_folder.setdefault(str(instance.folder), who)
         if other != who and configuration.coordination.local is not None:
-            yield Problem((*path, "data_dir"), f"the same directory as {other}; on one host each instance needs its own", rests_on)
+            yield Problem((*path, "data_dir"), f"{other} uses the same directory; each instance on a host needs its own", rests_on)
 
 
 OWNERS_KEYS = (
@@ -292,14 +298,16 @@ def judge_owner(configuration: Configuration) -> Iterator[Problem]:
     for name, group in configuration.groups.items():
         if not group.is_led_elsewhere:
             continue
-        owner = f"{group.engine} alone decides who leads this group"
+        owner = f"{group.engine} manages failover for this group"
         for key in OWNERS_KEYS:
             if key in group.model_fields_set:
-                yield Problem(("groups", name, key), f"{owner}, and quorate neither elects nor fences here: delete this key")
+                yield Problem(("groups", name, key), f"{owner}, so quorate does not elect or fence; remove this key")
         for node, member in group.members.items():
             for key in PREFERENCES:
                 if key in member.model_fields_set:
-                    yield Problem(("groups", name, "members", node, key), f"{owner}: say it there (Redis: replica-priority)")
+                    yield Problem(
+                        ("groups", name, "members", node, key), f"{owner}; remove this key and set replica-priority in Redis instead"
+                    )
 
 
 def judge_failsafe(configuration: Configuration) -> Iterator[Problem]:

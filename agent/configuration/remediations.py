@@ -1,4 +1,4 @@
-"""The sections `alerts` and `remediations`: their keys, the remediations as the core decides about them, and what is wrong. Pure."""
+"""The `alerts` and `remediations` sections: their models, their validation and their conversion for the decision core. Pure."""
 
 from __future__ import annotations
 
@@ -41,14 +41,14 @@ def place(text: str) -> str:
 def address(text: str) -> str:
     """An address that is asked below."""
     if _URL.fullmatch(text) is None:
-        raise ValueError("expected an address such as http://192.0.2.11:9093")
+        raise ValueError("expected a URL such as http://192.0.2.11:9093")
     return text.rstrip("/")
 
 
 def sureness(given: object) -> object:
     """`there` or a number of nodes."""
     if given != "there" and (not isinstance(given, int) or isinstance(given, bool) or given < 1):
-        raise ValueError("expected `there`, or for how many nodes")
+        raise ValueError("expected `there` or a number of nodes")
     return given
 
 
@@ -57,96 +57,96 @@ Sureness = Annotated[int | Literal["there"], BeforeValidator(sureness)]
 
 
 class RunBudget(Section):
-    """So many runs within a time; then none until a person has looked."""
+    """Limit on remediation runs. Once it is reached, further runs need an operator's attention."""
 
     runs: Annotated[int, Field(ge=1, le=1000)]
-    """How many."""
+    """Maximum number of runs."""
     within: Duration
-    """In which time."""
+    """Time window of the limit."""
 
 
 class Alerts(Section):
-    """Alertmanager's alerts, and what holds for all remediations together."""
+    """Handling of Alertmanager's alerts, and limits for all remediations together."""
 
     alertmanagers: tuple[Annotated[str, AfterValidator(address)], ...] = ()
-    """They are asked back before each step. Never the address that an alert brings."""
+    """Alertmanager URLs, queried before each step to confirm that the alert still fires. A URL in an alert is never used."""
     valid_for: Duration = 600.0
-    """What could not begin so long after its alert came is not done."""
+    """A remediation that cannot start within this time after its alert is dropped."""
     mode: Mode = Mode.DRY_RUN
-    """For remediations that do not say: dry_run only tells, ask waits for a person, act acts."""
+    """Default mode of remediations. dry_run only reports, ask waits for an operator's approval, act runs the steps."""
     at_once: Annotated[int, Field(ge=1, le=100)] = 1
-    """Runs that may take a step at the same time, on all nodes together."""
+    """Maximum number of runs that execute a step at the same time, across all nodes."""
     most_nodes: Annotated[int, Field(ge=1, le=1000)] = 1
-    """Alerts about more nodes than this are not one host's fault: nothing is done."""
+    """If alerts affect more nodes than this, the cause is assumed not to be a single host and nothing is run."""
     budget: RunBudget = RunBudget(runs=6, within=86400.0)
-    """Of all remediations together."""
+    """Limit on the runs of all remediations together."""
 
 
 class Restart(Section):
-    """Start something anew on the node: exactly one of these."""
+    """Restarts a container or a systemd unit on the node. Set exactly one of `container` and `unit`."""
 
     container: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]*$")] | None = None
-    """A container."""
+    """Name of the container."""
     host: Annotated[str, AfterValidator(docker_address)] = "unix:///var/run/docker.sock"
-    """The Docker Engine that has it."""
+    """Address of the container's Docker Engine."""
     unit: Annotated[str, Field(pattern=r"^[A-Za-z0-9:_.@\\-]+\.[a-z]+$")] | None = None
-    """A unit of systemd."""
+    """Name of the systemd unit."""
 
 
 class FixedCommand(Section):
-    """A command of your own on the node. Nothing of an alert ever stands among its words."""
+    """Runs a custom command on the node. Alert labels are never passed as arguments."""
 
     run: Words
-    """An absolute path and its arguments. No shell."""
+    """Absolute path and arguments. No shell is used."""
     timeout: Duration = 60.0
-    """What takes longer is killed with all that it started."""
+    """A command that takes longer is killed, with its child processes."""
 
 
 class Call(Section):
-    """A request that another node sends: a power switch, a provider."""
+    """An HTTP request sent from another node, for example to a power switch or a provider's API."""
 
     url: Annotated[str, Field(min_length=8, max_length=1000)]
-    """May hold {node}."""
+    """Request URL. Can contain {node}."""
     method: Literal["POST", "PUT"] = "POST"
-    """The request's method."""
+    """HTTP method."""
     headers_file: Path | None = None
-    """File of `Name: value` lines, for secrets."""
+    """File of `Name: value` lines with secret headers."""
 
 
 class Step(Section):
-    """One thing to do: exactly one of these keys."""
+    """One remediation step. Set exactly one of these keys."""
 
     restart: Restart | None = None
-    """Start a container or a unit anew."""
+    """Restart a container or a systemd unit."""
     command: FixedCommand | None = None
     """Run a command."""
     switchover: Name | None = None
-    """Have another node lead this group, if this one does; all: every group that it leads."""
+    """Switch this group over if the node is its leader. all: every group that the node leads."""
     webhook: Call | None = None
-    """Send a request from another node."""
+    """Send an HTTP request from another node."""
 
 
 class Remediation(Section):
-    """What is done about an alert, when it is found to be true."""
+    """The automatic response to a confirmed alert."""
 
     matchers: Annotated[tuple[Annotated[str, as_written(parse_matcher)], ...], Field(min_length=1)]
-    """As in Alertmanager's routes; all must hold."""
+    """Label matchers, as in Alertmanager's routes. All must match."""
     node: Annotated[str, AfterValidator(place)]
-    """Where: a node, or "{LABEL}": the one that the label names, by its name or address."""
+    """Target node, or "{LABEL}" for the node whose name or address is in that alert label."""
     confirm: dict[Name, Sureness] = Field(default={})
-    """Checks that must be unhealthy now, for how many nodes; there: for the node itself. agent: it is silent, and leads nothing."""
+    """Checks that must be unhealthy, each with a number of nodes or `there` (the target). agent: it is unreachable and not a leader."""
     only_while: tuple[Name, ...] = ()
-    """Checks that must be healthy: who serves meanwhile."""
+    """Checks that must be healthy, such as those of the instances that serve in the meantime."""
     steps: Annotated[tuple[Step, ...], Field(min_length=1, max_length=10)]
-    """One after the other; the next one only if the one before did not help."""
+    """Steps in order of escalation. A step runs only if the previous one did not help."""
     settle: Duration = 60.0
-    """After a step, before the checks are believed again."""
+    """Time to wait after a step before the checks are evaluated again."""
     cooldown: Duration = 900.0
-    """Until this node's next run; twice as long after each that did not help."""
+    """Minimum time until the next run on the same node. It doubles after each unsuccessful run."""
     budget: RunBudget = RunBudget(runs=3, within=86400.0)
-    """For each node."""
+    """Limit on runs per node."""
     mode: Mode | None = None
-    """That of `alerts` if not given."""
+    """dry_run, ask or act. Default: `alerts.mode`."""
 
 
 # ------------------------------------------------------------------ for the core
@@ -220,11 +220,17 @@ def judge_remediations(configuration: Configuration, document: Document) -> Iter
             if sentence := _unsure(check, wanted, checks, configuration):
                 yield Problem((*base, "confirm", check), sentence)
         if not given.confirm and (given.mode or configuration.alerts.mode) is Mode.ACT:
-            yield Problem(base, "acts upon an alert alone: name checks that `confirm` it, or write mode: ask", ((*base, "confirm"),))
+            yield Problem(
+                base, "mode act requires confirmation of the alert; list checks under `confirm`, or set mode to ask", ((*base, "confirm"),)
+            )
         for number, step in enumerate(given.steps):
             yield from _step((*base, "steps", number), step, configuration)
     if configuration.remediations and not configuration.alerts.alertmanagers:
-        yield Problem(("alerts", "alertmanagers"), "names nobody to ask back: without that nothing is ever done", (("alerts",),))
+        yield Problem(
+            ("alerts", "alertmanagers"),
+            "remediations require at least one Alertmanager URL, because each alert is confirmed there before a step runs",
+            (("alerts",),),
+        )
 
 
 def _unsure(check: str, wanted: int | str, checks: Sequence[str], configuration: Configuration) -> str:
@@ -232,7 +238,7 @@ def _unsure(check: str, wanted: int | str, checks: Sequence[str], configuration:
     if check not in checks:
         if check != AGENT:
             return f"unknown check {check}{nearest(check, (*checks, AGENT))}"
-        return "" if wanted == "there" else "expected `there`: all nodes hear of an agent by the same coordinator"
+        return "" if wanted == "there" else "expected `there`, because all nodes get an agent's state from the same coordinator"
     runs = configuration.checks.get(check)
     nodes = configuration.nodes if runs is None or runs.on is None else runs.on
     return f"only {len(nodes)} nodes run this check" if isinstance(wanted, int) and wanted > len(nodes) else ""
@@ -244,7 +250,7 @@ def _step(path: Place, step: Step, configuration: Configuration) -> Iterator[Pro
     if step.restart is not None and (step.restart.container is None) == (step.restart.unit is None):
         yield Problem((*path, "restart"), "expected container or unit")
     if step.restart is not None and (group := _leader_of(step.restart.container or step.restart.unit, configuration)) is not None:
-        sentence = f"group {group} runs this, and starts it anew itself within seconds: take it out, or use switchover"
+        sentence = f"group {group} manages this service and restarts it within seconds; remove this step, or use switchover"
         yield Problem((*path, "restart"), sentence)
     if step.command is not None and not step.command.run[0].startswith("/"):
         yield Problem((*path, "command", "run", 0), "expected an absolute path")

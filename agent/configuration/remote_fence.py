@@ -1,7 +1,7 @@
-"""`remote_fence` of a group: how an old primary is ended from another host. Its problems, and what stands in for its placeholders. Pure.
+"""Validation and placeholders of a group's `remote_fence`, which fences an old primary from another host. Pure.
 
-The words {node}, {address} and {epoch} stand for the node that is ended, its address of `nodes`, and the epoch in which it led. Nothing
-else in braces is anything: a misspelt one would only be noticed when it is too late.
+{node}, {address} and {epoch} are replaced by the fenced node, its address in `nodes`, and the epoch in which it was the leader. Any other
+placeholder is an error, because a typo would otherwise be noticed only during a failover.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def judge_remote_fences(configuration: Configuration) -> Iterator[Problem]:
 def _judge(at: Path, group: Group, fence: RemoteFence) -> Iterator[Problem]:
     given = [way for way in ("docker", "exec", "http") if getattr(fence, way) is not None]
     if len(given) != 1:
-        yield Problem(at, f"expected exactly one of docker, exec and http; there {'is none' if not given else f'are {len(given)}'}")
+        yield Problem(at, f"expected exactly one of docker, exec and http; found {len(given) or 'none'}")
     if fence.docker is not None:
         yield from _docker((*at, "docker"), group, fence.docker.engine, fence.docker.containers)
     if fence.exec is not None:
@@ -51,24 +51,24 @@ def _docker(at: Path, group: Group, engine: str, containers: dict[str, str]) -> 
         yield Problem((*at, "engine"), f"{error}; HOST may be {{address}}")
     for node in containers:
         if node not in group.members:
-            yield Problem((*at, "containers", node), f"{node} is no member of this group{nearest(node, group.members)}")
+            yield Problem((*at, "containers", node), f"{node} is not a member of this group{nearest(node, group.members)}")
     missing = [member for member in group.members if member not in containers]
     if missing:
-        yield Problem((*at, "containers"), f"names no container of {', '.join(missing)}")
+        yield Problem((*at, "containers"), f"no container is set for {', '.join(missing)}")
 
 
 def _exec(at: Path, command: tuple[str, ...]) -> Iterator[Problem]:
     if not command:
-        yield Problem(at, "runs nothing; expected [/path/of/program, argument]")
+        yield Problem(at, "the command is empty; expected [/path/to/program, argument]")
     elif not command[0].startswith("/"):
-        yield Problem((*at, 0), "expected the program's absolute path, one that begins with /")
+        yield Problem((*at, 0), "expected an absolute path to the program")
     for place, word in enumerate(command):
         yield from _placeholders((*at, place), word)
 
 
 def _http(at: Path, url: str, body: str) -> Iterator[Problem]:
     if _URL.fullmatch(filled(url, "n", "192.0.2.1", 1)) is None:
-        yield Problem((*at, "url"), "expected a URL of HTTP or HTTPS without a login in it: headers have a file of their own")
+        yield Problem((*at, "url"), "expected an HTTP or HTTPS URL without credentials; put credentials in headers_file")
     yield from _placeholders((*at, "url"), url)
     yield from _placeholders((*at, "body"), body)
 
@@ -76,4 +76,4 @@ def _http(at: Path, url: str, body: str) -> Iterator[Problem]:
 def _placeholders(at: Path, text: str) -> Iterator[Problem]:
     for word in _BRACED.findall(text):
         if word not in PLACEHOLDERS:
-            yield Problem(at, f"{word} stands for nothing; there are {', '.join(PLACEHOLDERS)}")
+            yield Problem(at, f"unknown placeholder {word}; expected one of {', '.join(PLACEHOLDERS)}")

@@ -1,4 +1,4 @@
-"""What a running agent cannot take from a changed file: it was built from it once. Pure."""
+"""Detects configuration changes that require a restart of the agent and cannot be reloaded. Pure."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from agent.toolkit.errors import ConfigurationError
 MOST_NAMED = 12
 OF_A_GROUP: Mapping[str, Callable[[Group], object]] = {
     "fence of a group": lambda group: group.fence,
-    "what follows a leader": lambda group: group.follows_leader,
+    "follows_leader of a group": lambda group: group.follows_leader,
     "remote_fence of a group": lambda group: group.remote_fence,
     "members of a group": lambda group: (group.members.keys(), group.witnesses),
 }
 
 
 class RestartNeeded(ConfigurationError):
-    """The file is right, and a running agent cannot take all of it. `what`: the keys that it cannot take.
+    """The file is valid, but the keys in `what` cannot be reloaded.
 
-    `is_a_move`: they say where the lease is, or what this node remembers. Agents that look in two places make two leaders, so a person
-    restarts them together.
+    `is_a_move`: the keys locate the lease or the node's state. Agents that use different locations can elect two leaders, so an operator
+    must restart them together.
     """
 
     def __init__(self, what: str, *, is_a_move: bool) -> None:
-        super().__init__((f"{what} changed: that takes a restart of the agent; nothing was changed",))
+        super().__init__((f"changing {what} requires a restart of the agent; the configuration was not reloaded",))
         self.what = what
         self.is_a_move = is_a_move
 
@@ -41,7 +41,7 @@ def refuse_restart_only(old: Configuration, new: Configuration) -> None:
     ]
     changed += ["the list of groups"] if old.groups.keys() != new.groups.keys() else []
     changed += [what for what, part in OF_A_GROUP.items() if any(part(old.groups[name]) != part(new.groups[name]) for name in kept)]
-    changed += ["where a group's instances are"] if _instances(old, new, kept) != _instances(new, old, kept) else []
+    changed += ["the instance settings of a group"] if _instances(old, new, kept) != _instances(new, old, kept) else []
     if changed:
         more = f" and {len(changed) - MOST_NAMED} more" if len(changed) > MOST_NAMED else ""
         raise RestartNeeded(f"{', '.join(changed[:MOST_NAMED])}{more}", is_a_move=changed[0].startswith(("state_dir", "coordination")))

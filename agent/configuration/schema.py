@@ -1,7 +1,7 @@
-"""The file's JSON Schema, for editors: every key with its sentence, and for each kind of check its own options.
+"""The JSON Schema of the configuration file, for editors: every key with its description, and the options of each check type.
 
-Generated from the models and never written by hand; config/schema.json is this, and a test compares the two. What a schema cannot say
-(references, relations, the environment) is said by `quorate config check`.
+It is generated from the models; a test compares it with config/schema.json. `quorate config check` validates what a schema cannot express:
+references, relations between values, and environment variables.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Secrets of the configuration: the login of an instance, and how to show a tree without any secret."""
+"""Reads an instance's credentials, and masks the secrets in a configuration tree."""
 
 from __future__ import annotations
 

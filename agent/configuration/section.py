@@ -1,4 +1,4 @@
-"""What every section of the configuration is made of: its base, secrets and names."""
+"""Building blocks of the configuration model: the base class of sections, secrets and names."""
 
 from __future__ import annotations
 
@@ -20,6 +20,6 @@ Name = Annotated[str, Field(pattern=NAME_PATTERN)]
 
 
 class Section(BaseModel):
-    """Base of every section: unknown keys are errors, nothing changes after loading."""
+    """Base class of all sections. Unknown keys are errors, and a section is immutable after loading."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)

@@ -1,4 +1,4 @@
-"""The configuration as it is in force: every default filled in, every member's section whole, no secret. For `config show`; pure."""
+"""The effective configuration for `config show`, with defaults filled in, member sections merged and secrets masked. Pure."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Other spellings of what a file says: refused by the model's strict types, and yet plain to whoever reads them. Pure.
+"""Coercion of values that the strict model rejects but whose meaning is unambiguous. Pure.
 
-The type that is wanted leaves one meaning: `"5433"` where a number stands, `yes` where true or false does, `Postgres` where `postgres` is
-one of the choices, one name where a list may stand, a section without keys where every key has a default. A bare `5` where a duration is
-wanted has two, and stays refused.
+Examples: `"5433"` for a number, `yes` for a boolean, `Postgres` for the choice `postgres`, a single name for a list, and an empty section
+whose keys all have defaults. A bare `5` for a duration is ambiguous and remains an error.
 """
 
 from __future__ import annotations

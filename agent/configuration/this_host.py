@@ -1,8 +1,7 @@
-"""What the file names and this host lacks, as one node finds it: system users, and files such as those that hold secrets.
+"""Checks the configuration against the local host: system users, secret files, addresses, directories and programs.
 
-The rest of the configuration is judged without looking at any host; this is where the same file is right on one and wrong on another. What
-the host is not ready for does not make the file wrong, and some of it may come later: `config check --node` cautions of it before the first
-start. It looks, and changes nothing.
+All other validation is independent of the host. A finding here does not make the file invalid, and may be resolved later, so `config check
+--node` reports it as a warning before the first start. This module changes nothing on the host.
 """
 
 from __future__ import annotations
@@ -59,7 +58,7 @@ def _strange_users(configuration: Configuration, node: str) -> Iterator[str]:
     for name, group in configuration.groups.items():
         instance = instance_of(group, node) if node in group.members else None
         if isinstance(instance, (Postgres, Redis)) and instance.os_user is not None and not _is_there(instance.os_user):
-            yield f"groups.{name}.{group.engine}.os_user: there is no system user {instance.os_user} on this host"
+            yield f"groups.{name}.{group.engine}.os_user: system user {instance.os_user} does not exist on this host"
 
 
 def _is_there(user: str) -> bool:
@@ -108,7 +107,7 @@ def _fault_of(file: Path, place: Place) -> Iterator[str]:
         with file.open("rb") as opened:
             opened.read(1)
     except OSError as error:
-        yield f"{dotted(place)}: {file}: cannot be read: {error.strerror or 'the system refused'}"
+        yield f"{dotted(place)}: cannot read {file}: {error.strerror or 'unknown error'}"
         return
     if place[-1] not in PUBLIC and (exposed := exposure(file)) is not None:
         yield f"{dotted(place)}: {exposed}"
@@ -121,9 +120,9 @@ POSTGRES_PROGRAMS = ("pg_ctl", "pg_controldata", "pg_rewind", "pg_basebackup")
 POSTGRES_HOMES = ("usr/lib/postgresql/*/bin", "usr/pgsql-*/bin")
 """Where Debian and Red Hat put them: not on PATH."""
 REASONS = {
-    errno.EADDRINUSE: "another program has this port",
-    errno.EADDRNOTAVAIL: "this host has no such address; in a container give `listen`, too",
-    errno.EACCES: "ports below 1024 need a privilege",
+    errno.EADDRINUSE: "the port is already in use",
+    errno.EADDRNOTAVAIL: "this host does not have that address; in a container, also set `listen`",
+    errno.EACCES: "ports below 1024 require CAP_NET_BIND_SERVICE",
 }
 
 
@@ -146,10 +145,13 @@ def _address(configuration: Configuration, node: str) -> Iterator[str]:
     try:
         address = asyncio.run(_resolve(host))
     except (ProbeFailed, TimeoutError):
-        yield f"{place}: nobody here knows the name {host}"
+        yield f"{place}: cannot resolve host name {host}"
         return
     if is_only_here(address) and not is_only_here(host):
-        yield f"{place}: {host} is {address} on this host, so no other one would reach the agent: write its number, or mend /etc/hosts"
+        yield (
+            f"{place}: {host} resolves to {address} on this host, so other hosts could not reach the agent. Use its IP address, or fix "
+            "/etc/hosts"
+        )
         return
     with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as tried:
         tried.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -157,7 +159,7 @@ def _address(configuration: Configuration, node: str) -> Iterator[str]:
             tried.bind((address, port))
         except OSError as error:
             if error.errno != errno.EADDRINUSE or not _runs(configuration.state_dir / node):
-                yield f"{place}: cannot listen there: {REASONS.get(error.errno or 0, error.strerror)}"
+                yield f"{place}: cannot listen on {entry.listens_on} ({REASONS.get(error.errno or 0, error.strerror)})"
 
 
 async def _resolve(host: str) -> str:
@@ -180,7 +182,7 @@ def _runs(folder: Path) -> bool:
 def _folder(folder: Path) -> Iterator[str]:
     there = next(parent for parent in (folder, *folder.parents) if os.access(parent, os.F_OK))
     if not os.access(there, os.W_OK | os.X_OK):
-        yield f"state_dir: {_own_name()} may not write in {there}: as root `install -d -o {_own_name()} -m 700 {folder.parent}`"
+        yield f"state_dir: user {_own_name()} cannot write to {there}. Run `install -d -o {_own_name()} -m 700 {folder.parent}` as root"
 
 
 def _store(configuration: Configuration) -> Iterator[str]:
@@ -188,7 +190,7 @@ def _store(configuration: Configuration) -> Iterator[str]:
     local = configuration.coordination.local
     folder = None if local is None else local.path.parent
     if folder is not None and not folder.is_dir():
-        yield f"coordination.local.path: there is no folder {folder}: as root `install -d -o {_own_name()} -m 700 {folder}`"
+        yield f"coordination.local.path: directory {folder} does not exist. Run `install -d -o {_own_name()} -m 700 {folder}` as root"
 
 
 def _services(configuration: Configuration, node: str) -> Iterator[str]:
@@ -201,16 +203,19 @@ def _services(configuration: Configuration, node: str) -> Iterator[str]:
         programs = POSTGRES_PROGRAMS if isinstance(instance, Postgres) else (Path(program_in(folder, instance.control)).name,)
         if missing := [program for program in programs if shutil.which(program, path=folder and str(folder)) is None]:
             found = sorted(str(home) for pattern in POSTGRES_HOMES for home in Path("/").glob(pattern)) if "pg_ctl" in missing else []
-            hint = f"; there is {' and '.join(found)}" if found else ""
-            yield f"{place}.bin_dir: no {' and no '.join(missing)} {'on PATH' if folder is None else f'in {folder}'}{hint}"
+            hint = f"; set bin_dir to {' or '.join(found)}" if found else ""
+            yield f"{place}.bin_dir: cannot find {', '.join(missing)} {'on PATH' if folder is None else f'in {folder}'}{hint}"
         owner = _owner(instance.data_dir)
         if instance.os_user is None and owner not in (None, _own_name()):
-            yield f"{place}: {instance.data_dir} is {owner}'s: run agent and watchdog, and this command, as {owner}, or say os_user"
+            yield (
+                f"{place}: {instance.data_dir} is owned by {owner}. Run the agent, the watchdog and this command as {owner}, or set os_user"
+            )
         elif isinstance(instance, Postgres) and instance.os_user is None and not os.access(instance.data_dir.parent, os.W_OK | os.X_OK):
             own, above = _own_name(), instance.data_dir.parent
             yield (
-                f"{place}.data_dir: {own} may not write in {above}, where its log, its password and what a rewind keeps lie beside"
-                f" the data: as root `chown {own} {above}`, or move the data to a folder below, such as {instance.data_dir / 'main'}"
+                f"{place}.data_dir: user {own} cannot write to {above}, where the server log, the password file and files saved by a "
+                f"rewind are kept. Run `chown {own} {above}` as root, or move the data to a subdirectory such as "
+                f"{instance.data_dir / 'main'}"
             )
 
 
@@ -232,4 +237,4 @@ def _commands(tree: Tree, place: Place) -> Iterator[str]:
     for at, value in _keys(tree, place):
         program = value[0] if at[-1] in COMMANDS and isinstance(value, list) and value else None
         if isinstance(program, str) and shutil.which(program) is None:
-            yield f"{dotted(at)}: {program} is not there, or this user may not run it"
+            yield f"{dotted(at)}: {program} does not exist or is not executable by this user"

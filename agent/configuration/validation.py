@@ -1,9 +1,9 @@
-"""A tree of values to a model, with every problem at its place, and with what can still be used although there are problems. Pure.
+"""Validates a tree of values against a model. Returns every error with its path, and the part of the model that is valid. Pure.
 
-Validation is pydantic's strict JSON mode, which takes nothing for anything else. What it refuses is tried once more in the spelling that it
-wants, where only one thing can be meant (spelling.py).
+Validation uses pydantic's strict JSON mode, which coerces nothing. A rejected value is retried in the expected spelling if its meaning is
+unambiguous (spelling.py).
 
-To judge the references of a file that also has mistakes, what is wrong is cut out (`cut` says where) until the rest is valid.
+Invalid parts are removed (`cut` lists them) until the rest is valid, so that references can be checked even in a file with errors.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ MAX_ROUNDS = 50
 
 @dataclass(frozen=True, slots=True)
 class Validated(Generic[ModelT]):
-    """What became of a tree: the model of what is right in it (None: nothing is), what is wrong, and what was cut out to get there.
+    """The result of validation: the model of the valid part (None if there is none), the errors, and the paths that were removed.
 
-    `filled`: sections without keys that stand for their defaults.
+    `filled` lists the empty sections that were replaced by their defaults.
     """
 
     model: ModelT | None
@@ -41,9 +41,9 @@ class Validated(Generic[ModelT]):
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """The part of the file that is validated: it stands at `base`, its values at `spots`; `also_known` keys may stand beside it.
+    """The part of the file to validate, at path `base` with positions `spots`. Keys in `also_known` are allowed next to its own.
 
-    `merged_from`: the places that it was put together from, if there are several; the first counts most.
+    `merged_from` lists the paths from which it was merged, highest precedence first.
     """
 
     spots: Mapping[Path, Spot]

@@ -1,7 +1,7 @@
-"""What pydantic found, in a sentence for the person who wrote the file. Pure.
+"""Translates pydantic's validation errors into messages for the author of the file. Pure.
 
-A sentence says what was expected, what was written where that cannot be a secret, and the nearest name that would have been right. What was
-written is quoted as it stands in the file, never after environment variables were put in. Nothing of pydantic's vocabulary gets through.
+A message gives the expected value, the actual value unless it may be a secret, and the closest valid name. Values are quoted as they appear
+in the file, before environment variables are expanded. pydantic's own terms never appear.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ def sentence_of(fault: ErrorDetails, path: Path, written: str | None, value: Tre
     if kind == "extra_forbidden":
         return unknown_key(path, known)
     if kind == "missing":
-        return "this key is missing"
+        return "this key is required"
     if kind in ("union_tag_not_found", "union_tag_invalid"):
         return _which_kind(path, context)
     if kind in ("literal_error", "enum"):
@@ -88,7 +88,7 @@ def sentence_of(fault: ErrorDetails, path: Path, written: str | None, value: Tre
         return _choice(path, written, quoted_words(context.get("expected")))
     if kind == "string_pattern_mismatch":
         is_name = context.get("pattern") == NAME_PATTERN
-        wanted = _NAME_WANTED + (_as_a_name(written) if shown and written else "") if is_name else "is not of the expected form"
+        wanted = _NAME_WANTED + (_as_a_name(written) if shown and written else "") if is_name else "invalid format"
     elif kind in _LIMITS:
         key, sentence = _LIMITS[kind]
         wanted = sentence.format(_plain(context.get(key)))
@@ -102,20 +102,20 @@ def sentence_of(fault: ErrorDetails, path: Path, written: str | None, value: Tre
 def _type_wanted(kind: str, value: Tree) -> str | None:
     wanted = _TYPES.get(kind)
     is_list = wanted == _KEYS_WANTED and isinstance(value, list)
-    return f"{wanted}, not a list: `name:` before the keys of each, and no dash" if is_list else wanted
+    return f"{wanted}, not a list; start each entry with `name:` instead of a dash" if is_list else wanted
 
 
 def _as_a_name(written: str) -> str:
     """The name in the form that is wanted, where it only has capitals, dots or blanks too many."""
     plain = re.sub(r"[\s.]+", "-", written.lower())
-    return f": write {plain}" if looks_like_a_key(written) and re.fullmatch(NAME_PATTERN, plain) else ""
+    return f"; write {plain}" if looks_like_a_key(written) and re.fullmatch(NAME_PATTERN, plain) else ""
 
 
 def _which_kind(path: Path, context: Mapping[str, object]) -> str:
     """A section whose keys depend on one of them lacks that one, or it has no such value."""
     key = str(context.get("discriminator")).strip("'").removesuffix("()")  # a key's name, or that of the function which reads it
     if "tag" not in context:
-        return f"the key {key} is missing: it says which kind this is"
+        return f"the key {key} is required, because it selects the type of this entry"
     return f"{key}: {_choice((*path, key), str(context['tag']), quoted_words(context.get('expected_tags')))}"
 
 
@@ -128,10 +128,10 @@ def unknown_key(path: Path, known: Iterable[str]) -> str:
     """What to say of a key that may not stand at `path`, where these may."""
     names = sorted(known)
     if path and str(path[-1]) in names:
-        return "does not belong to this kind: it is a key of another one"
+        return "this key belongs to a different type and is not allowed here"
     hint = nearest(ALSO_CALLED.get(str(path[-1]), str(path[-1])), names) if path else ""
     if not hint and 0 < len(names) <= 12:
-        hint = f"; known here: {', '.join(names)}"
+        hint = f"; valid keys are {', '.join(names)}"
     return f"unknown key{hint}"
 
 
@@ -176,7 +176,7 @@ def _own_words(message: str, value: Tree, path: Path) -> str:
         rest = value if is_secret else _ADDRESS.sub("", value)
         pieces = re.split(r"[\s:@/?&'\"]+", re.sub(r"\w+\s*=", " ", rest))
     if not plain or any(piece in plain for piece in pieces if len(piece) > 2):
-        return "is not valid"
+        return "invalid value"
     return (plain[:1].lower() + plain[1:])[:300]
 
 

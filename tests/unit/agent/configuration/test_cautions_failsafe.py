@@ -27,7 +27,7 @@ def configuration(
     [
         (configuration(api=KEY), ""),
         (configuration(), NO_KEY),
-        (configuration({"failsafe": False}, api=KEY), "it is switched off"),
+        (configuration({"failsafe": False}, api=KEY), "lease.failsafe is false"),
         (configuration(members="a"), ""),
     ],
 )
@@ -45,7 +45,7 @@ def test_what_was_asked_for_in_so_many_words_and_cannot_be_is_a_mistake() -> Non
 
 def test_the_default_without_a_key_is_a_caution_where_a_coordinator_can_be_away() -> None:
     (caution,) = failsafe_cautions(configuration())
-    assert caution.startswith("group pg: failsafe is off")
+    assert caution.startswith("group pg: failsafe mode is off")
     for other in (configuration(api=KEY), configuration(local=True), configuration({"failsafe": False})):
         assert list(failsafe_cautions(other)) == []
 

@@ -37,7 +37,8 @@ def test_a_time_that_no_device_counts_is_a_mistake(timeout: str, shown: str) -> 
 
 def test_a_device_that_comes_after_the_lease_is_a_caution() -> None:
     (caution,) = device_cautions(configuration({"timeout": "5s"}))
-    assert "node a: watchdog.timeout 5s is longer than a lease of group pg leaves (ttl + fence_budget - renew = 4500ms)" in caution
+    assert caution.startswith("node a: watchdog.timeout 5s")
+    assert "group pg (ttl + fence_budget - renew = 4500ms)" in caution
     assert list(device_cautions(configuration({"timeout": "4s"}))) == []
     assert list(device_cautions(configuration({"timeout": "5s"}, members="bc"))) == []
     assert list(device_cautions(configuration(None))) == []

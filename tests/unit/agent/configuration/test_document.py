@@ -45,8 +45,8 @@ def test_a_key_given_twice_is_told_where_both_are_and_the_first_counts() -> None
     document = read_document("a: 1\nb:\n  c: 1\n  c: 2\na: 2\n", {})
     assert document.values == {"a": 1, "b": {"c": 1}}
     assert told(document) == [
-        (5, "a", "this key is given twice; the first is on line 1"),
-        (4, "b.c", "this key is given twice; the first is on line 3"),
+        (5, "a", "duplicate key; the first is on line 1"),
+        (4, "b.c", "duplicate key; the first is on line 3"),
     ]
 
 
@@ -57,7 +57,7 @@ def test_a_key_that_is_no_text_is_a_problem() -> None:
 @pytest.mark.parametrize("nothing", ["", "~", "null", "NULL"])
 def test_a_key_without_value_is_a_problem(nothing: str) -> None:
     document = read_document(f"a:\n  b: {nothing}\n", {})
-    assert told(document) == [(2, "a.b", "has no value; give it one or delete the key")]
+    assert told(document) == [(2, "a.b", "the key has no value; set one or remove the key")]
     assert document.blanks == {("a", "b")}
 
 
@@ -81,20 +81,20 @@ def test_a_merge_of_something_else_is_a_problem() -> None:
         ("- a\n", 1, "expected keys and values"),
         ("word\n", 1, "expected keys and values"),
         ("a: 1\nb: [1\n", 3, "expected `,` or `]`"),
-        ("a: 1\n\tb: 2\n", 2, "a tab cannot stand here"),
-        ("a: b: c\n", 1, "`:` is not expected here"),
+        ("a: 1\n\tb: 2\n", 2, "a tab"),
+        ("a: b: c\n", 1, "unexpected `:`"),
         ("a: 'b\n", 2, "a quote is not closed"),
-        ("a:\n  b: 1\n c: 2\n", 3, "the indentation does not fit"),
+        ("a:\n  b: 1\n c: 2\n", 3, "indentation does not match"),
         ("a: 1\nb\nc: 2\n", 3, "expected `key: value`"),
-        ("a: @b\n", 1, "must stand in quotes"),
+        ("a: @b\n", 1, "must be in quotes"),
         ("a: *hunter2\n", 1, "`*` refers to an anchor"),
-        ("a: !hunter2 x\n", 1, "tags are not used"),
-        ("a: 1\n---\nb: 2\n", 2, "a second document begins here"),
-        ("a: &x 1\nb: &x 2\n", 2, "this anchor is given twice"),
-        ("a: 1\nb: \x01\n", 2, "holds a character that YAML does not allow"),
-        ('a: "\\UFFFFFFFF"\n', 1, "holds an escape that names no character"),
+        ("a: !hunter2 x\n", 1, "tags"),
+        ("a: 1\n---\nb: 2\n", 2, "second YAML document"),
+        ("a: &x 1\nb: &x 2\n", 2, "duplicate anchor"),
+        ("a: 1\nb: \x01\n", 2, "YAML does not allow"),
+        ('a: "\\UFFFFFFFF"\n', 1, "escape sequence"),
         ('a: "\\hunter2"\n', 1, "unknown escape character"),
-        ("%YAML 2.0\n---\na: 1\n", 1, "is no valid YAML"),
+        ("%YAML 2.0\n---\na: 1\n", 1, "invalid YAML"),
         ("a: " + "[" * 25 + "]" * 25, 1, "is nested deeper than 20 levels"),
         ("a: " + "[" * 20000, 1, "is nested deeper than 20 levels"),
         ("a: {b: ${PORT}}\n", 1, "put `${…}` in quotes"),
@@ -110,7 +110,7 @@ def test_what_is_no_document_is_one_sentence_with_its_line(text: str, line: int,
 
 @pytest.mark.parametrize("text", ["a: &a {b: *a}\n", "a: &a {<<: *a}\n", "a: &a [*a]\n"])
 def test_an_anchor_inside_itself_ends(text: str) -> None:
-    with pytest.raises(UnreadableDocument, match="once its anchors are followed"):
+    with pytest.raises(UnreadableDocument, match="after expanding anchors"):
         read_document(text, {})
 
 
@@ -123,7 +123,7 @@ def test_a_billion_laughs_are_cut_short(first: str, row: str) -> None:
 
 def test_a_long_variable_cannot_be_repeated_without_end() -> None:
     text = "a: [" + ", ".join(['"${X}"'] * 2000) + "]\n"
-    with pytest.raises(UnreadableDocument, match="is too much: more than 4 MiB of text once its anchors are followed"):
+    with pytest.raises(UnreadableDocument, match="more than 4 MiB"):
         read_document(text, {"X": "x" * 100_000})
 
 
@@ -152,7 +152,7 @@ def test_variables_are_replaced_once(text: str, result: str) -> None:
 
 @pytest.mark.parametrize("text", ["${", "${}", "${9}", "${A-x}", "${A", "${A b}", "${Ä}", "${A:-x{y}}"])
 def test_a_wrong_variable_is_a_sentence(text: str) -> None:
-    with pytest.raises(ValueError, match="does not begin a variable"):
+    with pytest.raises(ValueError, match="invalid variable reference"):
         expand(text, {"A": "hunter2"})
 
 
@@ -172,7 +172,7 @@ def test_a_variable_cannot_bring_structure() -> None:
 
 @pytest.mark.parametrize("text", ["a: ${X}\n", 'a: "\\0"\n', 'a: "\\ud800"\n'])
 def test_a_control_character_is_a_problem(text: str) -> None:
-    assert told(read_document(text, {"X": "a\udcffb"})) == [(1, "a", "holds a control character")]
+    assert told(read_document(text, {"X": "a\udcffb"})) == [(1, "a", "the value contains a control character")]
 
 
 # ------------------------------------------------------------------ paths

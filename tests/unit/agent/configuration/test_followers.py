@@ -39,10 +39,10 @@ def test_addresses_that_a_host_can_have(address: str) -> None:
 @pytest.mark.parametrize(
     ("address", "sentence"),
     [
-        ("192.0.2.11/24", "192.0.2.11 is the own address of node pg1"),
-        ("2001:db8::11/64", "2001:db8::11 is the own address of node pg1"),
-        ("2001:db8::/64", "2001:db8:: is the network itself, no address in it"),
-        ("0.0.0.0/8", "0.0.0.0 is no address that a host of a network can have"),
+        ("192.0.2.11/24", "192.0.2.11 is already the address of node pg1"),
+        ("2001:db8::11/64", "2001:db8::11 is already the address of node pg1"),
+        ("2001:db8::/64", "2001:db8:: is the network address, not a host address"),
+        ("0.0.0.0/8", "0.0.0.0 is a loopback, multicast or unspecified address and cannot be a VIP"),
     ],
 )
 def test_addresses_that_it_cannot(address: str, sentence: str) -> None:
@@ -59,15 +59,15 @@ def test_what_two_vips_cannot_share() -> None:
     route = {"to": "default", "via": "192.0.2.1"}
     file = {"mode": "keepalived", "track_file": "/run/vip"}
     assert judged({"vip": {"address": "192.0.2.100/24", "routes": [route]}}, {"vip": {"address": "192.0.2.101/24", "routes": [route]}}) == [
-        "comes with another VIP already; give one of them another metric or table"
+        "another VIP already has this route; give one of them a different metric or table"
     ]
     assert judged({"vip": {**file, "address": "192.0.2.100/24"}}, {"vip": {**file, "address": "192.0.2.101/24"}}) == [
-        "tells of another VIP already: whoever writes last would speak for both"
+        "another VIP already uses this file; each VIP needs its own"
     ]
 
 
 def test_several_addresses_of_one_entry_are_judged_each() -> None:
     assert judged({"vip": {"address": ["192.0.2.100/24", "192.0.2.11/24", "2001:db8::/64"]}}) == [
-        "192.0.2.11 is the own address of node pg1",
-        "2001:db8:: is the network itself, no address in it",
+        "192.0.2.11 is already the address of node pg1",
+        "2001:db8:: is the network address, not a host address",
     ]

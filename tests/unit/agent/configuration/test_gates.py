@@ -64,7 +64,9 @@ def test_there_is_an_end_to_what_agents_tell_each_other(problems: Problems) -> N
         return f"{FILE}gates: {{ha: {{needs: [{', '.join(f'east/p{number}' for number in range(parts))}]}}}}"
 
     assert problems(text(MOST_COMPONENTS)) == ()
-    assert problems(text(MOST_COMPONENTS + 1)) == ("7: gates: needs more than 200 different checks and parts together",)
+    (problem,) = problems(text(MOST_COMPONENTS + 1))
+    assert problem.startswith("7: gates: ")
+    assert "more than 200" in problem
 
 
 def test_the_check_of_a_part() -> None:

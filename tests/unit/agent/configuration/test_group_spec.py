@@ -25,7 +25,7 @@ def test_a_list_of_fences_is_exactly_these(base: str, written: str, layers: set[
 
 
 def test_an_unknown_group_names_the_nearest(configuration: Configuration) -> None:
-    with pytest.raises(UsageError, match=r"there is no group pgmain \(did you mean pg-main\?\)"):
+    with pytest.raises(UsageError, match=r"unknown group pgmain \(did you mean pg-main\?\)"):
         group_spec_of(configuration, "pgmain")
 
 
@@ -46,12 +46,12 @@ def test_a_node_is_named_by_option_environment_or_host(
 
 
 def test_a_wrong_option_is_wrong_usage(configuration: Configuration) -> None:
-    with pytest.raises(UsageError, match=r"--node gp1: no such node \(did you mean pg1\?\)"):
+    with pytest.raises(UsageError, match=r"gp1 in --node \(did you mean pg1\?\)"):
         node_named(configuration, "gp1", {}, "pg1")
 
 
 def test_a_wrong_variable_or_host_is_a_wrong_configuration(configuration: Configuration) -> None:
-    with pytest.raises(ConfigurationError, match=r"QUORATE_NODE=zzz: no such node; there are pg1, pg2"):
+    with pytest.raises(ConfigurationError, match=r"zzz in QUORATE_NODE; .* pg1, pg2"):
         node_named(configuration, None, {"QUORATE_NODE": "zzz"}, "pg1")
-    with pytest.raises(ConfigurationError, match=r"host name zzz: no such node; there are pg1, pg2; say which with --node or QUORATE_NODE"):
+    with pytest.raises(ConfigurationError, match=r"host name zzz .*pg1, pg2.* --node or QUORATE_NODE"):
         node_named(configuration, None, {}, "zzz")

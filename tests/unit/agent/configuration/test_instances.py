@@ -19,19 +19,19 @@ def test_an_instance_says_which_folder_is_its_own() -> None:
 
 
 def test_one_password_is_enough() -> None:
-    with pytest.raises(ValidationError, match="exclude each other"):
+    with pytest.raises(ValidationError, match="mutually exclusive"):
         Login.model_validate({"user": "u", "password": "p", "password_file": "/f"})
 
 
 @pytest.mark.parametrize(
     ("keys", "sentence"),
     [
-        ({}, "what runs on the leader alone has to be started there"),
+        ({}, "needs unit, program, container"),
         ({"unit": "a.service", "program": ["/a"], "directory": "/d"}, "only one of unit, program"),
         ({"unit": "a.service", "container": "one"}, "only one of unit, program, container"),
         ({"container": "one", "docker_host": "192.0.2.1"}, "expected unix:///path/of/the/socket or tcp://HOST:PORT"),
-        ({"start": ["/a"], "directory": "/d"}, "start and stop together"),
-        ({"program": ["/a"]}, "expected directory"),
+        ({"start": ["/a"], "directory": "/d"}, "set together"),
+        ({"program": ["/a"]}, "directory is required"),
     ],
 )
 def test_there_is_one_way_to_run_a_service(keys: dict[str, object], sentence: str) -> None:

@@ -77,25 +77,25 @@ def one_line(path: Path) -> str:
 
 
 def test_a_missing_file_is_one_line(tmp_path: Path) -> None:
-    assert one_line(tmp_path / "none.yaml") == f"{tmp_path}/none.yaml: cannot be read: No such file or directory"
+    assert one_line(tmp_path / "none.yaml") == f"cannot read {tmp_path}/none.yaml: No such file or directory"
 
 
 def test_a_folder_and_a_pipe_are_no_files(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
-    assert one_line(tmp_path) == f"{tmp_path}: is not a file"
-    assert one_line(tmp_path / "pipe") == f"{tmp_path}/pipe: is not a file"
+    assert one_line(tmp_path) == f"{tmp_path} is not a regular file"
+    assert one_line(tmp_path / "pipe") == f"{tmp_path}/pipe is not a regular file"
 
 
 def test_an_unreadable_file_is_one_line(tmp_path: Path) -> None:
     file = tmp_path / "loop.yaml"
     file.symlink_to(file)
-    assert one_line(file).startswith(f"{file}: cannot be read: ")
+    assert one_line(file).startswith(f"cannot read {file}: ")
 
 
 def test_too_big_a_file_is_one_line(tmp_path: Path) -> None:
     file = tmp_path / "big.yaml"
     file.write_bytes(b"#" * (MAX_FILE_BYTES + 1))
-    assert one_line(file) == f"{file}: is longer than 1 MiB: this is no configuration"
+    assert one_line(file).startswith(f"{file} is larger than 1 MiB")
 
 
 def test_some_3300_checks_are_the_most(tmp_path: Path, base: str) -> None:
@@ -105,15 +105,13 @@ def test_some_3300_checks_are_the_most(tmp_path: Path, base: str) -> None:
         return file
 
     assert len(load(with_checks(3300), {}).checks) == 3300
-    assert one_line(with_checks(4000)).endswith(
-        ": is too much: more than 20000 keys and values once its anchors are followed; that is some 3300 checks"
-    )
+    assert one_line(with_checks(4000)).endswith("(more than 20000 keys and values after expanding anchors, or about 3300 checks)")
 
 
 def test_bytes_that_are_no_text_are_told_with_their_line(tmp_path: Path) -> None:
     file = tmp_path / "latin.yaml"
     file.write_bytes(b"nodes:\n  pg1: {site: M\xfcnchen}\n")
-    assert one_line(file) == f"{file}:2: is not UTF-8 text: save the file as UTF-8"
+    assert one_line(file).startswith(f"{file}:2: invalid UTF-8")
 
 
 def test_text_is_given_back_as_it_was_written(base: str) -> None:

@@ -24,8 +24,8 @@ def test_each_file_that_this_host_cannot_use_is_named(tmp_path: Path) -> None:
     (tmp_path / "url").write_text("https://chat.example.test/hunter2\n", encoding="utf-8")
     (tmp_path / "url").chmod(0o644)
     assert list(unreadable(configuration)) == [
-        f"notifications.ops: {tmp_path}/urls:1: expected an address of Apprise's, such as json://HOST/PATH",
-        f"notifications.chat: {tmp_path}/url: every user of this host may read it (mode 0644); chmod 0600 or 0640",
+        f"notifications.ops: {tmp_path}/urls:1: expected an Apprise URL, such as json://HOST/PATH",
+        f"notifications.chat: {tmp_path}/url is accessible to all users (mode 0644); change its mode to 0600 or 0640",
         f"notifications.chat: {tmp_path}/headers cannot be read: No such file or directory",
     ]
     (tmp_path / "urls").write_text("json://chat.example.test/\n", encoding="utf-8")
@@ -40,5 +40,5 @@ def test_a_package_that_is_missing_is_named_with_what_to_type(tmp_path: Path, mo
     assert missing_package(configuration) == ()
     monkeypatch.setattr(notification_files, "find_spec", lambda _: None)
     assert missing_package(configuration) == (
-        "notifications.ops.urls_file needs the Python package apprise: pip install 'quorate[notify]'",
+        "notifications.ops.urls_file requires the Python package apprise. Install it with pip install 'quorate[notify]'",
     )

@@ -26,5 +26,5 @@ def test_the_authority_counts_and_not_the_name(tmp_path: Path) -> None:
 
 
 def test_a_file_that_cannot_be_used_is_one_line(tmp_path: Path) -> None:
-    with pytest.raises(ConfigurationError, match=r"^redis\.tls: its files cannot be used: "):
+    with pytest.raises(ConfigurationError, match=r"cannot load .* redis\.tls: "):
         redis_context(PLAIN.model_copy(update={"tls": RedisTls(ca=tmp_path / "none.pem")}))

@@ -26,7 +26,7 @@ def test_members_may_bring_all_keys_themselves(base: str) -> None:
 
 
 def test_a_node_that_is_no_member_has_no_section(configuration: Configuration) -> None:
-    with pytest.raises(ConfigurationError, match=r"pg9: is no member of this group; its members are pg1, pg2"):
+    with pytest.raises(ConfigurationError, match=r"pg9 is not a member .* pg1, pg2"):
         postgres_of(configuration.groups["pg-main"], "pg9")
 
 
@@ -54,7 +54,7 @@ def test_a_diamond_of_checks_is_no_ring(base: str, problems: Problems) -> None:
     diamond = f"checks:\n  a: {check('b, c')}\n  b: {check('d')}\n  c: {check('d')}\n  d: {check('')}\n"
     assert problems(base + diamond) == ()
     ring = diamond.replace(f"d: {check('')}", f"d: {check('a')}")
-    assert [line for line in problems(base + ring) if "ring" in line] != []
+    assert [line for line in problems(base + ring) if "circular" in line] != []
 
 
 def test_the_shortest_lease_that_is_promised_to_work(base: str, problems: Problems) -> None:
@@ -86,7 +86,7 @@ groups:
 
 
 def test_a_services_checks_run_where_it_runs(problems: Problems) -> None:
-    assert problems(SERVICE) == ("8: groups.g.service.health: edge does not run on b: add it to the check's `on`",)
+    assert problems(SERVICE) == ("8: groups.g.service.health: check edge does not run on b; add the node to the check's `on`",)
     assert problems(SERVICE.replace(", on: [a]", "")) == ()
     (unknown,) = problems(SERVICE.replace("health: [edge]", "health: [edges]"))
     assert unknown.startswith("8: groups.g.service.health: unknown check edges")
@@ -94,12 +94,12 @@ def test_a_services_checks_run_where_it_runs(problems: Problems) -> None:
 
 def test_what_has_no_data_waits_for_nobody(problems: Problems) -> None:
     (said,) = problems(SERVICE.replace(", on: [a]", "").replace("    members:", "    durability: sync\n    members:"))
-    assert said.startswith("7: groups.g.durability: engine service has no data")
+    assert said.startswith("7: groups.g.durability: engine service does not replicate data")
 
 
 def test_a_port_that_is_shut_for_nobody_is_no_fence(problems: Problems) -> None:
     demanded = SERVICE.replace(", on: [a]", "").replace("    members:", "    fence: [watchdog, kernel]\n    members:")
-    assert {said.partition(" the instance")[0] for said in problems(demanded)} == {"7: groups.g.fence: kernel:"}
+    assert {said.partition(" needs a port")[0] for said in problems(demanded)} == {"7: groups.g.fence: the kernel fence"}
     assert (
         problems(
             demanded.replace("runs: everywhere", "runs: leader, port: 80, unit: x.service").replace("a: {}, b: {}}\n    s", "a: {}}\n    s")

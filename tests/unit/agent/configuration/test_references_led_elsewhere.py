@@ -35,5 +35,5 @@ def test_each_key_of_an_owner_is_one_of_a_group_and_refused(key: str) -> None:
         key, "10s"
     )
     value = {"lease": "{ttl: 5s}", "quorum": "{patience: 10s}"}.get(key, value)
-    with pytest.raises(ConfigurationError, match=f"groups.cache.{key}: sentinel alone decides who leads"):
+    with pytest.raises(ConfigurationError, match=f"groups.cache.{key}: sentinel manages failover"):
         parse(TEXT + f"    {key}: {value}\n", "f", {})

@@ -34,15 +34,15 @@ def test_ways_that_are_right(fence: dict[str, Any]) -> None:
 @pytest.mark.parametrize(
     ("fence", "sentence"),
     [
-        ({}, "remote_fence: expected exactly one of docker, exec and http; there is none"),
-        ({"docker": DOCKER, "exec": ["/bin/true"]}, "remote_fence: expected exactly one of docker, exec and http; there are 2"),
-        ({"exec": []}, "remote_fence.exec: runs nothing; expected [/path/of/program, argument]"),
-        ({"exec": ["off"]}, "remote_fence.exec.0: expected the program's absolute path, one that begins with /"),
-        ({"exec": ["/bin/off", "{host}"]}, "remote_fence.exec.1: {host} stands for nothing; there are {node}, {address}, {epoch}"),
-        ({"docker": {"containers": {"pg1": "db-1"}}}, "remote_fence.docker.containers: names no container of pg2"),
+        ({}, "remote_fence: expected exactly one of docker, exec and http; found none"),
+        ({"docker": DOCKER, "exec": ["/bin/true"]}, "remote_fence: expected exactly one of docker, exec and http; found 2"),
+        ({"exec": []}, "remote_fence.exec: the command is empty; expected [/path/to/program, argument]"),
+        ({"exec": ["off"]}, "remote_fence.exec.0: expected an absolute path to the program"),
+        ({"exec": ["/bin/off", "{host}"]}, "remote_fence.exec.1: unknown placeholder {host}; expected one of {node}, {address}, {epoch}"),
+        ({"docker": {"containers": {"pg1": "db-1"}}}, "remote_fence.docker.containers: no container is set for pg2"),
         (
             {"docker": {"containers": {**DOCKER["containers"], "pg3": "x"}}},
-            "remote_fence.docker.containers.pg3: pg3 is no member of this group (did you mean pg2?)",
+            "remote_fence.docker.containers.pg3: pg3 is not a member of this group (did you mean pg2?)",
         ),
         (
             {"docker": {"engine": "/var/run/docker.sock", **DOCKER}},
@@ -50,11 +50,11 @@ def test_ways_that_are_right(fence: dict[str, Any]) -> None:
         ),
         (
             {"http": {"url": "https://u:p@power.example.test/"}},
-            "remote_fence.http.url: expected a URL of HTTP or HTTPS without a login in it: headers have a file of their own",
+            "remote_fence.http.url: expected an HTTP or HTTPS URL without credentials; put credentials in headers_file",
         ),
         (
             {"http": {"url": "http://power.example.test/", "body": "{name}"}},
-            "remote_fence.http.body: {name} stands for nothing; there are {node}, {address}, {epoch}",
+            "remote_fence.http.body: unknown placeholder {name}; expected one of {node}, {address}, {epoch}",
         ),
     ],
 )

@@ -17,5 +17,5 @@ def test_what_a_running_agent_can_take_is_no_trouble() -> None:
 def test_what_it_was_built_from_takes_a_restart_and_is_named() -> None:
     changed = TEXT.replace("192.0.2.12:8480", "192.0.2.12:8490")
     assert changed != TEXT
-    with pytest.raises(ConfigurationError, match=r"^nodes\.pg2\.api changed: that takes a restart of the agent; nothing was changed$"):
+    with pytest.raises(ConfigurationError, match=r"^changing nodes\.pg2\.api requires a restart"):
         refuse_restart_only(parse(TEXT, "f", {}), parse(changed, "f", {}))

@@ -133,7 +133,9 @@ def test_what_looks_strange_in_quotes_is_meant() -> None:
 
 
 def test_a_section_of_which_only_some_keys_have_defaults_is_not_made_up(problems: Problems) -> None:
-    assert problems(FILE.replace("api: {private: true}", "api: {tls: }")) == ("3: api.tls: has no value; give it one or delete the key",)
+    assert problems(FILE.replace("api: {private: true}", "api: {tls: }")) == (
+        "3: api.tls: the key has no value; set one or remove the key",
+    )
 
 
 def test_members_by_list_take_the_groups_keys() -> None:

@@ -31,7 +31,7 @@ def test_a_strange_user_is_named_where_its_service_runs(base: str) -> None:
     given = configured(base, user="postgrs")
     with pytest.raises(ConfigurationError) as caught:
         refuse_strange_users(given, "pg1")
-    assert caught.value.problems == ("groups.pg-main.postgres.os_user: there is no system user postgrs on this host",)
+    assert caught.value.problems == ("groups.pg-main.postgres.os_user: system user postgrs does not exist on this host",)
     assert lacking(given, "pg1") == caught.value.problems
     refuse_strange_users(given, "eye")
     refuse_strange_users(configured(base), "pg1")
@@ -43,7 +43,7 @@ def test_a_witness_reads_the_monitors_secret_and_no_other(base: str) -> None:
     )
     witness, member = lacking(given, "eye"), lacking(given, "pg1")
     assert witness == tuple(
-        f"groups.pg-main.members.{name}.monitor.password_file: /none/monitor: cannot be read: No such file or directory"
+        f"groups.pg-main.members.{name}.monitor.password_file: cannot read /none/monitor: No such file or directory"
         for name in ("pg1", "pg2")
     )
     assert [line.split(": ")[0] for line in member] == [
@@ -57,7 +57,7 @@ def test_a_secret_that_everybody_may_read(base: str, secret: Path) -> None:
     assert lacking(given, "pg1") == ()
     secret.chmod(0o644)
     (line,) = lacking(given, "pg1")
-    assert line.startswith(f"groups.pg-main.members.pg1.monitor.password_file: {secret}: every user of this host may read it")
+    assert line.startswith(f"groups.pg-main.members.pg1.monitor.password_file: {secret} is accessible to all users")
 
 
 def test_a_check_wants_its_files_where_it_runs(base: str) -> None:

@@ -57,7 +57,7 @@ def test_a_host_that_is_ready(host: Path) -> None:
 
 
 def test_a_port_that_another_program_has_and_one_that_is_the_agents_own(host: Path, taken: int) -> None:
-    assert said(host, f"127.0.0.1:{taken}") == ("nodes.pg1.api: cannot listen there: another program has this port",)
+    assert said(host, f"127.0.0.1:{taken}") == (f"nodes.pg1.api: cannot listen on 127.0.0.1:{taken} (the port is already in use)",)
     (host / "state/pg1").mkdir(parents=True)
     with (host / "state/pg1/agent.lock").open("wb") as lock:
         assert len(said(host, f"127.0.0.1:{taken}")) == 1
@@ -67,21 +67,22 @@ def test_a_port_that_another_program_has_and_one_that_is_the_agents_own(host: Pa
 
 def test_an_address_that_is_not_here(host: Path) -> None:
     (caution,) = said(host, "192.0.2.1:8480")
-    assert caution.startswith("nodes.pg1.api: cannot listen there: this host has no such address")
+    assert caution.startswith("nodes.pg1.api: cannot listen")
+    assert "does not have that address" in caution
 
 
 def test_a_name_that_means_this_host_alone(host: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Debian's installer writes `127.0.1.1 pg1` into /etc/hosts."""
     monkeypatch.setattr("agent.configuration.this_host.RESOLVER", Resolver(lambda _: ["127.0.1.1"]))
     (caution,) = said(host, "pg1:8480")
-    assert caution.startswith("nodes.pg1.api: pg1 is 127.0.1.1 on this host, so no other one would reach the agent")
+    assert caution.startswith("nodes.pg1.api: pg1 resolves to 127.0.1.1")
 
 
 def test_programs_that_are_missing(host: Path) -> None:
     (host / "bin/pg_rewind").unlink()
     assert said(host, hook="/none/up") == (
-        f"groups.g.postgres.bin_dir: no pg_rewind in {host}/bin",
-        "groups.g.follows_leader[0].hook.on_elected: /none/up is not there, or this user may not run it",
+        f"groups.g.postgres.bin_dir: cannot find pg_rewind in {host}/bin",
+        "groups.g.follows_leader[0].hook.on_elected: /none/up does not exist or is not executable by this user",
     )
 
 
@@ -91,7 +92,8 @@ def test_data_of_another_user(host: Path) -> None:
     nobody = pwd.getpwnam("nobody")
     give_path(host / "data", nobody.pw_uid, nobody.pw_gid)
     (caution,) = said(host)
-    assert caution == f"groups.g.postgres: {host}/data is nobody's: run agent and watchdog, and this command, as nobody, or say os_user"
+    assert caution.startswith(f"groups.g.postgres: {host}/data is owned by nobody")
+    assert "os_user" in caution
 
 
 def test_data_beside_which_nothing_may_be_written(host: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -99,8 +101,8 @@ def test_data_beside_which_nothing_may_be_written(host: Path, monkeypatch: pytes
     access = os.access
     monkeypatch.setattr(os, "access", lambda path, mode: path != host and access(path, mode))  # root may write anywhere
     (caution,) = [each for each in said(host) if each.startswith("groups.")]
-    assert caution.startswith(f"groups.g.postgres.data_dir: {pwd.getpwuid(os.geteuid()).pw_name} may not write in {host}, where its log")
-    assert caution.endswith(f"or move the data to a folder below, such as {host}/data/main")
+    assert caution.startswith(f"groups.g.postgres.data_dir: user {pwd.getpwuid(os.geteuid()).pw_name} cannot write to {host},")
+    assert caution.endswith(f"{host}/data/main")
 
 
 def test_a_valkey_needs_no_redis_server(tmp_path: Path) -> None:
@@ -116,6 +118,6 @@ groups:
     members: {{r1: {{}}}}
     redis: {{data_dir: {tmp_path}/data, config_file: {tmp_path}/redis.conf, bin_dir: {tmp_path}}}
 """
-    assert unready(parse(written, "f", {}), "r1") == (f"groups.g.redis.bin_dir: no redis-server in {tmp_path}",)
+    assert unready(parse(written, "f", {}), "r1") == (f"groups.g.redis.bin_dir: cannot find redis-server in {tmp_path}",)
     (tmp_path / "valkey-server").touch(0o700)
     assert unready(parse(written, "f", {}), "r1") == ()

@@ -32,8 +32,8 @@ def test_only_short_plain_words_are_quoted(written: str | None) -> None:
 
 
 def test_few_known_keys_are_listed_when_none_is_near() -> None:
-    assert unknown_key(("a", "one"), ("one", "two")) == "does not belong to this kind: it is a key of another one"
-    assert unknown_key(("a", "zzz"), ("one", "two")) == "unknown key; known here: one, two"
+    assert "different type" in unknown_key(("a", "one"), ("one", "two"))
+    assert unknown_key(("a", "zzz"), ("one", "two")) == "unknown key; valid keys are one, two"
     assert unknown_key(("a", "zzz"), [f"key{number}" for number in range(13)]) == "unknown key"
 
 
@@ -42,7 +42,7 @@ def test_what_people_call_a_key_leads_to_its_name() -> None:
 
 
 def test_a_value_that_is_quoted_anyway_hides_no_sentence() -> None:
-    """`api: 192.0.2.11` was told "is not valid", for the hint's example is of that address."""
+    """`api: 192.0.2.11` was told "invalid value", for the hint's example is of that address."""
     fault = {"type": "value_error", "loc": ("api",), "msg": "", "input": None, "ctx": {"error": ValueError("expected 192.0.2.11:8480")}}
     assert sentence_of(fault, ("api",), "192.0.2.11", "192.0.2.11", ()) == "expected 192.0.2.11:8480, not '192.0.2.11'"  # type: ignore[arg-type]
 
@@ -55,7 +55,7 @@ def test_a_validators_sentence_is_shown_unless_it_repeats_the_value() -> None:
         return sentence_of(fault, loc, "host=db password=hunter2", "host=db password=hunter2", ())  # type: ignore[arg-type]
 
     assert said("expected one host,\n not  several") == "expected one host, not several"
-    assert said("cannot read hunter2") == "is not valid"
+    assert said("cannot read hunter2") == "invalid value"
 
 
 def test_an_error_of_a_kind_nobody_thought_of_is_still_a_sentence() -> None:

@@ -1,4 +1,4 @@
-# quorate alone, without a database. docs/containers.md says how it runs beside one.
+# Image with quorate only, without a database. docs/containers.md explains how to run it next to one.
 ARG PYTHON_IMAGE=python:3.11-slim-bookworm
 
 FROM ${PYTHON_IMAGE} AS build
@@ -13,7 +13,7 @@ RUN python3 -m venv --without-pip /opt/quorate \
     done
 
 FROM ${PYTHON_IMAGE}
-# That of the database's own image: only its user may see and end its processes.
+# Must match the user ID of the database image, because only that user can see and kill the database's processes.
 ARG USER_ID=999
 RUN groupadd --non-unique --gid "$USER_ID" quorate \
  && useradd --non-unique --uid "$USER_ID" --gid quorate --home-dir /var/lib/quorate quorate \

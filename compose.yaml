@@ -1,5 +1,5 @@
-# Three Postgres with their sidecars, three Consul, HAProxy in front, Prometheus and Alertmanager: docs/containers.md.
-# All on one Docker host, so it survives the loss of any container, but not of the host.
+# Three Postgres servers with quorate sidecars, three Consul servers, HAProxy, Prometheus and Alertmanager. See docs/containers.md.
+# Everything runs on one Docker host, so it survives the loss of any container, but not of the host.
 name: quorate
 
 x-consul: &consul
@@ -24,7 +24,7 @@ x-quorate: &quorate
 x-sidecar: &sidecar
   <<: *quorate
   command: [sidecar, pg-main]
-  user: root                  # only to hand NET_ADMIN on, for the fence `kernel`: agent and watchdog run as 999
+  user: root                  # only to pass NET_ADMIN on for the kernel fence; the agent and watchdog run as 999
   cap_drop: [ALL]
   cap_add: [NET_ADMIN, SETUID, SETGID, DAC_OVERRIDE]   # the last one lets `docker compose exec` read the token
   environment:
@@ -42,7 +42,7 @@ x-sidecar: &sidecar
   restart: unless-stopped
 
 services:
-  secrets:                    # makes passwords, keys and tokens once, and ends
+  secrets:                    # generates passwords, keys and tokens once, then exits
     <<: *quorate
     build:
       context: .
@@ -114,7 +114,7 @@ services:
     restart: unless-stopped
 
 networks:
-  default:                    # fixed addresses: the fence `kernel` knows the other members by them
+  default:                    # fixed addresses, by which the kernel fence admits the other members
     ipam:
       config: [{subnet: "${NET:-192.0.2}.0/24", ip_range: "${NET:-192.0.2}.128/25", gateway: "${NET:-192.0.2}.1"}]
 

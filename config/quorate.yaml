@@ -1,64 +1,66 @@
 # yaml-language-server: $schema=schema.json
-# Every key of quorate.yaml, with its default where it has one. One file, the same on every node. `quorate config check FILE` judges it.
+# Reference for quorate.yaml: every key, with its default if it has one. Use the same file on every node.
+# To validate a file, run `quorate config check FILE`.
 #
-# Durations need a unit (500ms, 5s, 2m, 1h), sizes too (64kB, 16MiB, 1GiB). Where text is wanted, it is what you write: NO, 12:30 and 0755, too.
-# ${NAME} and ${NAME:-default} are environment variables ("${NAME}" between braces), $$ is a dollar sign. A key without `#` in
-# front is in force here; `#key:` (no blank) is an alternative, or a key that has no default. An unknown key is an error.
+# Durations (500ms, 5s, 2m, 1h) and sizes (64kB, 16MiB, 1GiB) need a unit. Text values are taken literally, including NO, 12:30 and 0755.
+# ${NAME} and ${NAME:-default} expand environment variables (inside braces, quote them: "${NAME}"), and $$ is a dollar sign. Unknown keys
+# are errors. In this file, `#key:` (without a space) marks an alternative or a key that has no default.
 
-state_dir: /var/lib/quorate            # each node keeps what it must remember in a folder of its own name below this
+state_dir: /var/lib/quorate            # persistent state; each node uses a subdirectory with its own name
 
-coordination:                          # where the nodes meet: exactly one of the two
-  local:                               # a file on this one host: for a demo, a test, one machine with several instances
-    path: /var/lib/quorate/coordination.sqlite   # not on a network file system
-  #consul:                             # for several hosts: an agent on each, and (best) a server on three of them
-    #url: http://127.0.0.1:8500        # or a list: of it, the next one is asked when one does not answer
-    #token: secret                     # better: token_file
-    #token_file: /etc/quorate/consul.token   # read again when it changes; its rights: config/consul/policy.hcl
-    #prefix: quorate                   # folder of all keys
-    #ca_file: /etc/quorate/tls/consul-ca.pem   # for https: who may vouch for a server; the system's authorities without it
-    #cert: /etc/quorate/tls/consul-client.pem  # for https: what to show to a server that asks for it
+coordination:                          # stores the leases and the shared state; set exactly one of local and consul
+  local:                               # a local file, for demos, tests or several instances on one host
+    path: /var/lib/quorate/coordination.sqlite   # must not be on a network file system
+  #consul:                             # for several hosts; run a Consul agent on each, and preferably a server on three
+    #url: http://127.0.0.1:8500        # or a list of URLs; the next is tried when one does not respond
+    #token: secret                     # ACL token; prefer token_file
+    #token_file: /etc/quorate/consul.token   # reloaded when it changes; for the ACL policy see config/consul/policy.hcl
+    #prefix: quorate                   # prefix of all keys in the KV store
+    #ca_file: /etc/quorate/tls/consul-ca.pem   # https: CA certificates; default: the system trust store
+    #cert: /etc/quorate/tls/consul-client.pem  # https: client certificate, if Consul requires one
     #key: /etc/quorate/tls/consul-client.key
-    #tls_server_name: server.dc1.consul   # for https: what the servers' certificates name (Consul's own do so); their addresses without it
+    #tls_server_name: server.dc1.consul   # https: name to verify in the server certificates; default: the address
 
-api:                                   # the agents' HTTP edge; the addresses stand with the nodes
-  private: false                       # true: ask for a token on /livez, /readyz, /groups and /metrics, too
-  #tokens_file: /etc/quorate/tokens.yaml   # tokens and their roles, for writes, and for reads that do not come over loopback
-  #peer_key_file: /etc/quorate/peer.key    # shared key by which agents know one another, for failsafe: `openssl rand -hex 32`, on all nodes;
-                                       # to change it, write another one on one node after the other within an hour, and restart nobody
-  #tls:                                # plain HTTP without it
+api:                                   # the agents' HTTP API; its addresses are set under nodes
+  private: false                       # true: also require a token for /livez, /readyz, /groups and /metrics
+  #tokens_file: /etc/quorate/tokens.yaml   # API tokens and their roles; required for writes and for reads from other hosts
+  #peer_key_file: /etc/quorate/peer.key    # shared secret with which agents authenticate each other in failsafe mode. Create it with
+                                           # `openssl rand -hex 32` and copy it to all nodes. To rotate it, replace the file on all nodes
+                                           # within an hour, without restarting any agent
+  #tls:                                # default: plain HTTP
     #cert: /etc/quorate/tls/cert.pem
     #key: /etc/quorate/tls/key.pem
-    #client_ca: /etc/quorate/tls/ca.pem    # clients must show a certificate of this authority
+    #client_ca: /etc/quorate/tls/ca.pem    # require client certificates signed by this CA
 
-nodes:                                 # every agent; a node's own name: --node, else QUORATE_NODE, else the host name
+nodes:                                 # all agents; each takes its node name from --node, QUORATE_NODE or the host name
   pg1:
-    address: 127.0.0.1                 # by which the other nodes reach this node's services; with several hosts each needs its own
-    api: 127.0.0.1:8480                # HOST:PORT by which the others reach this agent; it listens there
-    #listen: 0.0.0.0:8480              # in a container: where it listens instead
-    #site: dfw                         # where it stands, for people
-    #watchdog:                         # a device that resets the machine when this node's watchdog does not feed it: the last fence
-      #device: /dev/watchdog           # the watchdog's user must be able to open it; one node a machine
-      #timeout: 3s                     # whole seconds; longer than ttl + fence_budget - renew it comes too late
+    address: 127.0.0.1                 # where other nodes reach this node's services; must be set with several hosts
+    api: 127.0.0.1:8480                # HOST:PORT of this agent's API; the agent listens on it
+    #listen: 0.0.0.0:8480              # address to listen on if it differs from api, for example in a container
+    #site: dfw                         # location; informational only
+    #watchdog:                         # last-resort fencing: a device that resets the host unless quorate's watchdog feeds it
+      #device: /dev/watchdog           # the watchdog's user must be able to open it; one node per host
+      #timeout: 3s                     # whole seconds; above ttl + fence_budget - renew, the reset may come too late
   pg2: {api: 127.0.0.1:8481}
   edge1: {api: 127.0.0.1:8482}
 
-defaults:                              # what a check has when it does not say
-  every: 5s                            # interval
-  timeout: 2s                          # deadline of one run
-  rise: 2                              # healthy runs in a row until it counts as healthy again
-  fall: 3                              # unhealthy runs in a row until it counts as unhealthy
+defaults:                              # default settings for all checks
+  every: 5s                            # interval between runs
+  timeout: 2s                          # timeout of one run
+  rise: 2                              # consecutive successful runs before a check is healthy again
+  fall: 3                              # consecutive failed runs before a check is unhealthy
 
-checks:                                # the check catalogue: name, type, the keys that every check has, and those of its type
+checks:                                # health checks by name; each has a type, the common keys and the options of its type
   gateway:
-    type: tcp                          # the kind (docs/checks.md), or a plugin's
-    address: 127.0.0.1:443             # tcp: HOST:PORT that must take a connection
-    level: liveness                    # how deep it asks: liveness, readiness or deep, as far as its kind can
-    #on: [pg1, pg2]                    # the nodes that run it; all without it
-    #every: 1s                         # these four as in defaults
+    type: tcp                          # a built-in type (docs/checks.md) or a plugin
+    address: 127.0.0.1:443             # tcp: HOST:PORT that must accept a connection
+    level: liveness                    # depth of the check: liveness, readiness or deep, if the type supports it
+    #on: [pg1, pg2]                    # nodes that run the check; default: all nodes
+    #every: 1s                         # these four keys override `defaults`
     #timeout: 500ms
     #rise: 1
     #fall: 1
-    requires: []                       # checks without which this one cannot tell: while one is unhealthy it is unknown
+    requires: []                       # checks that this one depends on; while one is unhealthy, this one is unknown
   # written:begin checks
   runners:
     type: cloudspace                   # a Kubernetes cluster with its node pools in one region (docs/cloudspaces.md)
@@ -232,82 +234,87 @@ checks:                                # the check catalogue: name, type, the ke
     verify: true
   # written:end
 
-groups:                                # failover groups: one lease, one leader each
+groups:                                # failover groups, each with one lease and one leader
   pg-main:
-    engine: postgres                   # the kind of service: postgres, redis, service or sentinel
-    members:                           # nodes that run it; a member may override the keys of the engine's section
+    engine: postgres                   # type of service: postgres, redis, service or sentinel
+    members:                           # nodes that run the service; a member can override the keys of the engine section
       pg1:
-        priority: 100                  # preference among equals; 0: never chosen
-        nofailover: false              # true: never chosen
-        port: 5433                     # a key of `postgres` below, for this member alone
+        priority: 100                  # preference among otherwise equal failover candidates; 0: never promoted
+        nofailover: false              # true: never promote this member
+        port: 5433                     # overrides `postgres.port` for this member
         data_dir: /var/lib/postgresql/15/pg1
       pg2:
         priority: 90
         port: 5434
         data_dir: /var/lib/postgresql/15/pg2
-    witnesses: [edge1]                 # nodes that only observe and vote
+    witnesses: [edge1]                 # nodes that monitor the service and vote, but do not run it
     lease:
-      ttl: 5s                          # how long a renewal lasts for its holder; at least 500ms
-      renew: 1s                        # how often the holder renews; less than half of ttl
-      fence_budget: 500ms              # how long fencing may take; at least 100ms
-      failsafe: true                   # ask the voters directly when the coordinator takes no writes (a local one always does)
-    fence: auto                        # all layers that this host can do, at least seal and watchdog; or those that must stand:
-                                       # [seal, kernel, watchdog]. kernel: the port is open to clients only while the lease in the packet
-                                       # filter lasts (nf_tables; needs CAP_NET_ADMIN, and node addresses that are numbers)
+      ttl: 5s                          # how long the lease is valid after each renewal; at least 500ms
+      renew: 1s                        # interval between renewals; less than half of ttl
+      fence_budget: 500ms              # time allowed for fencing; at least 100ms
+      failsafe: true                   # keep the lease with direct acknowledgements from the voters while Consul is unavailable (not needed
+                                       # with the local coordinator)
+    fence: auto                        # auto: all fencing layers that the host supports, at least seal and watchdog. Or list the required
+                                       # layers: [seal, kernel, watchdog]. kernel: the packet filter blocks the client port once the lease
+                                       # expires (needs nf_tables, CAP_NET_ADMIN, and IP addresses for all nodes)
     quorum:
-      patience: 10s                    # how long a quorum must call the service unusable while its holder still renews; the holder steps
-                                       # down then, or is replaced (in a group of two voters nobody is: one's word against the other's)
-      forced_takeovers: 3              # so many such replacements within an hour; then none until `quorate resume GROUP`
-    durability: async                  # whose acknowledgement a commit waits for: async (nobody's; all that Redis can) or sync (every standby
-                                       # of the set)
-    max_lag: 1MiB                      # a member further behind is not chosen
-    on_crash: failover                 # what the leader does when its service alone crashed: failover or restart
-    restart_timeout: 10s               # for on_crash: restart, before it gives up
-    sync_timeout: 3s                   # in sync: how long commits wait for a standby that is gone or silent before the set shrinks without it
-    cooldown: 1m                       # after a leader that renews was replaced: so long until the next one may be, twice as long after each
-                                       # further one of an hour; at least ttl. It never holds up an expired lease
-    #remote_fence:                     # how to end an old primary that goes on taking writes with its lease over; exactly one way
-      #docker:                         # its container is killed
+      patience: 10s                    # how long a quorum must see the service as down while the leader still renews its lease. The leader
+                                       # then steps down or is replaced by a forced failover (never in a group of two voters, which has no
+                                       # majority against the leader)
+      forced_takeovers: 3              # maximum forced failovers per hour; after that, none until `quorate resume GROUP`
+    durability: async                  # async: commits wait for no standby (the only mode for Redis). sync: commits wait for every standby
+                                       # in the sync set
+    max_lag: 1MiB                      # maximum replication lag of a failover candidate
+    on_crash: failover                 # failover or restart: action of the leader when its service crashes
+    restart_timeout: 10s               # with on_crash: restart, time allowed before the leader releases the lease
+    sync_timeout: 3s                   # with sync: how long commits wait for an unresponsive standby before it is removed from the sync set
+    cooldown: 1m                       # minimum time between forced failovers; doubles with each further one within an hour; at least ttl.
+                                       # It never delays a failover after the lease has expired
+    #remote_fence:                     # fences an old primary that still accepts writes after its lease expired; set one method
+      #docker:                         # kill its container
         #engine: unix:///var/run/docker.sock   # or tcp://{address}:2375
-        #containers: {pg1: postgres-1, pg2: postgres-2}   # that of each member
-      #exec: [/usr/local/bin/power-off, "{node}", "{address}", "{epoch}"]   # a program; no shell; 0 means done
-      #http:                           # a request; 2xx means done
+        #containers: {pg1: postgres-1, pg2: postgres-2}   # container name of each member
+      #exec: [/usr/local/bin/power-off, "{node}", "{address}", "{epoch}"]   # run a program (no shell); exit code 0 means fenced
+      #http:                           # send an HTTP request; status 2xx means fenced
         #url: https://power.example.test/off/{node}
         #method: POST                  # or PUT, PATCH, DELETE
         #body: '{"epoch": {epoch}}'
-        #headers_file: /etc/quorate/power.headers   # lines of `Name: value`, for secrets
-      #timeout: 10s                    # what takes longer is ended, and tried again
-    #follows_leader:                   # what points to the leader and to nobody else; each entry of the list is one thing
-      #- vip:                          # an address on the leader's host (needs CAP_NET_ADMIN, CAP_NET_RAW and pip install 'quorate[net]')
-          #mode: netlink               # the agent raises it, with a lifetime, so that it falls when nobody renews it; or keepalived or exec, below
-          #address: 192.0.2.100/24     # with its prefix, IPv4 or IPv6; or several: [192.0.2.100/24, "2001:db8::64/64"]; none is raised while
-                                       # another host answers for it
-          #interface: eth0             # without it: the interface that has an address in the same network
-          #label: eth0:db              # what `ip addr` shows beside an IPv4 address; at most 15 characters
-          #routes:                     # they come and go with the address, which is their source
+        #headers_file: /etc/quorate/power.headers   # `Name: value` lines with secret headers
+      #timeout: 10s                    # an attempt that takes longer is aborted and retried
+    #follows_leader:                   # client routing and hooks that follow the leader; one per list entry
+      #- vip:                          # a virtual IP address (needs CAP_NET_ADMIN, CAP_NET_RAW and pip install 'quorate[net]')
+          #mode: netlink               # the agent assigns the address with a lifetime, so that it expires unless it is renewed; the other
+                                       # modes, keepalived and exec, follow below
+          #address: 192.0.2.100/24     # IPv4 or IPv6 with prefix length, or a list: [192.0.2.100/24, "2001:db8::64/64"]. An address is not
+                                       # assigned while another host responds on it
+          #interface: eth0             # default: the interface that has an address in the same network
+          #label: eth0:db              # label of an IPv4 address in `ip addr`; at most 15 characters
+          #routes:                     # added and removed with the VIP, which is their source address
             #- to: default             # or a network: 198.51.100.0/24
               #via: 192.0.2.1
-              #table: 100              # its number; without it the main one
-              #metric: 50              # smaller wins; a route of the host's own is never replaced, so one to the same place needs another metric
+              #table: 100              # routing table number; default: the main table
+              #metric: 50              # lower wins; an existing route is never replaced, so a route to the same destination needs a
+                                       # different metric
       #- vip:
-          #mode: keepalived            # your keepalived holds the address; quorate tells it by a file whether it may. When the agent dies THE FILE
-                                       # KEEPS ITS LAST VALUE and the watchdog cannot help: keepalived needs a second condition, a vrrp_script
-                                       # that asks the agent (docs/followers.md has the whole keepalived.conf)
-          #address: 192.0.2.101/24     # as keepalived has it: quorate looks every second whether it really stands
-          #interface: eth0             # where the link is asked who else has it; without it as above
-          #track_file: /run/quorate/pg-main.vip   # the file of its track_file; the agent's user must be allowed to write in that folder
-          #leader: 0                   # what the file says on the leader, and everywhere else; these are for `weight 0`
+          #mode: keepalived            # keepalived assigns the address, and quorate controls it through a track file. If the agent dies,
+                                       # THE FILE KEEPS ITS LAST VALUE and the watchdog cannot remove the VIP, so keepalived also needs a
+                                       # vrrp_script that queries the agent (docs/followers.md has a complete keepalived.conf)
+          #address: 192.0.2.101/24     # as in keepalived.conf; quorate checks every second whether it is assigned
+          #interface: eth0             # interface on which to probe for address conflicts; default: as above
+          #track_file: /run/quorate/pg-main.vip   # keepalived's track_file; the agent's user must be able to write to its directory
+          #leader: 0                   # file content on the leader, and on the other nodes; these values suit `weight 0`
           #others: 1
-          #patience: 5s                # keepalived may take so long to raise it: more than 4 of its advert_int
+          #patience: 5s                # time allowed for keepalived to assign the address; more than 4 times its advert_int
       #- vip:
-          #mode: exec                  # commands of your own, each a list of words and no shell; they are told QUORATE_GROUP, _NODE, _ADDRESS and
-                                       # _INTERFACE. Nobody runs `down` for a dead agent: `up` must take the address from whoever has it
+          #mode: exec                  # custom commands (argument lists, no shell), which receive QUORATE_GROUP, _NODE, _ADDRESS and
+                                       # _INTERFACE. `down` does not run if the agent has died, so `up` must take the address away from its
+                                       # previous host
           #address: 203.0.113.7/32
-          #interface: eth0             # only told to the commands
-          #up: [/usr/local/bin/vip, up]        # exit code 0: it is here
-          #down: [/usr/local/bin/vip, down]    # exit code 0: it is gone
-          #check: [/usr/local/bin/vip, check]  # every second on every member; exit code 0: it is here, 1: it is not
-          #timeout: 10s                # what takes longer is killed
+          #interface: eth0             # only passed to the commands
+          #up: [/usr/local/bin/vip, up]        # exit code 0: the address is assigned to this host
+          #down: [/usr/local/bin/vip, down]    # exit code 0: the address is removed
+          #check: [/usr/local/bin/vip, check]  # runs every second on every member; exit code 0: assigned, 1: not
+          #timeout: 10s                # a command that takes longer is killed
       # written:begin followers
       #- dns:
           #provider: cloudflare        # Cloudflare
@@ -410,181 +417,186 @@ groups:                                # failover groups: one lease, one leader 
           #load_balancer: {}           # more of Traefik's settings for this service
           #timeout: 2s
       # written:end
-      #- hook:                         # commands of your own: lists of words, no shell; they may be run more than once
-          #on_elected: [/usr/local/bin/up]      # once the service takes writes and all of the above points here; QUORATE_GROUP,
-                                                # QUORATE_EPOCH, QUORATE_ROLE (elected, defeated, error) and QUORATE_NODE tell what happened
-          #on_defeated: [/usr/local/bin/down]   # on a node that led, once nothing points to it any more
-          #on_error: [/usr/local/bin/cry]       # on the leader, when its service ended by itself, does not come up or is unwell
-          #timeout: 10s                # one that takes longer is killed with all that it started
-    postgres:                          # the engine's section: for every member that does not say otherwise
-      #data_dir: /var/lib/postgresql/15/main   # the cluster's directory, each member's own; Postgres' user must be able to write beside it
-      #config_file: /etc/postgresql/15/main/postgresql.conf   # where it is not in data_dir (Debian)
-      bin_dir: /usr/lib/postgresql/15/bin   # folder of pg_ctl, pg_rewind, pg_basebackup; those on PATH without it
-      socket_dir: /run/postgresql      # folder of the local socket
+      #- hook:                         # custom commands (argument lists, no shell); each may run more than once
+          #on_elected: [/usr/local/bin/up]      # once the service accepts writes and all client routing points here; hooks receive
+                                                # QUORATE_GROUP, QUORATE_EPOCH, QUORATE_ROLE (elected, defeated, error) and QUORATE_NODE
+          #on_defeated: [/usr/local/bin/down]   # on the former leader, once no client routing points to it
+          #on_error: [/usr/local/bin/cry]       # on the leader, when its service crashes, fails to start or is unhealthy
+          #timeout: 10s                # a command that takes longer is killed, with its child processes
+    postgres:                          # settings for engine postgres; each member can override them
+      #data_dir: /var/lib/postgresql/15/main   # data directory (PGDATA); the Postgres user must be able to write to its parent
+      #config_file: /etc/postgresql/15/main/postgresql.conf   # if it is outside data_dir (as on Debian)
+      bin_dir: /usr/lib/postgresql/15/bin   # directory of pg_ctl, pg_rewind and pg_basebackup; default: search PATH
+      socket_dir: /run/postgresql      # directory of the Unix socket
       port: 5432
-      #published_port: 15432           # in a container: the port by which clients and the other nodes reach it
-      os_user: postgres                # the system user that runs it; the agent's own without it
-      control: pg_ctl                  # what starts and stops it
+      #published_port: 15432           # port for clients and other nodes if it differs, for example in a container
+      os_user: postgres                # system user that runs Postgres; default: the agent's user
+      control: pg_ctl                  # method of starting and stopping Postgres
       database: postgres               # database to connect to
-      #tls:                            # between the nodes; without it libpq uses TLS where it is offered, and verifies nothing
-        #mode: verify-full             # libpq's sslmode: each node's `address` must stand in its server's certificate
+      #tls:                            # TLS between nodes; by default libpq uses TLS if offered, without verification
+        #mode: verify-full             # libpq's sslmode; each server's certificate must include the `address` of its node
         #ca: /etc/quorate/tls/ca.pem
-        #cert: /etc/quorate/tls/client.pem   # where the servers ask for one
+        #cert: /etc/quorate/tls/client.pem   # client certificate, if the servers require one
         #key: /etc/quorate/tls/client.key
-      admin:                           # superuser, over the local socket
+      admin:                           # superuser, over the Unix socket
         user: postgres
-        #password: secret              # every login takes a password, better a password_file (one line, mode 0600), or neither
+        #password: secret              # each role takes a password, a password_file (preferred; one line, mode 0600) or neither
         #password_file: /etc/quorate/admin.password
-      monitor:                         # observers of all nodes, over the network
+      monitor:                         # role with which all nodes monitor this instance over the network
         user: quorate
         #password: secret
         #password_file: /etc/quorate/monitor.password
-      replication:                     # standbys' receivers and base copies
+      replication:                     # role for streaming replication and base backups
         user: replicator
         #password: secret
         #password_file: /etc/quorate/replication.password
-      #rewind:                         # pg_rewind's login at the leader; admin's user over the network without it
+      #rewind:                         # role for pg_rewind; default: the admin user, over the network
         #user: quorate_rewind
         #password: secret
         #password_file: /etc/quorate/rewind.password
-      #keep_slots: [dr_site]           # physical slots of servers outside the group: every member has them, so that a failover keeps them
-      start_timeout: 1m                # a start that takes longer has failed
-      stop_timeout: 5s                 # a clean stop that takes longer is ended by force
-      rejoin_timeout: 1h               # a rewind or base copy that does not go on for so long is begun anew
-    #redis:                            # for engine: redis, in the place of `postgres` (Redis 7.0 or later, Valkey; pip install 'quorate[redis]')
-      #data_dir: /var/lib/redis        # Redis' own `dir`, which no other program works in
-      #config_file: /etc/redis/redis.conf   # quorate keeps a line `replicaof` in it: whoever starts the server gets a replica
-      #bin_dir: /usr/bin               # folder of the server's program; that on PATH without it
-      #socket: /run/redis/redis-server.sock   # its `unixsocket`; 127.0.0.1 and the port without it
+      #keep_slots: [dr_site]           # physical slots of servers outside the group; kept on every member to survive a failover
+      start_timeout: 1m                # maximum time for Postgres to start
+      stop_timeout: 5s                 # maximum time for a clean shutdown, after which Postgres is stopped by force
+      rejoin_timeout: 1h               # a rewind or base backup that makes no progress for this long is restarted
+    #redis:                            # settings for engine redis (Redis 7.0 or later, or Valkey; pip install 'quorate[redis]')
+      #data_dir: /var/lib/redis        # Redis' `dir`; no other program may use it as its working directory
+      #config_file: /etc/redis/redis.conf   # quorate keeps a `replicaof` line in it, so Redis always starts as a replica
+      #bin_dir: /usr/bin               # directory of the server executable; default: search PATH
+      #socket: /run/redis/redis-server.sock   # Redis' `unixsocket`; default: connect to 127.0.0.1 on `port`
       #port: 6379
       #published_port: 16379           # as for postgres
-      #tls:                            # for a port that speaks TLS; between the servers Redis' own tls-replication counts
+      #tls:                            # if the port uses TLS; replication uses Redis' own tls-replication setting
         #ca: /etc/quorate/tls/ca.pem
         #cert: /etc/quorate/tls/client.pem
         #key: /etc/quorate/tls/client.key
-      #os_user: redis                  # the system user that runs it; the agent's own without it
-      #control: valkey-server          # the server's program; without it redis-server, or valkey-server where only that is there
-      #admin:                          # ACL user that may do everything, on its own host
+      #os_user: redis                  # system user that runs Redis; default: the agent's user
+      #control: valkey-server          # server executable; default: redis-server, or valkey-server if only that is installed
+      #admin:                          # ACL user with all permissions, used by the local agent
         #user: default
-        #password: secret              # as for postgres: better a password_file
+        #password: secret              # prefer password_file
         #password_file: /etc/quorate/redis-admin.password
-      #monitor:                        # observers of all nodes: +info +config|get +setrange ~quorate:probe
+      #monitor:                        # ACL user for monitoring from all nodes; needs +info +config|get +setrange ~quorate:probe
         #user: default
         #password: secret
         #password_file: /etc/quorate/redis-monitor.password
-      #replication:                    # replicas at their master: +psync +sync +replconf +ping; without a password the server's own masterauth stands
+      #replication:                    # ACL user for replication; needs +psync +sync +replconf +ping. Without a password, the server's own
+                                       # masterauth applies
         #user: default
         #password: secret
         #password_file: /etc/quorate/redis-replication.password
-      #min_replicas_to_write: 1        # so many replicas must have answered within the lease's ttl (2s at least), or Redis itself refuses
-                                       # writes: its own fence, without any of ours; 0: a leader that is alone goes on; without this
-                                       # line what redis.conf says stands
-      #start_timeout: 1m               # a start has failed if loading makes no progress for this long
-      #stop_timeout: 5s                # a clean stop that takes longer is ended by force, once a replica has everything
-      #rejoin_timeout: 1h              # a whole copy that takes longer is begun anew
-  scheduler:                           # anything of which one instance is active: a pair of proxies, a scheduler, a cron leader
+      #min_replicas_to_write: 1        # Redis rejects writes unless this many replicas responded within the lease ttl (at least 2s), which
+                                       # fences it independently of quorate. 0: a primary without replicas keeps accepting writes. Default:
+                                       # as in redis.conf
+      #start_timeout: 1m               # a start fails if loading makes no progress for this long
+      #stop_timeout: 5s                # maximum time for a clean shutdown; Redis is then stopped by force once a replica has all data
+      #rejoin_timeout: 1h              # a full resynchronisation that takes longer is restarted
+  scheduler:                           # any service with one active instance, such as a proxy pair, a scheduler or cron jobs
     engine: service
     members:
       pg1: {priority: 100, unit: scheduler@1.service}
       pg2: {priority: 90, unit: scheduler@2.service}
     service:
-      runs: leader                     # it runs on the leader alone, and a fence kills it; or everywhere: it always runs on each member, to lead
-                                       # is to have what follows the leader (a vip), and a fence takes only that away
-      #unit: scheduler.service         # its systemd unit, which must not restart it by itself (Restart=no); or exactly one of these three:
-      #container: scheduler            # its Docker container, which is there already, with `restart: "no"` and without --rm; docs/engines.md says
-                                       # what the watchdog can end
-      #docker_host: unix:///var/run/docker.sock   # where this node's Docker Engine answers; or tcp://127.0.0.1:2375
-      #program: [/usr/local/bin/scheduler, --foreground]   # quorate runs it itself in `directory`; no shell
-      #start: [/usr/local/bin/scheduler, start]   # commands that start and stop it and end; its processes work in `directory`
+      runs: leader                     # leader: the service runs only on the leader, and fencing kills it. everywhere: it runs on all
+                                       # members, only client routing (a VIP) moves, and fencing removes only that
+      #unit: scheduler.service         # systemd unit, with Restart=no; or exactly one of container, program, and start with stop
+      #container: scheduler            # existing Docker container, with `restart: "no"` and without --rm; docs/engines.md explains what the
+                                       # watchdog can kill
+      #docker_host: unix:///var/run/docker.sock   # address of this node's Docker Engine; or tcp://127.0.0.1:2375
+      #program: [/usr/local/bin/scheduler, --foreground]   # quorate runs it in `directory`; no shell
+      #start: [/usr/local/bin/scheduler, start]   # commands that start or stop the service and exit; it must run in `directory`
       #stop: [/usr/local/bin/scheduler, stop]
-      #directory: /var/lib/scheduler   # working directory of all of its processes and of nothing else: so a fence finds them. What was started
-                                       # and does not work there is never called over: its node keeps the lease, and `status` says why
-      #os_user: scheduler              # the system user that it runs as; the agent's own without it
-      #port: 8090                      # of its clients (127.0.0.1 must do, too); the other nodes see by it whether it is active, else they ask its agent
+      #directory: /var/lib/scheduler   # working directory of all service processes and of no others; fencing finds them by it. If a started
+                                       # service runs elsewhere, fencing is never confirmed: the node keeps the lease, and `quorate status`
+                                       # shows why
+      #os_user: scheduler              # system user that runs the service; default: the agent's user
+      #port: 8090                      # client port, also on 127.0.0.1; other nodes probe it to see whether the instance is active. Without
+                                       # it they query the node's agent
       #published_port: 18090           # as for postgres
-      #health: [scheduler-ready]       # checks of the catalogue; a leader gives up when one is unhealthy and another member is well
-      rest: 1m                         # for runs: leader: so long it is not chosen again after it was unwell
-      preempt: false                   # true: the lead goes back to a member of higher priority
-      preempt_after: 30s               # once that one has been well for so long
-      start_timeout: 30s               # a start that takes longer has failed
-      stop_timeout: 10s                # a clean stop that takes longer is ended by force
-  #redis-cache:                        # a group that Redis Sentinel fails over: it decides, quorate tells of it and has everything else follow
-    #engine: sentinel                  # no lease, no votes, no fences: keys that would make quorate a second owner are refused
+      #health: [scheduler-ready]       # checks; the leader releases the lease when one is unhealthy and another member is healthy
+      rest: 1m                         # with runs: leader, how long a member is ineligible after it was unhealthy
+      preempt: false                   # true: fail back automatically to a member with a higher priority
+      preempt_after: 30s               # how long that member must be healthy before the failback
+      start_timeout: 30s               # maximum time for the service to start
+      stop_timeout: 10s                # maximum time for a clean shutdown, after which the service is stopped by force
+  #redis-cache:                        # Redis Sentinel manages the failover; quorate reports it and updates client routing
+    #engine: sentinel                  # no lease, votes or fencing; keys that configure those are errors here
     #members:
       #edge1:
-        #port: 6380                    # a key of `sentinel` below, for this member alone
-        #address: cache1.example.test  # as the sentinels name this member, where that is not the address of its node
-    #sentinel:                         # needs the Python package redis: pip install 'quorate[redis]'
-      #sentinels: [192.0.2.21:26379, 192.0.2.22:26379, 192.0.2.23:26379]   # every one that watches this master; an odd number
-      #master: mymaster                # its name in sentinel.conf
-      #port: 6379                      # the members' Redis
-      #published_port: 16379           # where clients reach it by another one than the sentinels name
-      #address: 192.0.2.21             # only of use with a member, as above
-      #user: quorate                   # as whom the sentinels are asked; the default user without it
-      #password: secret                # better: password_file
+        #port: 6380                    # overrides `sentinel.port` for this member
+        #address: cache1.example.test  # address that the Sentinels report, if it differs from the node's
+    #sentinel:                         # requires the Python package redis: pip install 'quorate[redis]'
+      #sentinels: [192.0.2.21:26379, 192.0.2.22:26379, 192.0.2.23:26379]   # all Sentinels of this master; an odd number
+      #master: mymaster                # master name in sentinel.conf
+      #port: 6379                      # port of the members' Redis
+      #published_port: 16379           # port for clients, if it differs from the one that the Sentinels report
+      #address: 192.0.2.21             # useful only for a single member, as above
+      #user: quorate                   # user name for the Sentinels; default: the default user
+      #password: secret                # prefer password_file
       #password_file: /etc/quorate/sentinel.password
-      #tls:                            # plain TCP without it
-        #ca: /etc/quorate/tls/ca.pem   # who may vouch for them; the system's authorities without it
+      #tls:                            # default: plain TCP
+        #ca: /etc/quorate/tls/ca.pem   # CA certificates; default: the system trust store
         #verify: true
-        #cert: /etc/quorate/tls/client.pem   # for sentinels that ask for one
+        #cert: /etc/quorate/tls/client.pem   # client certificate, if the Sentinels require one
         #key: /etc/quorate/tls/client.key
-      #every: 1s                       # how often each is asked; what they publish is heard at once
-      #hold: 5s                        # how long a VIP stands when they are not heard any more; more than twice `every`
+      #every: 1s                       # polling interval; events that the Sentinels publish are handled immediately
+      #hold: 5s                        # how long a VIP stays after the Sentinels become unreachable; more than twice `every`
     #follows_leader:                   # as above
       #- vip: {address: 192.0.2.101/24}
 
-gates:                                 # what a deployment, a CI job or Terragrunt waits for: `quorate gate storefront --wait 75m`; docs/gates.md
+gates:                                 # conditions that a deployment, a CI job or Terragrunt can wait for (docs/gates.md): `quorate gate
+                                       # storefront --wait 75m`
   storefront:
-    needs:                             # all of these must be well: a check, or CHECK/PART for a part of what it asks, such as a node pool
+    needs:                             # all must be healthy; each is a check, or CHECK/PART for a component such as a node pool
       - web
-      - any: [gateway, edge]           # one of these is enough; a list in the list counts as a whole: [[east, east/pool], [west, west/pool]]
-      #- {at_least: 2, of: [gateway, edge, consul]}   # so many of these are
-    hold: 1m                           # how long all must be well before it opens; it closes at once
-    allow_degraded: false              # true: a degraded check counts as well, too
+      - any: [gateway, edge]           # one is enough; a nested list counts as one entry: [[east, east/pool], [west, west/pool]]
+      #- {at_least: 2, of: [gateway, edge, consul]}   # this many must be healthy
+    hold: 1m                           # how long all must be healthy before the gate opens; it closes immediately
+    allow_degraded: false              # true: treat a degraded check as healthy
 
-#ha:                                   # two cloudspaces of which one stands in for the other: `quorate ha-status`
-  #enabled: true                       # false: there is one, the primary; the gate then leaves out what it needs of the secondary
-  #primary: east                       # their checks
+#ha:                                   # a primary and a secondary Kubernetes cluster (cloudspace), for `quorate ha-status`
+  #enabled: true                       # false: use only the primary; the gate ignores its requirements on the secondary
+  #primary: east                       # the checks of the two clusters
   #secondary: west
-  #gate: runners                       # the gate that says whether both may be used
+  #gate: runners                       # the gate that decides whether both can be used
 
-#alerts:                                # Alertmanager sends them to POST /api/v1/alerts, with a token of the role `alerts`
-  #alertmanagers: ["http://192.0.2.41:9093"]   # asked back before each step; never the address that an alert brings
-  #valid_for: 10m                       # what could not begin so long after its alert came is not done
-  #mode: dry_run                        # for remediations that do not say: dry_run only tells, ask waits for a person, act acts
-  #at_once: 1                           # runs that may take a step at the same time, on all nodes together
-  #most_nodes: 1                        # alerts about more nodes are not one host's fault: nothing is done
-  #budget: {runs: 6, within: 24h}       # of all remediations together
+#alerts:                                # Alertmanager sends alerts to POST /api/v1/alerts, with a token of the role `alerts`
+  #alertmanagers: ["http://192.0.2.41:9093"]   # queried before each step to confirm the alert; a URL in an alert is never used
+  #valid_for: 10m                       # a remediation that cannot start within this time after its alert is dropped
+  #mode: dry_run                        # default mode: dry_run only reports, ask waits for approval, act runs the steps
+  #at_once: 1                           # maximum number of runs that execute a step at the same time, across all nodes
+  #most_nodes: 1                        # if alerts affect more nodes, the cause is not a single host and nothing is run
+  #budget: {runs: 6, within: 24h}       # limit for all remediations together
 
-#remediations:                          # what is done about an alert, when it is found to be true
+#remediations:                          # automatic responses to confirmed alerts
   #shop-hangs:
-    #matchers: [alertname=ShopDown, severity=~critical|page]   # as in Alertmanager's routes; all must hold
-    #node: pg1                          # where; or "{LABEL}": the node that the alert's label names, by its name or address
-    #confirm: {web: 2}                  # checks that must be unhealthy now, and for how many nodes; `there`: for that node itself
-    #only_while: [gateway]              # checks that must be healthy: who serves meanwhile
-    #steps:                             # one after the other; the next one only if the one before did not help
+    #matchers: [alertname=ShopDown, severity=~critical|page]   # as in Alertmanager's routes; all must match
+    #node: pg1                          # target node, or "{LABEL}" for the node whose name or address is in that alert label
+    #confirm: {web: 2}                  # checks that must be unhealthy, and from how many nodes; `there`: from the target node
+    #only_while: [gateway]              # checks that must be healthy, such as the instances that serve in the meantime
+    #steps:                             # in order of escalation; a step runs only if the previous one did not help
       #- restart: {container: shop, host: "unix:///var/run/docker.sock"}
       #- restart: {unit: shop.service}
-      #- command: {run: [/usr/local/bin/drop-old-dumps, --keep, "3"], timeout: 2m}   # no shell, and no word of the alert
-      #- switchover: pg-main            # have another node lead the group, if this one does
-      #- webhook: {url: "https://power.example.test/cycle/{node}", method: POST, headers_file: /etc/quorate/power.headers}   # from another node
-    #settle: 1m                         # after a step, before the checks are believed again
-    #cooldown: 15m                      # until this node's next run; twice as long after each that did not help
-    #budget: {runs: 3, within: 24h}     # for each node
+      #- command: {run: [/usr/local/bin/drop-old-dumps, --keep, "3"], timeout: 2m}   # no shell; alert labels are never passed
+      #- switchover: pg-main            # switch the group over if the target node is its leader
+      #- webhook: {url: "https://power.example.test/cycle/{node}", method: POST, headers_file: /etc/quorate/power.headers}   # sent by
+                                                # another node
+    #settle: 1m                         # time to wait after a step before the checks are evaluated again
+    #cooldown: 15m                      # minimum time until the next run on this node; doubles after each unsuccessful run
+    #budget: {runs: 3, within: 24h}     # limit per node
     #mode: act
 
-#notifications:                         # who is told of what (docs/notifications.md); `quorate notify test` tries it
+#notifications:                         # notification channels (docs/notifications.md); test them with `quorate notify test`
   #ops:
-    #webhook:                           # one JSON request for each message, which chats such as Slack and Mattermost take, too
-      #url: "https://hooks.example.test/services/T0/B0/secret"   # a secret; may hold {node}
-      #url_file: /etc/quorate/ops.url   # or the address in a file of its own
-      #headers_file: /etc/quorate/ops.headers   # lines of `Name: value`
+    #webhook:                           # one JSON request per notification; Slack and Mattermost accept the format
+      #url: "https://hooks.example.test/services/T0/B0/secret"   # treated as a secret; can contain {node}
+      #url_file: /etc/quorate/ops.url   # or a file that contains the URL
+      #headers_file: /etc/quorate/ops.headers   # `Name: value` lines
     #events: [group.*, leader.changed, check.changed, gate.changed, remediation.asks, remediation.ended, notification.failed]
-    #after: 10s                         # a group that takes no writes for so long is told; all else that lasts has six times as long
-    #repeat: 4h                         # while it lasts
-    #at_most: {messages: 20, within: 1h}   # from each node; the rest comes as one
+    #after: 10s                         # report a write outage after this long, and other conditions after six times as long
+    #repeat: 4h                         # interval between reminders while a condition lasts
+    #at_most: {messages: 20, within: 1h}   # rate limit per node; notifications over it are combined into one
   #mail:
-    #urls_file: /etc/quorate/mail.urls  # instead of a webhook: Apprise's addresses, one a line (pip install 'quorate[notify]')
+    #urls_file: /etc/quorate/mail.urls  # instead of a webhook: Apprise URLs, one per line (pip install 'quorate[notify]')
   #pulse:
     #webhook: {url: "https://watch.example.test/ping/{node}"}
-    #every: 1m                          # one request so often, whatever happens: whoever misses it tells people that quorate is silent
+    #every: 1m                          # heartbeat interval, for a dead man's switch that alerts when quorate is down

@@ -1,12 +1,12 @@
 # yaml-language-server: $schema=../schema.json
-# Checks of cloudspaces, to copy from: Kubernetes clusters with their node pools, each in one region, whoever runs them. The account needs no
-# more than to get and list nodes and pods; docs/cloudspaces.md makes one. Nothing is ever written to a cluster.
+# Example checks for Kubernetes clusters (cloudspaces) and their node pools, at any provider. The account only needs to get and list nodes
+# and pods; docs/cloudspaces.md shows how to create one. quorate never writes to a cluster.
 nodes:
-  ops1: {address: 192.0.2.41, api: 192.0.2.41:8480}   # this host's name; else set QUORATE_NODE=ops1
+  ops1: {address: 192.0.2.41, api: 192.0.2.41:8480}   # must match the host name, or set QUORATE_NODE=ops1
 coordination:
   local: {path: /var/lib/quorate/coordination.sqlite}
 checks:
-  runners-east:                        # pools by a label of the nodes, which the big providers set themselves
+  runners-east:                        # finds pools by the node label that the major providers set
     type: cloudspace
     level: readiness
     cloudspace: runners-east
@@ -19,7 +19,7 @@ checks:
     service_url: https://east.runners.example.test/healthz
     every: 15s
     timeout: 5s
-  runners-east-well:                   # also pressure, pods without a place, and credentials that end soon
+  runners-east-well:                   # also checks node pressure, unschedulable pods and expiring credentials
     type: cloudspace
     level: deep
     cloudspace: runners-east
@@ -28,7 +28,7 @@ checks:
     every: 60s
     timeout: 10s
     requires: [runners-east]
-  runners-spot:                        # servers that are bid for; its console makes the token
+  runners-spot:                        # spot instances; create the token in the provider's console
     type: cloudspace
     level: readiness
     cloudspace: runners-spot
@@ -42,7 +42,7 @@ checks:
         runners: 3f6d1c1e-0b52-4c39-9a57-6c1f0e5a7b01
     every: 15s
     timeout: 5s
-  runners-other:                       # any other provider, by a command of your own that prints JSON
+  runners-other:                       # any other provider, through a custom command that prints JSON
     type: cloudspace
     level: readiness
     cloudspace: runners-other
@@ -54,7 +54,7 @@ checks:
       ask_every: 60s
     every: 15s
     timeout: 5s
-  runners-home:                        # a cluster of your own: the API server and the token of a service account
+  runners-home:                        # a self-managed cluster: API server URL and service account token
     type: cloudspace
     level: readiness
     cloudspace: runners-home

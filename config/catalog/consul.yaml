@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../schema.json
-# Checks of Consul's servers, to copy from: one for each server, so that the one that is cut off shows. With access control, deep needs a
+# Example checks for Consul servers. Each server is checked separately, so that a partitioned one is detected. With ACLs, level deep needs a
 # token with operator = "read", agent_prefix "" { policy = "read" } and key "quorate/check" { policy = "read" }.
 nodes:
   h1: {address: 192.0.2.11, api: 192.0.2.11:8480}
@@ -8,7 +8,7 @@ nodes:
 coordination:
   local: {path: /var/lib/quorate/coordination.sqlite}
 checks:
-  consul-alive:                        # each node asks its own server
+  consul-alive:                        # each node checks its local server
     type: consul
     level: liveness
     url: http://127.0.0.1:8500

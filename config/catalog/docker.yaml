@@ -1,17 +1,17 @@
 # yaml-language-server: $schema=../schema.json
-# Checks of containers, to copy from. Each node asks its own Docker Engine; `on` says which nodes do.
+# Example checks for containers. Each node queries its local Docker Engine; use `on` to select the nodes.
 nodes:
-  app1: {address: 192.0.2.51, api: 192.0.2.51:8480}   # this host's name; else set QUORATE_NODE=app1
+  app1: {address: 192.0.2.51, api: 192.0.2.51:8480}   # must match the host name, or set QUORATE_NODE=app1
 coordination:
   local: {path: /var/lib/quorate/coordination.sqlite}
 checks:
-  shop:                                # a container, by the Docker Engine: the agent's user must be in the group docker
+  shop:                                # the agent's user must be in the group docker
     type: docker
-    level: readiness                   # also its own health check (HEALTHCHECK)
+    level: readiness                   # also requires the container's HEALTHCHECK to pass
     container: shop
   shop-image:
     type: docker
-    level: deep                        # also: made of this image, and not started anew since the last look
+    level: deep                        # also checks the image, and that the container has not restarted since the last run
     container: shop
     image: shop:2
     every: 1m

@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../schema.json
-# Checks of Redis, to copy from: a master and its replica, asked at each level. Needs pip install 'quorate[redis]'.
-# The user needs no more than: ACL SETUSER quorate on >PASSWORD +ping +info +select (and, for write_key: +set ~quorate:*).
+# Example checks for a Redis primary and its replica, at each level. Requires pip install 'quorate[redis]'.
+# Minimal ACL: ACL SETUSER quorate on >PASSWORD +ping +info +select (and, for write_key: +set ~quorate:*).
 nodes:
   redis1: {address: 192.0.2.21, api: 192.0.2.21:8480}
   redis2: {address: 192.0.2.22, api: 192.0.2.22:8480}
@@ -33,7 +33,7 @@ checks:
     user: quorate
     password_file: /etc/quorate/redis.password
     max_lag: 1MiB
-    write_key: quorate:check           # only a master is written to
+    write_key: quorate:check           # written only on a primary
     requires: [redis1-alive]
   redis2-well:
     <<: *well

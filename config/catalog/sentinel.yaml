@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../schema.json
-# Checks of Redis Sentinel, to copy from: one Sentinel, asked at each level. Needs pip install 'quorate[redis]'.
-# The user needs no more than (in sentinel.conf, before Redis 7: +sentinel):
+# Example checks for one Redis Sentinel, at each level. Requires pip install 'quorate[redis]'.
+# Minimal ACL for sentinel.conf (before Redis 7, use +sentinel):
 #   user quorate on >PASSWORD +ping +info +sentinel|get-master-addr-by-name +sentinel|master +sentinel|replicas +sentinel|ckquorum
 nodes:
   redis1: {address: 192.0.2.21, api: 192.0.2.21:8480}
@@ -15,7 +15,7 @@ checks:
     password_file: /etc/quorate/sentinel.password
     every: 1s
     timeout: 500ms
-  sentinel1-ready:                     # it knows the master, calls it up, and is not in TILT
+  sentinel1-ready:                     # Sentinel knows the master, reports it as up, and is not in TILT mode
     type: sentinel
     level: readiness
     host: 192.0.2.21
@@ -23,7 +23,7 @@ checks:
     user: quorate
     password_file: /etc/quorate/sentinel.password
     requires: [sentinel1-alive]
-  sentinel1-well:                      # a failover could be agreed upon and done
+  sentinel1-well:                      # Sentinel could authorise and perform a failover
     type: sentinel
     level: deep
     host: 192.0.2.21

@@ -1,13 +1,13 @@
 # yaml-language-server: $schema=../schema.json
-# Checks of units of systemd, to copy from. Each node looks at its own; `on` says which nodes do.
+# Example checks for systemd units. Each node checks its local units; use `on` to select the nodes.
 nodes:
-  app1: {address: 192.0.2.51, api: 192.0.2.51:8480}   # this host's name; else set QUORATE_NODE=app1
+  app1: {address: 192.0.2.51, api: 192.0.2.51:8480}   # must match the host name, or set QUORATE_NODE=app1
 coordination:
   local: {path: /var/lib/quorate/coordination.sqlite}
 checks:
-  exporter:                            # a unit of systemd
+  exporter:                            # one unit
     type: systemd
     unit: node-exporter.service
-  units:                               # no unit of this host may have failed
+  units:                               # no unit on this host may be in the failed state
     type: systemd
     every: 1m

@@ -1,14 +1,15 @@
 # yaml-language-server: $schema=../schema.json
-# Checks of Traefik 3, to copy from. Its static configuration needs `ping: {}` and `api: {}` (with a router of its own, or insecure on an
-# entry point that only this host reaches), for edge-well also `metrics: {prometheus: {}}`. For Traefik a server is UP until a health check of
-# the service says otherwise: give it one. With `transport.lifeCycle.requestAcceptGraceTimeout` on its entry points it says when it drains.
+# Example checks for Traefik 3. Its static configuration needs `ping: {}` and `api: {}` (with its own router, or insecure on an entry point
+# that only this host can reach). edge-well also needs `metrics: {prometheus: {}}`. Give each Traefik service a health check, because
+# Traefik otherwise reports every server as UP. Set `transport.lifeCycle.requestAcceptGraceTimeout` on the entry points so that Traefik
+# reports when it is draining.
 nodes:
   edge1: {address: 192.0.2.31, api: 192.0.2.31:8480}
   edge2: {address: 192.0.2.32, api: 192.0.2.32:8480}
 coordination:
   local: {path: /var/lib/quorate/coordination.sqlite}
 checks:
-  edge-alive:                          # each edge node asks its own
+  edge-alive:                          # each edge node checks its local Traefik
     type: traefik
     level: liveness
     url: http://127.0.0.1:8080
@@ -22,7 +23,7 @@ checks:
     entry_points: [web, websecure]
     routers: [shop@file]
     services: [shop@file]
-    requests:                          # through the entry point of this very node, whatever the name resolves to
+    requests:                          # sent through this node's entry point, regardless of DNS
       - {url: "https://shop.example.test/healthz"}
     on: [edge1, edge2]
     requires: [edge-alive]
@@ -30,7 +31,7 @@ checks:
     type: traefik
     level: deep
     url: http://127.0.0.1:8080
-    certificates: [shop.example.test]  # two weeks before its end it is degraded, three days before unhealthy
+    certificates: [shop.example.test]  # degraded two weeks before expiry, unhealthy three days before
     metrics_url: http://127.0.0.1:8080/metrics
     config_files: [/etc/traefik/dynamic]
     on: [edge1, edge2]

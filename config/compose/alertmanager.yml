@@ -1,4 +1,4 @@
-# Every alert goes to the agents. All may hear the same one; it is one run. For messages to people add alerts/alertmanager.yml.
+# Sends every alert to all agents, which deduplicate it into one remediation run. For notifications, add alerts/alertmanager.yml.
 route: {receiver: quorate, group_by: ['...'], group_wait: 1s, group_interval: 1m}
 receivers:
   - name: quorate

@@ -1,4 +1,4 @@
-# The three Consul servers of compose.yaml. No port of theirs is published; on hosts take config/consul/secure.hcl, too.
+# The three Consul servers of compose.yaml. Their ports are not published. On real hosts, also use config/consul/secure.hcl.
 server               = true
 bootstrap_expect     = 3
 retry_join           = ["consul1", "consul2", "consul3"]

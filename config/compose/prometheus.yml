@@ -4,5 +4,5 @@ rule_files: [quorate.rules.yml]       # alerts/quorate.rules.yml
 alerting:
   alertmanagers: [{static_configs: [{targets: ["alertmanager:9093"]}]}]
 scrape_configs:
-  - job_name: quorate                 # the rules know the agents by this name
+  - job_name: quorate                 # the alert rules select the agents by this job name
     static_configs: [{targets: ["pg1:8480", "pg2:8480", "pg3:8480"]}]

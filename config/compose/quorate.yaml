@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../schema.json
-# The sidecars of compose.yaml. Each has the host name of its database's container, and so knows which node it is.
-state_dir: /var/lib/postgresql/data/quorate   # on the database's volume: what a node remembers stays and goes with its data
+# The sidecars of compose.yaml. Each takes its node name from the host name of its database container.
+state_dir: /var/lib/postgresql/data/quorate   # on the database volume, so that state and data stay together
 coordination:
   consul:
     url: ["http://${NET}.21:8500", "http://${NET}.22:8500", "http://${NET}.23:8500"]
@@ -33,7 +33,7 @@ groups:
 alerts:
   alertmanagers: ["http://alertmanager:9093"]
 remediations:
-  unwell-leader:                              # a dry run: it only tells what it would do
+  unwell-leader:                              # a dry run, which only reports what it would do
     matchers: [alertname=QuorateCheckUnhealthy, check=postgres]
     node: "{instance}"
     confirm: {postgres: there}

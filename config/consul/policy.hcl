@@ -1,25 +1,25 @@
-# What quorate may do in Consul, and nothing else: the policy of the token that coordination.consul.token_file holds.
+# Minimal Consul ACL policy for the token in coordination.consul.token_file.
 #
 #   consul acl policy create -name quorate -rules @policy.hcl
 #   consul acl token create -description "quorate on pg1" -policy-name quorate
 #
-# One token for each node is best: a lost one is then withdrawn alone. Another `prefix` in quorate.yaml is another folder here.
+# Prefer one token per node, so that a leaked one can be revoked alone. If you change `prefix` in quorate.yaml, change it here too.
 
-# Leases, votes, heartbeats, intents and history of all groups.
+# Leases, votes, heartbeats, operator requests and history of all groups.
 key_prefix "quorate/" {
   policy = "write"
 }
 
-# Each agent keeps a session per group, and ends those that its own earlier lives left behind. Sessions belong to the Consul node whose
-# address the agent asked, so name these nodes here instead of "" to give less: session "pg1" { policy = "write" }.
+# Each agent keeps one session per group, and destroys those left by its earlier runs. A session belongs to the Consul node that the agent
+# contacted. To restrict this rule, name those nodes instead of "": session "pg1" { policy = "write" }.
 session_prefix "" {
   policy = "write"
 }
 
-# Only for `status`: how long Consul's own elections take (raft_multiplier). Without it nothing is said of that.
+# Optional: lets `quorate status` warn about slow Consul elections (raft_multiplier).
 agent_prefix "" {
   policy = "read"
 }
 
-# Only for `status`, too: whether Consul takes the vote of a server that was dead for some seconds (cleanup_dead_servers).
+# Optional: lets `quorate status` warn if Consul removes servers that are briefly down (cleanup_dead_servers).
 operator = "read"

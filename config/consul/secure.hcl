@@ -1,4 +1,4 @@
-# Access control and TLS for Consul's servers, beside the file of `quorate init --consul-config`. docs/install.md makes what it names.
+# ACLs and TLS for the Consul servers. Use it with the file from `quorate init --consul-config`; docs/install.md creates the certificates.
 acl {
   enabled                  = true
   default_policy           = "deny"
@@ -11,12 +11,12 @@ tls {
     key_file        = "/etc/consul.d/dc1-server-consul-0-key.pem"
     verify_outgoing = true
   }
-  # Servers show one another their certificates. Clients of the HTTPS port show a token.
+  # Servers authenticate each other with certificates. HTTPS clients use a token.
   internal_rpc {
     verify_incoming        = true
     verify_server_hostname = true
   }
 }
-# Plain HTTP stays on the loopback interface, for Consul's own command line.
+# Plain HTTP remains on the loopback interface, for the Consul CLI.
 addresses { https = "0.0.0.0" }
 ports { https = 8501 }

@@ -1,9 +1,9 @@
-# What quorate needs in Consul for signposts that stand there (follows_leader: consul_service, traefik_consul), beside policy.hcl.
-# Put your own names in; leave out what you do not use.
+# Additional ACL policy for client routing through Consul (follows_leader: consul_service, traefik_consul). Use it with policy.hcl.
+# Substitute your own names, and remove the rules that you do not need.
 #
 #   consul acl policy create -name quorate-signposts -rules @signposts.hcl
 
-# consul_service: {name: pg-main}. The service, and the node that quorate puts it on.
+# For consul_service: {name: pg-main}. The service, and the node on which quorate registers it.
 service "pg-main" {
   policy = "write"
 }
@@ -11,12 +11,12 @@ node "quorate-pg-main" {
   policy = "write"
 }
 
-# So that instances of the same name on other nodes are seen, and told of: clients would get those, too.
+# Lets quorate detect and report instances of the same service on other nodes, which clients would also be sent to.
 node_prefix "" {
   policy = "read"
 }
 
-# traefik_consul: {service: db}. The service's keys below Traefik's rootKey (http/ instead of tcp/ for one of HTTP), and the epoch.
+# For traefik_consul: {service: db}. The service's keys under Traefik's rootKey (http/ instead of tcp/ for HTTP), and the epoch marker.
 key_prefix "traefik/tcp/services/db/" {
   policy = "write"
 }

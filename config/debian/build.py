@@ -1,7 +1,7 @@
-"""`make package`: a Debian package with all that quorate needs beside the host's own Python, so that it installs without a package index.
+"""`make package`: builds a Debian package that contains all dependencies except Python, and so installs without a package index.
 
-/opt/quorate is a virtual environment with one folder of libraries for each version of Python that it is built for. The host's python3 takes
-the folder of its own version: one package fits several releases of Debian and Ubuntu, and outlives the upgrade from one to the next.
+/opt/quorate is a virtual environment with one library directory per supported Python version. The host's python3 uses the matching one, so
+a single package fits several Debian and Ubuntu releases and survives an upgrade between them.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def main() -> int:
     """Build it; where it is."""
     parser = argparse.ArgumentParser(prog="make package", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--output", type=Path, default=ROOT / "build")
-    parser.add_argument("--pythons", default=" ".join(PYTHONS), help="versions of Python, with a blank between two")
+    parser.add_argument("--pythons", default=" ".join(PYTHONS), help="Python versions, separated by spaces")
     parser.add_argument("--architecture", choices=MACHINES, default=_said("dpkg", "--print-architecture").strip())
     parser.add_argument("--compression", choices=("xz", "gzip", "none"), default="xz")
     wanted = parser.parse_args()
@@ -143,7 +143,7 @@ def _said(*command: str) -> str:
     try:
         done = subprocess.run(command, check=False, capture_output=True, text=True, env=os.environ | {"LC_ALL": "C"})
     except FileNotFoundError:
-        sys.exit(f"package: there is no {command[0]}: a package is built on Debian or Ubuntu")
+        sys.exit(f"package: {command[0]} not found; build the package on Debian or Ubuntu")
     if done.returncode != 0:
         sys.exit(f"package: {command[0]} {command[-1]} failed:\n{done.stderr or done.stdout}")
     return done.stdout

@@ -1,5 +1,5 @@
-# All that quorate does in a cluster that it checks: it reads nodes and pods. `kubectl apply -f account.yaml` makes an account that may, with a
-# token that does not end; docs/cloudspaces.md says where the token goes.
+# Service account for checking a cluster. quorate only reads nodes and pods. `kubectl apply -f account.yaml` creates the account with a
+# token that does not expire; docs/cloudspaces.md explains where to put it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

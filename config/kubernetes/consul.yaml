@@ -1,4 +1,4 @@
-# Three Consul servers for postgres.yaml alone. They have no access control: the NetworkPolicy lets nobody else in.
+# Three Consul servers dedicated to postgres.yaml. They have no ACLs; the NetworkPolicy blocks all other clients.
 apiVersion: v1
 kind: Service
 metadata: {name: consul}
@@ -32,7 +32,7 @@ spec:
   serviceName: consul
   replicas: 3
   podManagementPolicy: Parallel
-  minReadySeconds: 15                           # a server that comes back with another address votes again after 10 s
+  minReadySeconds: 15                           # a server that returns with a new address becomes a voter after 10 s
   selector: {matchLabels: {app: consul}}
   template:
     metadata: {labels: {app: consul}}

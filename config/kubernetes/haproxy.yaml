@@ -1,4 +1,4 @@
-# The Service `pg-main`, which leads to the leader of postgres.yaml. Clients that can name all members do without it.
+# The Service `pg-main`, which routes to the primary of postgres.yaml. Clients with a multi-host connection string do not need it.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: pg-main}

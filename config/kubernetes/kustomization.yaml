@@ -1,4 +1,4 @@
-# `kubectl apply -k` of this folder. Leave out what you do not want, and name the image as your registry has it.
+# Apply this directory with `kubectl apply -k`. Remove the resources that you do not need, and set the image name for your registry.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [consul.yaml, postgres.yaml, haproxy.yaml, account.yaml, nodes.yaml]

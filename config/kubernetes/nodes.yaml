@@ -1,4 +1,4 @@
-# An agent on each node, for checks and metrics alone: it fails nothing over, and needs no Consul. It runs as account.yaml's account.
+# An agent on each node for checks and metrics only. It performs no failover, needs no Consul, and uses the account of account.yaml.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: quorate-nodes, namespace: kube-system}
@@ -7,11 +7,11 @@ data:
     coordination:
       local: {path: /var/lib/quorate/coordination.sqlite}
     nodes:
-      node: {api: "127.0.0.1:8480", listen: "0.0.0.0:8480"}   # each stands alone; Prometheus adds the node's name
+      node: {api: "127.0.0.1:8480", listen: "0.0.0.0:8480"}   # agents are independent; Prometheus adds the node name
     checks:
       kubelet: {type: tcp, address: "${HOST_IP}:10250"}
       cluster-dns: {type: dns, name: kubernetes.default.svc.cluster.local}
-      disk: {type: storage, level: deep, path: /var/lib/quorate, every: 1m}   # an emptyDir lies on the kubelet's own disk
+      disk: {type: storage, level: deep, path: /var/lib/quorate, every: 1m}   # an emptyDir is on the kubelet's disk
       cluster: {type: cloudspace, level: readiness, cloudspace: this-cluster, every: 1m, timeout: 10s}
 ---
 apiVersion: apps/v1

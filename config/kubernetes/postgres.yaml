@@ -1,4 +1,4 @@
-# Three Postgres with their sidecars, for Kubernetes 1.29 or later. It needs the Secret `quorate`, and a Consul: docs/containers.md.
+# Three Postgres servers with sidecars, for Kubernetes 1.29 or later. Requires the Secret `quorate` and Consul; see docs/containers.md.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: quorate}
@@ -26,7 +26,7 @@ data:
         engine: postgres
         members: {pg-0: {}, pg-1: {}, pg-2: {}}
         durability: sync
-        fence: [seal, watchdog]                 # a pod has no fixed address, and so no fence `kernel`
+        fence: [seal, watchdog]                 # no kernel fence, because pods have no fixed addresses
         postgres:
           data_dir: /var/lib/postgresql/data/main
           bin_dir: /opt/quorate/database        # these programs run in the database's container
@@ -64,7 +64,7 @@ spec:
   template:
     metadata: {labels: {app: pg}}
     spec:
-      shareProcessNamespace: true               # the watchdog has to see Postgres to end it
+      shareProcessNamespace: true               # the watchdog must see Postgres in order to kill it
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 90
@@ -73,7 +73,7 @@ spec:
         runAsUser: 999
         runAsGroup: 999
         fsGroup: 999
-        fsGroupChangePolicy: OnRootMismatch     # else each mount opens the data to the group, and Postgres refuses it
+        fsGroupChangePolicy: OnRootMismatch     # otherwise each mount makes the data group-writable, which Postgres rejects
         seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
@@ -87,13 +87,13 @@ spec:
           volumeMounts: [{name: run, mountPath: /run/postgresql}]
         - name: quorate
           image: quorate:local
-          restartPolicy: Always                 # a sidecar: it starts before the database, and ends after it
+          restartPolicy: Always                 # a sidecar: starts before the database and stops after it
           args: [sidecar, pg-main]
           env:
             - {name: QUORATE_CONFIG, value: /etc/quorate/config/quorate.yaml}
             - {name: QUORATE_TOKEN_FILE, value: /etc/quorate/secrets/operator.token}
           ports: [{name: quorate, containerPort: 8480}]
-          readinessProbe:                       # a rolling update goes on only when this member serves again
+          readinessProbe:                       # a rolling update continues only when this member is serving again
             exec: {command: [quorate-container, health, /groups/pg-main/leader, /groups/pg-main/replica]}
             periodSeconds: 5
             timeoutSeconds: 5
@@ -101,7 +101,7 @@ spec:
             httpGet: {path: /livez, port: 8480}
             initialDelaySeconds: 330            # the first member of a new group waits 300 s for the others at most
             timeoutSeconds: 5
-          resources: {requests: {cpu: 100m, memory: 128Mi}}   # no limit of the processor: it would hold the watchdog up
+          resources: {requests: {cpu: 100m, memory: 128Mi}}   # no CPU limit, which could throttle the watchdog
           securityContext: *modest
           volumeMounts:
             - {name: data, mountPath: /var/lib/postgresql/data}

@@ -1,6 +1,6 @@
-# No manifest: for a Prometheus in the cluster that may list pods. It finds each container with a port named `quorate`.
+# Not a manifest: scrape configuration for an in-cluster Prometheus that can list pods. It finds every port named `quorate`.
 scrape_configs:
-  - job_name: quorate                           # alerts/quorate.rules.yml knows the agents by this name
+  - job_name: quorate                           # alerts/quorate.rules.yml selects the agents by this job name
     scrape_interval: 5s
     kubernetes_sd_configs: [{role: pod}]
     relabel_configs:

@@ -1,11 +1,11 @@
 # yaml-language-server: $schema=../../schema.json
-# Two cloudspaces (managed Kubernetes clusters) in two regions, of which one stands in for the other, and the gate in front of all that needs
-# both: `quorate gate ha --wait 75m` in a CI job or before Terragrunt. One agent on any host that reaches both clusters is enough; it needs a
-# kubeconfig for each that may get and list nodes and pods (docs/cloudspaces.md makes one), and writes nothing there.
+# A primary and a secondary Kubernetes cluster (cloudspace) in two regions, and a gate for work that needs both. Run `quorate gate ha --wait
+# 75m` in a CI job or before Terragrunt. One agent on any host that can reach both clusters is enough. It needs a read-only kubeconfig for
+# each that can get and list nodes and pods (see docs/cloudspaces.md).
 coordination:
   local: {path: /var/lib/quorate/coordination.sqlite}
 nodes:
-  ops1: {api: 127.0.0.1:8480}                 # this host's name; else set QUORATE_NODE=ops1
+  ops1: {api: 127.0.0.1:8480}                 # must match the host name, or set QUORATE_NODE=ops1
 checks:
   runners:
     type: cloudspace
@@ -16,7 +16,7 @@ checks:
     provider:
       type: kubernetes
       pools:
-        runners-nodepool: {min: 4, max: 25}   # its name as a label of its nodes says it
+        runners-nodepool: {min: 4, max: 25}   # the pool name as in the node label
     every: 15s
     timeout: 5s
   runners-2:
@@ -34,9 +34,9 @@ checks:
 gates:
   ha:
     needs: [runners, runners/runners-nodepool, runners-2, runners-2/runners-2-nodepool]
-    hold: 1m                                  # how long all four must be well before it opens; it closes at once
+    hold: 1m                                  # how long all four must be healthy before the gate opens; it closes immediately
 ha:
-  enabled: true                               # false: there is `runners` alone, and the gate passes on it
+  enabled: true                               # false: only `runners` is used, and the gate depends on it alone
   primary: runners
   secondary: runners-2
   gate: ha

@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../../schema.json
-# A primary and two standbys on loopback, for trying things out: short times, everything below one folder, no passwords.
-# QUORATE_DEMO=/some/folder moves it. `make demo` makes such a file for itself.
+# A primary and two standbys on loopback, for experiments: short timeouts, a single directory and no passwords.
+# Set QUORATE_DEMO=/some/directory to move it. `make demo` generates a similar file.
 state_dir: ${QUORATE_DEMO:-/tmp/quorate-demo}/state
 coordination:
   local:

@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../../schema.json
-# Two Debian clusters of Postgres 15 on one host, one agent and one watchdog each, and a third agent that only observes.
-# It survives the death of an instance, of its storage folder or of an agent; it does not survive the host (several hosts need Consul).
+# Two Debian Postgres 15 clusters on one host, each with an agent and a watchdog, and a third agent as a witness.
+# It survives the failure of an instance, its storage or an agent, but not of the host. Several hosts need Consul.
 coordination:
   local:
     path: /var/lib/quorate/coordination.sqlite

@@ -1,18 +1,18 @@
 # yaml-language-server: $schema=../../schema.json
-# Three hosts: a Consul server and an agent on each, Postgres 15 on two of them; the third only observes and votes.
-# It survives the loss of any one host. `performance { raft_multiplier = 1 }` in Consul's own configuration makes its elections 3 s, not 14 s;
-# `autopilot { cleanup_dead_servers = false }` lets it survive the next fault right after one.
+# Three hosts, each with a Consul server and an agent. Two run Postgres 15, and the third is a witness. It survives the loss of any one
+# host. In Consul's configuration, `performance { raft_multiplier = 1 }` shortens leader elections from 14 s to 3 s, and `autopilot {
+# cleanup_dead_servers = false }` lets it survive a second failure soon after the first.
 coordination:
   consul:
     url: [http://127.0.0.1:8500, http://192.0.2.11:8500, http://192.0.2.12:8500, http://192.0.2.13:8500]
-    token_file: /etc/quorate/consul.token   # rights: config/consul/policy.hcl
+    token_file: /etc/quorate/consul.token   # ACL policy: config/consul/policy.hcl
 nodes:
   pg1: {address: 192.0.2.11, api: 192.0.2.11:8480}
   pg2: {address: 192.0.2.12, api: 192.0.2.12:8480}
   edge1: {address: 192.0.2.13, api: 192.0.2.13:8480}
 api:
-  tokens_file: /etc/quorate/tokens.yaml   # for people: the agents listen on the network
-  peer_key_file: /etc/quorate/peer.key    # `openssl rand -hex 32`, the same on every host; without it no failsafe while Consul has no leader
+  tokens_file: /etc/quorate/tokens.yaml   # operator tokens; required because the agents listen on the network
+  peer_key_file: /etc/quorate/peer.key    # `openssl rand -hex 32`, the same on every host; required for failsafe mode
 checks:
   pg-alive:
     type: postgres
@@ -28,7 +28,7 @@ groups:
     members:
       pg1: {priority: 100}
       pg2: {priority: 90}
-    witnesses: [edge1]                    # with Postgres on it, too: make it a member instead
+    witnesses: [edge1]                    # if it also runs Postgres, make it a member instead
     durability: sync
     follows_leader:
       - vip: {address: 192.0.2.100/24}      # needs CAP_NET_ADMIN, CAP_NET_RAW and pip install 'quorate[net]'

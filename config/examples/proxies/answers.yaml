@@ -1,5 +1,5 @@
-# For `quorate init --answers`, or to copy into quorate.yaml: each member runs the proxies of this folder, and clients reach the leader's by
-# the VIP. Keep the one that you use. HAProxy needs no entry: it asks the agents.
+# Use with `quorate init --answers`, or copy into quorate.yaml. Each member runs the proxies in this directory, and clients reach the
+# leader's through the VIP. Keep only the proxy that you use. HAProxy needs no entry, because it queries the agents.
 groups:
   pg-main:
     follows_leader:
@@ -12,6 +12,6 @@ groups:
           reload: [/usr/sbin/nginx, -c, /etc/quorate/proxies/nginx.conf, -s, reload]
       - pgbouncer:
           consoles: [/run/postgresql/.s.PGSQL.6432]
-          user: pgbouncer                  # over the socket it lets its own system user in under this name, without a password
+          user: pgbouncer                  # PgBouncer admits its own system user under this name over the socket, without a password
           databases: [postgres]
           include: /etc/quorate/proxies/databases.ini

@@ -1,14 +1,14 @@
 # yaml-language-server: $schema=../../schema.json
-# Three hosts, each with Redis, Sentinel and an agent. Sentinel fails Redis over; the VIP follows its choice within half a second.
+# Three hosts, each with Redis, Sentinel and an agent. Sentinel manages the failover, and the VIP follows within half a second.
 #
-# Only this group's history lies in the coordinator, so a file on each host is enough. Have Sentinel tell the agent of what it does, too:
-# a program /usr/local/bin/quorate-event with the lines `#!/bin/sh` and `exec quorate sentinel-event --token-file FILE "$@"` (a token with the
-# role read; Redis' user must be able to read it and this file), and in sentinel.conf
+# The coordinator stores only this group's history, so a local file on each host is enough. To forward Sentinel's events to the agent,
+# create /usr/local/bin/quorate-event with the lines `#!/bin/sh` and `exec quorate sentinel-event --token-file FILE "$@"` (the token needs
+# the role read, and the Redis user must be able to read it and this file), and add to sentinel.conf:
 #   sentinel notification-script mymaster /usr/local/bin/quorate-event
 #   sentinel client-reconfig-script mymaster /usr/local/bin/quorate-event
-# The user of the sentinels needs what config/catalog/sentinel.yaml says, and `+subscribe allchannels +sentinel|failover` (for switchovers).
+# The Sentinel user needs the ACL in config/catalog/sentinel.yaml, plus `+subscribe allchannels +sentinel|failover` for switchovers.
 coordination:
-  local: {path: /var/lib/quorate/_coordination/local.sqlite}   # the agent's unit makes this folder
+  local: {path: /var/lib/quorate/_coordination/local.sqlite}   # the agent's unit creates this directory
 nodes:
   redis1: {address: 192.0.2.21, api: 192.0.2.21:8480}
   redis2: {address: 192.0.2.22, api: 192.0.2.22:8480}
@@ -19,7 +19,7 @@ checks:
   sentinel-well:
     type: sentinel
     level: deep
-    host: 127.0.0.1                         # each agent asks the Sentinel of its own host
+    host: 127.0.0.1                         # each agent checks its local Sentinel
     user: quorate
     password_file: /etc/quorate/sentinel.password
 groups:

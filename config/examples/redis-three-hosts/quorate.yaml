@@ -1,18 +1,19 @@
 # yaml-language-server: $schema=../../schema.json
-# Three hosts, each with a Consul server, an agent and a Redis 7 or Valkey: the best replica leads when the master or its host is gone. No Sentinel.
-# Redis acknowledges a write before any replica has it, so a failover may lose the last ones; clients that send WAIT 1 lose hardly any.
-# In each redis.conf: `unixsocket`, `masterauth`, and the three ACL users below. quorate writes `replicaof` into it, nobody else does.
+# Three hosts, each with a Consul server, an agent and Redis 7 or Valkey, without Sentinel. If the primary or its host fails, the best
+# replica is promoted. Redis acknowledges a write before any replica has it, so a failover can lose the latest writes; clients that send
+# WAIT 1 rarely lose any.
+# In each redis.conf, set `unixsocket`, `masterauth` and the three ACL users below. Only quorate may set `replicaof`.
 coordination:
   consul:
     url: [http://127.0.0.1:8500, http://192.0.2.11:8500, http://192.0.2.12:8500, http://192.0.2.13:8500]
-    token_file: /etc/quorate/consul.token   # rights: config/consul/policy.hcl
+    token_file: /etc/quorate/consul.token   # ACL policy: config/consul/policy.hcl
 nodes:
   redis1: {address: 192.0.2.11, api: 192.0.2.11:8480}
   redis2: {address: 192.0.2.12, api: 192.0.2.12:8480}
   redis3: {address: 192.0.2.13, api: 192.0.2.13:8480}
 api:
-  tokens_file: /etc/quorate/tokens.yaml   # for people: the agents listen on the network
-  peer_key_file: /etc/quorate/peer.key    # `openssl rand -hex 32`, the same on every host; without it no failsafe while Consul has no leader
+  tokens_file: /etc/quorate/tokens.yaml   # operator tokens; required because the agents listen on the network
+  peer_key_file: /etc/quorate/peer.key    # `openssl rand -hex 32`, the same on every host; required for failsafe mode
 checks:
   redis-alive:
     type: redis

@@ -1,4 +1,4 @@
-"""Asking the demo's agents over HTTP, as any other client would."""
+"""Queries the demo's agents over HTTP, as any other client would."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def wait_for_group(api: Mapping[str, str], within_s: float) -> str:
     """Wait until somebody leads and all others stream; the leader's name. Raises NotReady."""
     seen = await _poll(api, within_s, _is_whole)
     if seen is None:
-        raise NotReady(f"the group was not up within {within_s:.0f} s; above are the last words of its agents")
+        raise NotReady(f"the group did not start within {within_s:.0f} s; see the agent logs above")
     return seen
 
 

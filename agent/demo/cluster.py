@@ -1,7 +1,7 @@
-"""A throwaway group on this machine: a primary, two standbys, one agent and one watchdog each, on loopback, in one temporary folder.
+"""A temporary group on this machine: a primary and two standbys, each with an agent and a watchdog, on loopback.
 
-Everything it starts it ends: agents and watchdogs by pid, Postgres by its data directory, the folder, the shared memory that a SIGKILL
-leaves. It changes nothing outside its folder.
+Cleanup kills agents and watchdogs by pid and Postgres by its data directory, then removes the temporary directory and the shared memory
+that a SIGKILL leaves. Nothing outside that directory is changed.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Progress = Callable[[str], None]
 
 
 class Cluster:
-    """The group. `prepare`, then `start`; `close` in any case."""
+    """The demo's group. Call `prepare`, then `start`, and always `close`."""
 
     def __init__(self, bin_dir: Path, progress: Progress, parent: str = "/tmp") -> None:  # noqa: S108 - short, for the sockets
         self.bin_dir = bin_dir
@@ -59,7 +59,7 @@ class Cluster:
             own(folder)
             self.servers[name] = PostgresServer(folder, self.bin_dir)
         first = self.servers[MEMBERS[0]]
-        self._progress("making a Postgres cluster")
+        self._progress("initialising a Postgres cluster")
         self._make_data(first)
         first.start()
         first.psql("CREATE TABLE quorate_demo (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
@@ -68,7 +68,7 @@ class Cluster:
         for name in MEMBERS[1:]:
             if self._closing:
                 return
-            self._progress(f"copying it for {name}")
+            self._progress(f"taking a base backup for {name}")
             self.servers[name].base_backup_from(first, name=name)
         first.stop()
         for name in MEMBERS:

@@ -1,6 +1,6 @@
-"""A small supervisor for demo and tests: keeps programs running, each in a session of its own, and ends them all.
+"""A small process supervisor for the demo and the tests. It runs each program in its own session and restarts it.
 
-What systemd does in production (`Restart=always`, `RestartSec=100ms`). It never touches a process that it did not start.
+It stands in for systemd (`Restart=always`, `RestartSec=100ms`), and never signals a process that it did not start.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Program:
 
 
 class Supervisor:
-    """Runs programs until told otherwise. A program that ends is started again after RESTART_PAUSE_S."""
+    """Keeps programs running until they are stopped. A program that exits is restarted after RESTART_PAUSE_S."""
 
     def __init__(self) -> None:
         self._tasks: dict[str, asyncio.Task[None]] = {}

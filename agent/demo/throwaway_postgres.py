@@ -1,8 +1,8 @@
-"""A throwaway Postgres for the demo and for tests of every tier, as root or as an ordinary user, on loopback only.
+"""A temporary Postgres on loopback for the demo and for all tests, as root or as an ordinary user.
 
-Postgres refuses to run as root, so as root it runs as OS_USER in a folder of its own; nothing outlives `close()`, not even the shared
-memory of a killed server. The configuration stands beside the data directory, as Debian has it, so that neither pg_rewind nor a base copy
-brings the port of another server.
+Postgres refuses to run as root, so under root it runs as OS_USER in its own directory. `close()` removes everything, including the shared
+memory of a killed server. The configuration is outside the data directory, as on Debian, so that neither pg_rewind nor a base backup copies
+another server's port.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ host  replication replicator 127.0.0.1/32   scram-sha-256
 
 
 class PostgresFailed(QuorateError, RuntimeError):
-    """One of Postgres' programs failed; its own words are in the sentence."""
+    """A Postgres program failed. The message includes its output."""
 
 
 PORTS = range(10_000, 32_000)
@@ -183,12 +183,12 @@ def wait_until(condition: Callable[[], object], what: str, timeout_s: float = 15
     deadline = SystemClock().now().after(timeout_s)
     while not condition():
         if has_passed(deadline, SystemClock().now()):
-            raise PostgresFailed(f"not within {timeout_s:g} s: {what}")
+            raise PostgresFailed(f"timed out after {timeout_s:g} s waiting until {what}")
         time.sleep(0.02)
 
 
 class PostgresServer:
-    """One instance: its folder holds `data`, `postgresql.conf`, `pg_hba.conf`, `log` and the socket's folder `s`."""
+    """One instance. Its directory contains `data`, `postgresql.conf`, `pg_hba.conf`, `log` and the socket directory `s`."""
 
     def __init__(self, directory: Path, bin_dir: Path) -> None:
         self.bin_dir = usable_bin_dir(bin_dir)
@@ -293,7 +293,7 @@ class PostgresServer:
         deadline = SystemClock().now().after(10)
         while self.processes():
             if has_passed(deadline, SystemClock().now()):
-                raise PostgresFailed(f"processes of {self.data_dir} survive SIGKILL")
+                raise PostgresFailed(f"processes in {self.data_dir} are still running after SIGKILL")
             self.signal_all(signal.SIGKILL)
             time.sleep(0.005)
 
@@ -359,7 +359,7 @@ class PostgresServer:
             try:
                 done = subprocess.run(command, check=False, input=text, stdout=output, stderr=subprocess.STDOUT, text=True, **as_user)
             except subprocess.TimeoutExpired:
-                raise PostgresFailed(f"{program} {' '.join(arguments[:2])} took longer than {timeout_s:g} s") from None
+                raise PostgresFailed(f"{program} {' '.join(arguments[:2])} timed out after {timeout_s:g} s") from None
             output.seek(0)
             said = output.read()
         if done.returncode != 0:

@@ -1,6 +1,6 @@
-"""The demo's timeline: events of all agents, as they come, put on one axis whose zero is the moment of the kill.
+"""The demo's timeline: the events of all agents, timed from the moment the primary is killed.
 
-The agents are on one machine, so their CLOCK_BOOTTIME is one clock: each event carries it.
+All agents run on one machine, so the CLOCK_BOOTTIME in their events is comparable.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""A client as a user would have it: one row each 20 ms through a multi-host address, and a ledger of every row that was acknowledged.
+"""The demo's client. It inserts a row every 20 ms through a multi-host connection string and records each acknowledged row.
 
-Acknowledged = COMMIT came back without error. One attempt at a time; a new connection after any error; a row is never sent twice.
+A row is acknowledged when COMMIT returns without error. The client makes one attempt at a time, reconnects after any error, and never sends
+a row twice.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ TABLE = "quorate_demo"
 
 @dataclass(slots=True)
 class Ledger:
-    """What was acknowledged, and when (seconds of CLOCK_BOOTTIME)."""
+    """The acknowledged rows and their times, in seconds of CLOCK_BOOTTIME."""
 
     acknowledged: dict[int, float] = field(default_factory=dict)
     refused: int = 0
@@ -37,7 +38,7 @@ class Ledger:
 
 
 class Writer:
-    """Writes until told to stop."""
+    """Inserts rows until it is stopped."""
 
     def __init__(self, conninfo: str, every_s: float, clock: Clock) -> None:
         self._clock = clock

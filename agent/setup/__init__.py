@@ -1,1 +1,1 @@
-"""Makes the first quorate.yaml out of what runs here, what other tools' files say, and what a person answers."""
+"""Generates the first quorate.yaml from the local servers, other tools' configuration files and the operator's answers."""

@@ -1,4 +1,4 @@
-"""Puts a first configuration together, in this order: files of other tools or what runs here, then what a person says, then defaults."""
+"""Assembles the first configuration from other tools' files or the local server, then the operator's options, then defaults."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ Server = here.RunningPostgres | RunningRedis
 _GROUP: Keys = {"members": {"*": {}}, "postgres": {login: {} for login in defaults.LOGINS}, "redis": {}, "sentinel": {}, "service": {}}
 SECTIONS: Mapping[str, Any] = {"coordination": {"*": {}}, "nodes": {"*": {}}, "checks": {}, "groups": {"*": _GROUP}}
 """What is added to, and so has to hold keys. All else in the answers is judged with the whole file."""
-NAME_MORE = "name the others by --member NAME=ADDRESS, by their files or in --answers"
+NAME_MORE = "add the others with --member NAME=ADDRESS, --from or --answers"
 
 
 @dataclass(frozen=True, slots=True)
 class Wishes:
-    """What a person says on the command line. `members` and `witnesses`: NAME=ADDRESS."""
+    """The command-line options of `quorate init`. `members` and `witnesses` are NAME=ADDRESS pairs."""
 
     node: str
     address: str | None = None
@@ -70,12 +70,14 @@ def _the_one(wishes: Wishes) -> Server:
     for kind in kinds:
         servers = [each for each in kind if wishes.port in (None, each.port)]
         if len(servers) > 1:
-            raise here.NotHere(f"several servers run here: say by --port which one: {', '.join(str(each.port) for each in servers)}")
+            raise here.NotHere(
+                f"several servers are running on this host (ports {', '.join(str(each.port) for each in servers)}); select one with --port"
+            )
         if servers:
             return servers[0]
-    where = (f" in {wishes.data_dir}" if wishes.data_dir else "") + (f" at port {wishes.port}" if wishes.port else "")
-    todo = "start the primary, run this as root, or say by --from or --answers what there is"
-    raise here.NotHere(f"no Postgres, Redis or Sentinel runs here{where} that this user may look at: {todo}")
+    where = (f" in {wishes.data_dir}" if wishes.data_dir else "") + (f" on port {wishes.port}" if wishes.port else "")
+    todo = "Start the primary, run this command as root, or describe the setup with --from or --answers"
+    raise here.NotHere(f"found no running Postgres, Redis or Sentinel{where} that this user can inspect. {todo}")
 
 
 def _add_places(draft: Draft, server: here.RunningPostgres) -> None:
@@ -85,7 +87,9 @@ def _add_places(draft: Draft, server: here.RunningPostgres) -> None:
             try:
                 group["postgres"] = {**here.places_of(server), **below(group, "postgres")}
             except here.NotHere as error:
-                draft.remarks.append((name, Remark("config_file and socket_dir", f"see that they are right, for {error}")))
+                draft.remarks.append(
+                    (name, Remark("config_file and socket_dir", f"check these values, which could not be detected because {error}"))
+                )
 
 
 def complete(draft: Draft, wishes: Wishes, folder: Path) -> None:
@@ -106,10 +110,12 @@ def complete(draft: Draft, wishes: Wishes, folder: Path) -> None:
         if "engine" not in group or not group.get("members"):
             others = ", ".join(other for other in draft.groups() if other != name) or "none"
             raise ConfigurationError(
-                (f"{wishes.answers}: groups.{name}: a new group needs `engine` and `members`; the others are: {others}",)
+                (f"{wishes.answers}: groups.{name}: a new group needs `engine` and `members` (existing groups: {others})",)
             )
         if len(members := below(group, "members")) == 1:
-            draft.remarks.append((name, Remark("members", f"{next(iter(members))} is the only one, so nobody can take over: {NAME_MORE}")))
+            draft.remarks.append(
+                (name, Remark("members", f"{next(iter(members))} is the only member, so failover is not possible; {NAME_MORE}"))
+            )
     draft.say_once()
     defaults.add(draft, folder)
     draft.keys = _with_secrets_in(draft.keys, {f"{SECRETS_FOLDER}/{name}": f"{folder}/{name}" for name in draft.secrets})
@@ -120,7 +126,9 @@ def _add_nodes(draft: Draft, wishes: Wishes) -> None:
     for option, pairs in (("--member", wishes.members), ("--witness", wishes.witnesses)):
         for name, host in (_pair(option, each) for each in pairs):
             if len(draft.groups()) != 1:
-                raise UsageError(f"{option}: there are {len(draft.groups())} groups: say in --answers which one has {name}")
+                raise UsageError(
+                    f"{option} requires exactly one group, but there are {len(draft.groups())}; assign {name} to a group in --answers"
+                )
             draft.call(host, name)
             draft.nodes()[name] = node_at(host)
             (group,) = draft.groups().values()
@@ -162,7 +170,7 @@ def _answers(path: Path) -> Keys:
     if document.problems:
         raise ConfigurationError(lines_of(str(path), document, document.problems))
     if (place := next(_no_sections(document.values, SECTIONS), None)) is not None:
-        raise ConfigurationError((f"{path}: {place or 'the file'}: expected keys and values below it, as in quorate.yaml",))
+        raise ConfigurationError((f"{path}: {place or 'the file'}: expected keys and values, as in quorate.yaml",))
     return document.values  # type: ignore[return-value]  # a tree of texts, numbers, lists and mappings
 
 

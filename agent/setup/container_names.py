@@ -1,4 +1,4 @@
-"""Reads the environment names that container stacks with failover have: HA_, DATABASE_, REDIS_ and a few more."""
+"""Imports the environment variables of container stacks with failover: HA_*, DATABASE_*, REDIS_* and a few others."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ def read(variables: Mapping[str, str], here: str) -> Reading:
     if settings.has("REDIS_SENTINEL_HOSTS"):
         _read_sentinel(settings, reading, nodes)
     if not reading.keys.get("groups"):
-        raise ConfigurationError(("there is neither DATABASE_PRIMARY_URL nor REDIS_SENTINEL_HOSTS: they say what is failed over",))
+        raise ConfigurationError(("neither DATABASE_PRIMARY_URL nor REDIS_SENTINEL_HOSTS is set, so there is no service to fail over",))
     if nodes and own not in nodes:
-        reading.remark("HA_NODE_ID", f"HA_CLUSTER_NODES has no {own}: start this agent with --node and one of its names")
+        reading.remark("HA_NODE_ID", f"{own} is not in HA_CLUSTER_NODES; start this agent with --node and one of the listed names")
     _read_times(settings, reading)
     reading.remark_rest(settings, {})
     return reading
@@ -76,12 +76,12 @@ def _read_postgres(settings: Settings, reading: Reading, nodes: dict[str, str]) 
                 raise ConfigurationError((f"{key}: expected postgresql://USER@HOST:PORT/DATABASE",))
             node = _node_at(parts.hostname, reading, nodes)
             if ports.setdefault(node, port) != port:
-                todo = "give it a node of its own, as config/examples/postgres-single-host does"
-                reading.remark(key, f"{with_port(parts.hostname, port)} is left out, for {node} has a server already: {todo}")
+                todo = "give it its own node, as in config/examples/postgres-single-host"
+                reading.remark(key, f"{with_port(parts.hostname, port)} was skipped because {node} already has a server; {todo}")
             user = user or (unquote(parts.username) if parts.username else None)
     reading.put((*place, "members"), {node: {"port": port} for node, port in ports.items()})
     reading.put((*place, "witnesses"), [node for node in nodes if node not in ports] or None)
-    reading.remark("DATABASE_PRIMARY_URL", f"applications go on logging in{f' as {user}' if user else ''}; quorate has roles of its own")
+    reading.remark("DATABASE_PRIMARY_URL", f"applications keep connecting{f' as {user}' if user else ''}; quorate uses its own roles")
 
 
 def _read_sentinel(settings: Settings, reading: Reading, nodes: dict[str, str]) -> None:
@@ -91,7 +91,7 @@ def _read_sentinel(settings: Settings, reading: Reading, nodes: dict[str, str]) 
     for each in settings.texts("REDIS_HOSTS") or settings.texts("REDIS_SENTINEL_HOSTS"):
         reading.put((*place, "members", _node_at(host_and_port(each, 0)[0], reading, nodes)), {})
     if not settings.has("REDIS_HOSTS"):
-        reading.remark("REDIS_SENTINEL_HOSTS", "no variable names the Redis servers: each is taken to run beside a Sentinel")
+        reading.remark("REDIS_SENTINEL_HOSTS", "REDIS_HOSTS is not set, so a Redis server is assumed on each Sentinel host")
     reading.put((*place, "sentinel"), {"sentinels": sentinels, "master": settings.text("REDIS_MASTER_NAME") or "mymaster"})
     if password := settings.text("REDIS_SENTINEL_PASSWORD"):
         reading.put((*place, "sentinel", "password_file"), reading.keep_secret("sentinel.password", password))
@@ -100,7 +100,7 @@ def _read_sentinel(settings: Settings, reading: Reading, nodes: dict[str, str]) 
 def _read_times(settings: Settings, reading: Reading) -> None:
     ttl_s, every_s = (_duration_s(settings, key) for key in ("LEADER_ELECTION_TIMEOUT", "HEALTH_CHECK_INTERVAL"))
     if ttl_s is not None and not settings.has("DATABASE_PRIMARY_URL"):
-        reading.remark("LEADER_ELECTION_TIMEOUT", "no agent is elected: Sentinel goes on deciding by its own times")
+        reading.remark("LEADER_ELECTION_TIMEOUT", "not used, because Sentinel keeps managing failover with its own timeouts")
     elif ttl_s is not None:
         reading.put(("groups", POSTGRES, "lease"), {"ttl": format_duration(ttl_s), "renew": format_duration(ttl_s / 5)})
     if every_s is not None:

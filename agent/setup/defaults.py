@@ -1,4 +1,4 @@
-"""Adds what a quorate.yaml needs beside what the sources say: a place to meet, secrets, roles, and a first check."""
+"""Adds the defaults that the sources do not provide: a coordinator, secrets, roles and a first check."""
 
 from __future__ import annotations
 

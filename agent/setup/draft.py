@@ -1,4 +1,4 @@
-"""All readings as one part of quorate.yaml. Two that say different things are a contradiction, and a person has to say which holds."""
+"""Merges the imported settings into one draft of quorate.yaml. A conflict between sources is an error for the operator to resolve."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ DEFAULT_PORTS = {"postgres": 5432, "redis": 6379, "sentinel": 6379}
 
 @dataclass(slots=True)
 class Draft:
-    """`keys`: as in quorate.yaml. `secrets`: by file name."""
+    """The configuration so far. `keys` is structured like quorate.yaml, and `secrets` is keyed by file name."""
 
     keys: Keys = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
@@ -31,7 +31,7 @@ class Draft:
         for name, secret in reading.secrets.items():
             if self.secrets.setdefault(name, secret) != secret:
                 first = self._said_by[("secret", name)]
-                raise ConfigurationError((f"{name}: {first} and {source} have different passwords: all members need the same",))
+                raise ConfigurationError((f"{name}: {first} and {source} have different passwords; all members must use the same one",))
             self._said_by.setdefault(("secret", name), source)
         self.remarks += [(source, remark) for remark in reading.remarks]
 
@@ -57,7 +57,9 @@ class Draft:
                 whole[key] = [*before, *(each for each in value if each not in before)]
             else:
                 first = self._said_by.get(here, "an earlier file")
-                raise ConfigurationError((f"{'.'.join(here)}: {first} says {_shown(before)}, {source} says {_shown(value)}: which holds?",))
+                raise ConfigurationError(
+                    (f"{'.'.join(here)}: conflicting values, {_shown(before)} in {first} and {_shown(value)} in {source}",)
+                )
         return whole
 
     def groups(self) -> dict[str, Keys]:
@@ -91,8 +93,10 @@ class Draft:
                 self._forget_strangers()
                 for check in listed(dict(below(group, "service")), "health"):
                     below(self.keys, "checks").pop(str(check), None)
-                    self.remarks.append((name, Remark(str(check), "left out: no script has to find the leader any more")))
-                self.remarks.append((name, Remark(name, f"its addresses follow the leader of {databases[0]}")))
+                    self.remarks.append(
+                        (name, Remark(str(check), "skipped, because quorate knows the leader and needs no script to find it"))
+                    )
+                self.remarks.append((name, Remark(name, f"the addresses of this instance now follow the leader of {databases[0]}")))
 
     def _forget_strangers(self) -> None:
         """Nodes that only the address' own group had: the database's hosts are known by the names of its own source."""

@@ -1,4 +1,4 @@
-"""The first database of a Postgres group that begins from nothing. Never a second one: a member that lost its data gets a copy instead."""
+"""Creates the first database of a new Postgres group. Never creates a second one: a member without data takes a base backup."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ SETTINGS = """
 listen_addresses = '*'
 port = {port}
 unix_socket_directories = '{sockets}'
-unix_socket_permissions = 0700  # pg_hba.conf trusts whoever may use the socket: the server's own user
+unix_socket_permissions = 0700  # pg_hba.conf trusts all socket connections, so only the server's user may connect
 """
 LOGINS = """\
 local  all          all       trust
@@ -50,36 +50,39 @@ async def create(configuration: Configuration, group: str, node: str, tell: Call
     """Make it, if this is the group's first member and nobody has data; what was done, or why nothing. Raises QuorateError."""
     section = configuration.groups[group]
     if section.engine != "postgres" or node not in section.members:
-        raise UsageError(f"{node} runs no Postgres for {group}")
+        raise UsageError(f"{node} is not a Postgres member of group {group}")
     instance, upstreams = instance_and_upstreams(configuration, group, node)
     first = next((name for name, member in section.members.items() if member.priority and not member.nofailover), node)
     try:
         if instance.data_dir.exists() and any(instance.data_dir.iterdir()):
-            return f"{instance.data_dir} is not empty, and stays as it is"
+            return f"{instance.data_dir} is not empty and was left unchanged"
         if node != first:
-            return f"nothing to make here: {first} makes the first database, and {node} copies the leader's"
+            return f"nothing to create on {node}; {first} creates the first database, and {node} takes a base backup from the primary"
         if instance.config_file is not None or os.geteuid() == 0:
-            raise UsageError("it is made by Postgres' own user, with its configuration in data_dir; on Debian use pg_createcluster")
+            raise UsageError(
+                "the database can only be created by the Postgres system user, with its configuration in data_dir; on Debian, use "
+                "pg_createcluster"
+            )
         async with contextlib.AsyncExitStack() as ends:
             coordinator = await open_coordinator(configuration, SystemClock())
             ends.push_async_callback(coordinator.close)
             if why := await _ask(coordinator, group, upstreams, tell):
-                return f"nothing to make here: {why}, and {node} copies the leader's database"
+                return f"nothing to create because {why}; {node} takes a base backup from the primary"
         await _make(instance, postgres_of(section, node))
     except (ActionError, OSError, psycopg.Error) as error:
-        raise QuorateError(f"no database was made in {instance.data_dir}: {' '.join(str(error).split())}") from None
-    return f"{instance.data_dir}: made, with quorate's roles"
+        raise QuorateError(f"cannot create a database in {instance.data_dir}: {' '.join(str(error).split())}") from None
+    return f"created a database with quorate's roles in {instance.data_dir}"
 
 
 def why_not_new(entries: Mapping[str, Entry], group: str, others: Collection[str]) -> str:
     """Empty: there never was a lease, and each other member says that it has no data. Raises CoordinationError while one is silent."""
     if lease_key(group) in entries:
-        return f"{group} was formed before"
+        return f"{group} is already bootstrapped"
     said = {name: decode(ConsentValue, entries[key].value) for name in others if (key := formation_key(group, name)) in entries}
     if owner := next((name for name, word in said.items() if word is not None and word.system_identifier), None):
         return f"{owner} has data"
     if silent := [name for name in others if said.get(name) is None]:
-        raise CoordinationError(f"the agent of {' and of '.join(silent)} has not said whether it has data")
+        raise CoordinationError(f"no agent has reported yet whether there is data on {' and '.join(silent)}")
     return ""
 
 
@@ -94,7 +97,7 @@ async def _ask(coordinator: Coordinator, group: str, others: Collection[str], te
                     if str(error) != hindrance:
                         tell(f"waiting: {(hindrance := str(error))}")
                 await asyncio.sleep(LOOK_S)
-    raise CoordinationError(f"no database was made: after {WAIT_S} s still {hindrance}")
+    raise CoordinationError(f"no database was created within {WAIT_S} s: {hindrance}")
 
 
 async def _make(final: PostgresInstance, section: Postgres) -> None:

@@ -1,4 +1,4 @@
-"""What runs on this host: a Postgres with its standbys. It only asks."""
+"""Detects a running Postgres on this host, and its standbys. Read-only."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ SUPERUSER = "postgres"
 
 
 class NotHere(QuorateError):
-    """What was looked for does not run here, or lets nobody in."""
+    """The requested server is not running on this host, or rejects the connection."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunningPostgres:
-    """As its first process and its lock file show it."""
+    """A running Postgres, as described by its postmaster process and postmaster.pid."""
 
     data_dir: Path
     bin_dir: Path | None
@@ -81,7 +81,7 @@ def session(server: RunningPostgres) -> Iterator[psycopg.Connection]:
             connection.execute(f"SET statement_timeout = '{ANSWER_S}s'")
             yield connection
         return
-    raise NotHere(f"Postgres in {server.data_dir} lets nobody in over {server.socket_dir}: {why}")
+    raise NotHere(f"Postgres in {server.data_dir} refused the connection via {server.socket_dir}: {why}")
 
 
 def places_of(server: RunningPostgres) -> Keys:
@@ -108,7 +108,7 @@ def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Re
         if is_standby:
             leader = connection.execute("SELECT sender_host FROM pg_stat_wal_receiver").fetchone()
             raise NotHere(
-                f"Postgres here is a standby of {leader[0] if leader else 'another one'}: run `quorate init` on the primary's host"
+                f"the local Postgres is a standby of {leader[0] if leader else 'another server'}; run `quorate init` on the primary's host"
             )
         standbys = connection.execute(
             "SELECT DISTINCT application_name, host(client_addr) FROM pg_stat_replication"
@@ -122,11 +122,16 @@ def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Re
         reading.put(("nodes", name), node_at(host))
         reading.put(("groups", GROUP, "members", name), dict(keys))
     if listens in ("localhost", "127.0.0.1", ""):
-        reading.remark("listen_addresses", "no other host reaches this Postgres: ALTER SYSTEM SET listen_addresses = '*', and restart it")
+        reading.remark(
+            "listen_addresses", "other hosts cannot reach this Postgres. Run ALTER SYSTEM SET listen_addresses = '*' and restart it"
+        )
     if not can_rewind:
-        reading.remark("wal_log_hints", "off, and there are no data checksums: a member that diverged is copied anew, not rewound")
+        reading.remark(
+            "wal_log_hints",
+            "off, and data checksums are disabled, so a diverged member is reinitialised from a base backup instead of rewound",
+        )
     if standbys:
-        reading.remark("standbys", "they are taken to have their data where the primary has it: say otherwise below `members`")
+        reading.remark("standbys", "assumed to use the same paths as the primary; override them under `members` if they differ")
     return reading
 
 
@@ -144,4 +149,4 @@ def own_address_towards(other: str | None) -> str:
             tried.connect(target)
             return str(tried.getsockname()[0])
     except OSError:
-        raise NotHere("this host's own address is not known: say it with --address") from None
+        raise NotHere("cannot determine the address of this host; set it with --address") from None

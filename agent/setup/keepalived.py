@@ -1,4 +1,4 @@
-"""Reads keepalived.conf: each VRRP instance, or each group of them that moves together, is something of which one host is active."""
+"""Imports keepalived.conf. Each VRRP instance or sync group becomes a group with one active host."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ DEEPEST = 20
 ADVERTS_UNTIL_DEAD = 3
 """A backup takes over after so many silent intervals."""
 INSTEAD: Mapping[str, str] = {
-    "global_defs": "messages to people are `notifications`; addresses are announced by themselves",
-    "virtual_server": "quorate balances no load: keep it in keepalived, or have haproxy or nginx follow the leader",
-    "virtual_server_group": "quorate balances no load",
-    "virtual_router_id": "there is no VRRP: members know one another by the group's name",
-    "authentication": "there is no VRRP: agents know one another by the peer key",
+    "global_defs": "configure email and other channels under `notifications`; gratuitous ARP is sent automatically",
+    "virtual_server": "quorate is not a load balancer; keep this in keepalived, or let haproxy or nginx follow the leader",
+    "virtual_server_group": "quorate is not a load balancer",
+    "virtual_router_id": "not needed without VRRP; members are identified by the group name",
+    "authentication": "not needed without VRRP; agents authenticate each other with the peer key",
     "state": "the first leader is chosen by priority",
-    "include": "not read: give that file by a --from of its own",
-    "virtual_routes": "write them as `routes` of the vip",
-    "smtp_alert": "say whom to tell in `notifications`",
-    "use_vmac": "the address stands on the interface itself; neighbours are told of its new place",
-    "garp_master_delay": "neighbours are told as soon as the address stands",
-    "track_interface": "the leader gives up when it loses Consul and the other agents",
-    "notify": "`hook` has a list of words for each occasion, and no state as argument: write on_elected and on_defeated",
+    "include": "not followed; pass the included file with another --from",
+    "virtual_routes": "configure them as `routes` of the vip",
+    "smtp_alert": "configure recipients under `notifications`",
+    "use_vmac": "the VIP is assigned to the interface itself and announced by gratuitous ARP",
+    "garp_master_delay": "gratuitous ARP is sent as soon as the VIP is assigned",
+    "track_interface": "the leader steps down when it can reach neither Consul nor the other agents",
+    "notify": "`hook` has one command per event and passes no state argument; use on_elected and on_defeated",
 }
 READ = {
     *("vrrp_instance", "vrrp_script", "vrrp_sync_group", "group", "interface", "priority", "advert_int", "nopreempt", "preempt_delay"),
@@ -42,7 +42,7 @@ MOST_ADDRESSES = 16
 
 @dataclass(slots=True)
 class Block:
-    """A line and what stands between its braces."""
+    """One line of keepalived.conf, with the contents of its braces."""
 
     words: list[str]
     inside: list[Block] = field(default_factory=list)
@@ -74,16 +74,16 @@ def blocks(text: str) -> Block:
             here = open_blocks[-1]
             if part == "{":
                 if not here.inside or len(open_blocks) > DEEPEST:
-                    raise ConfigurationError((f"line {number}: a brace that belongs to nothing",))
+                    raise ConfigurationError((f"line {number}: unexpected opening brace",))
                 open_blocks.append(here.inside[-1])
             elif part == "}":
                 if len(open_blocks) == 1:
-                    raise ConfigurationError((f"line {number}: a closing brace too many",))
+                    raise ConfigurationError((f"line {number}: unmatched closing brace",))
                 open_blocks.pop()
             else:
                 here.inside += [Block(words) for each in part.split(";") if (words := words_of(each))]
     if len(open_blocks) > 1:
-        raise ConfigurationError((f"{' '.join(open_blocks[-1].words)}: its closing brace is missing",))
+        raise ConfigurationError((f"{' '.join(open_blocks[-1].words)}: missing closing brace",))
     return whole
 
 
@@ -92,7 +92,7 @@ def read(text: str, here: str) -> Reading:
     whole, reading = blocks(text), Reading()
     instances = {" ".join(each.words[1:]): each for each in whole.all("vrrp_instance")}
     if not instances:
-        raise ConfigurationError(("there is no `vrrp_instance`: a keepalived.conf has one for each address that moves",))
+        raise ConfigurationError(("no `vrrp_instance` found; keepalived.conf needs one for each VIP",))
     scripts = {each.words[1]: each for each in whole.all("vrrp_script") if len(each.words) > 1}
     together = {each.words[1]: [line[0] for line in each.lines("group")] for each in whole.all("vrrp_sync_group") if len(each.words) > 1}
     synced = {name for names in together.values() for name in names}
@@ -165,6 +165,6 @@ def _read_checks(reading: Reading, group: str, instances: Sequence[Block], scrip
         reading.put(("checks", name_of(name)), check)
         health.append(name_of(name))
         if script.value("weight") not in (None, "0"):
-            reading.remark(f"weight of {name}", "a host gives up when its check is unhealthy, whatever its priority")
+            reading.remark(f"weight of {name}", "ignored; a leader steps down when its check is unhealthy, regardless of priority")
     if health:
         reading.put(("groups", group, "service", "health"), health)

@@ -1,4 +1,4 @@
-"""Reads patroni.yml. It names one member; give those of all hosts."""
+"""Imports patroni.yml. Each file describes one member, so the files of all hosts are needed."""
 
 from __future__ import annotations
 
@@ -13,33 +13,33 @@ from agent.toolkit.errors import ConfigurationError
 POSTGRES_PORT = 5432
 API_PORT = 8008
 BYTES_PER_MIB = 1 << 20
-CONSUL = "quorate meets in Consul: have a server of it on three hosts (docs/install.md)"
-OWN_SETTINGS = "stays in Postgres' own files, where Patroni wrote it: quorate changes only what replication needs"
-BEGINNING = "quorate begins with the server that runs; a member without data gets a base copy of the leader"
+CONSUL = "quorate uses Consul instead; run a Consul server on three hosts (docs/install.md)"
+OWN_SETTINGS = "remains in the Postgres configuration files that Patroni wrote; quorate changes only replication settings"
+BEGINNING = "quorate adopts the running server; a member without data takes a base backup from the primary"
 
 INSTEAD: Mapping[str, str] = {
     **dict.fromkeys(("etcd", "etcd3", "zookeeper", "exhibitor", "kubernetes", "raft"), CONSUL),
-    "namespace": "all of quorate's keys are below coordination.consul.prefix",
-    "consul": "not needed to reach the same Consul, or to be said anew in coordination.consul",
-    "restapi": "quorate's agents have api.tls and api.tokens_file",
+    "namespace": "quorate stores all keys under coordination.consul.prefix",
+    "consul": "not imported; if it is needed to reach Consul, set it in coordination.consul",
+    "restapi": "use api.tls and api.tokens_file",
     "restapi.listen": "",
     "bootstrap": BEGINNING,
-    "bootstrap.pg_hba": "pg_hba.conf stays yours; quorate needs the lines that `quorate init` prints",
-    "bootstrap.users": "roles stay yours; quorate needs those that `quorate init` prints",
-    "bootstrap.dcs.retry_timeout": "a leader that cannot renew its lease asks the other agents, and gives up when ttl is over",
+    "bootstrap.pg_hba": "quorate does not manage pg_hba.conf; add the entries that `quorate init` prints",
+    "bootstrap.users": "quorate does not manage roles; create those that `quorate init` prints",
+    "bootstrap.dcs.retry_timeout": "a leader that cannot renew its lease contacts the other agents, and steps down when ttl expires",
     "bootstrap.dcs.postgresql": OWN_SETTINGS,
     "bootstrap.dcs.postgresql.use_pg_rewind": "",  # it always does so
     "bootstrap.dcs.postgresql.use_slots": "",
-    "bootstrap.dcs.synchronous_mode_strict": "sync_timeout says how long commits wait for a standby that is gone",
-    "bootstrap.dcs.synchronous_node_count": "in sync, a commit waits for every standby of the set",
+    "bootstrap.dcs.synchronous_mode_strict": "sync_timeout sets how long commits wait for an unresponsive standby",
+    "bootstrap.dcs.synchronous_node_count": "in sync mode, a commit waits for every standby in the sync set",
     "postgresql": OWN_SETTINGS,
     "postgresql.use_pg_rewind": "",
     "postgresql.listen": "",  # it says no more than connect_address and Postgres' own file
-    "postgresql.pgpass": "each password is in a file of its own",
-    "postgresql.pg_hba": "pg_hba.conf stays yours; quorate needs the lines that `quorate init` prints",
-    "postgresql.callbacks": "say vip, dns or hook in follows_leader for what they do",
-    "postgresql.create_replica_methods": "a new member is copied by pg_basebackup",
-    "tags": "no member has a role of its own for it: every standby streams from the leader, and any of them may be waited for",
+    "postgresql.pgpass": "each password is stored in its own file",
+    "postgresql.pg_hba": "quorate does not manage pg_hba.conf; add the entries that `quorate init` prints",
+    "postgresql.callbacks": "use vip, dns or hook under follows_leader",
+    "postgresql.create_replica_methods": "new members are always created with pg_basebackup",
+    "tags": "not supported; every standby streams from the primary and can be synchronous",
     "log": "the agent logs to standard error",
     "ctl": "`quorate` has its own options",
 }
@@ -51,12 +51,12 @@ def read(text: str) -> Reading:
     scope, member = settings.text("scope"), settings.text("name")
     if scope is None or not settings.has("postgresql"):
         missing = "scope" if scope is None else "postgresql"
-        raise ConfigurationError((f"there is no `{missing}`: a patroni.yml says it",))
+        raise ConfigurationError((f"`{missing}` is missing; patroni.yml must set it",))
     if member is None:
-        raise ConfigurationError(("there is no `name`: the member is named by the variable PATRONI_NAME, so write it into a copy",))
+        raise ConfigurationError(("`name` is missing; if it comes from PATRONI_NAME, add it to a copy of the file",))
     group, node = name_of(scope), name_of(member)
     if "$" in member:
-        reading.remark("name", f"the variable is not set here: the node is called {node}")
+        reading.remark("name", f"the variable is not set here, so the node is named {node}")
     reading.put(("groups", group, "engine"), "postgres")
     _read_member(settings, reading, group, node)
     _read_section(settings, reading, group)
@@ -73,9 +73,9 @@ def _tree(text: str) -> dict[str, Setting]:
         tree = yaml.load(text, yaml.BaseLoader)  # noqa: S506 - it makes nothing but text, lists and mappings
     except yaml.MarkedYAMLError as error:
         line = "" if error.problem_mark is None else f"line {error.problem_mark.line + 1}: "
-        raise ConfigurationError((f"{line}is no YAML: {error.problem}",)) from None
+        raise ConfigurationError((f"{line}invalid YAML: {error.problem}",)) from None
     except (yaml.YAMLError, RecursionError):
-        raise ConfigurationError(("is no YAML",)) from None
+        raise ConfigurationError(("invalid YAML",)) from None
     if not isinstance(tree, dict):
         raise ConfigurationError(("expected keys and values, such as `scope:`",))
     return tree
@@ -103,7 +103,7 @@ def _read_section(settings: Settings, reading: Reading, group: str) -> None:
     place = ("groups", group, "postgres")
     data_dir = settings.text("postgresql.data_dir")
     if data_dir is None:
-        raise ConfigurationError(("there is no `postgresql.data_dir`: a patroni.yml says it",))
+        raise ConfigurationError(("`postgresql.data_dir` is missing; patroni.yml must set it",))
     reading.put((*place, "data_dir"), _folder(data_dir))
     bin_dir = settings.text("postgresql.bin_dir")
     reading.put((*place, "bin_dir"), None if bin_dir is None else _folder(bin_dir))
@@ -146,4 +146,4 @@ def _read_consul(settings: Settings, reading: Reading, group: str) -> None:
         reading.put(("coordination", "consul", ours), settings.text(f"consul.{theirs}"))
     if settings.flag("consul.register_service"):
         reading.put(("groups", group, "follows_leader"), [{"consul_service": {"name": group}}])
-        reading.remark("consul.register_service", f"the service {group} in Consul's catalogue is the leader alone")
+        reading.remark("consul.register_service", f"only the primary is registered as service {group} in the Consul catalogue")

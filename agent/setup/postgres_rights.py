@@ -1,4 +1,4 @@
-"""What quorate needs in a Postgres: three roles, and lines of pg_hba.conf that let them in from every node. Printed, or done at once."""
+"""Prints or creates the three Postgres roles that quorate needs, and the pg_hba.conf entries that admit them from every node."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ RIGHTS: Mapping[str, tuple[LiteralString, tuple[LiteralString, ...]]] = {
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """One role, and what it may do. `options`: of CREATE ROLE. `grants`: statements with its name as {}."""
+    """A role and its privileges. `options` go to CREATE ROLE, and `grants` are statements with {} for the role name."""
 
     user: str
     password_file: Path
@@ -71,8 +71,8 @@ def make(connection: psycopg.Connection, wanted: Iterable[Role]) -> Iterator[str
     for role, login in logins.items():
         row = connection.execute("SELECT rolpassword FROM pg_authid WHERE rolname = %s", (role.user,)).fetchone()
         if row is not None and row[0] is not None and not is_stored_as(login, row[0]):
-            todo = f"write that into {role.password_file}, or name another role in --answers, and run this again"
-            raise NotHere(f"role {role.user} has a password already, which others may use: {todo}")
+            todo = f"Write that password to {role.password_file}, or choose another role in --answers, and run this command again"
+            raise NotHere(f"role {role.user} already has a different password, which other clients may use. {todo}")
     for role, login in logins.items():
         yield make_role(connection, login, role.options, role.grants)
 
@@ -98,7 +98,7 @@ def make_role(connection: psycopg.Connection, login: Login, options: LiteralStri
         connection.execute(sql.SQL("{} ROLE {} {} PASSWORD {}").format(verb, name, sql.SQL(options), sql.Literal(login.password)))
         for grant in grants:
             connection.execute(sql.SQL(grant).format(name))
-    return f"role {login.user}: {'has its rights and its password' if is_there else 'made'}"
+    return f"role {login.user}: {'privileges and password updated' if is_there else 'created'}"
 
 
 def lines(wanted: Iterable[Role], database: str, addresses: Iterable[str]) -> Iterator[str]:
@@ -134,11 +134,11 @@ def let_in(connection: psycopg.Connection, wanted: Iterable[str]) -> str:
     before = file.read_text(encoding="utf-8", errors="surrogateescape")
     after = with_lines(before, wanted)
     if after == before:
-        return f"{file}: lets them in"
+        return f"{file}: already has the entries"
     copy = put_whole(file, after)
     wrong = connection.execute("SELECT line_number, error FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1").fetchone()
     if wrong is not None:
         put_whole(file, before, keeps_copy=False)
-        raise NotHere(f"{file}: Postgres would not take line {wrong[0]} ({wrong[1]}): it is as it was")
+        raise NotHere(f"Postgres rejected line {wrong[0]} of {file} ({wrong[1]}); the file was restored")
     connection.execute("SELECT pg_reload_conf()")
-    return f"{file}: lets them in from now on; as it was: {copy}"
+    return f"{file}: entries added; the previous version is {copy}"

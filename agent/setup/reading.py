@@ -1,4 +1,4 @@
-"""What one source says about a group, with the keys and the spelling of quorate.yaml. All sources give the same, so one merges them all."""
+"""The settings imported from one source, in the structure of quorate.yaml. All importers return this, so one merge serves all."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ API_PORT = 8480
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """Something of a source that quorate.yaml cannot say, or says otherwise."""
+    """A note on a source setting that has no equivalent in quorate.yaml, or works differently."""
 
     what: str
     """Where it stands there."""
@@ -29,7 +29,7 @@ class Remark:
 
 @dataclass(slots=True)
 class Reading:
-    """`keys`: a part of quorate.yaml. `secrets`: what goes into files of their own, by file name."""
+    """The result of one import. `keys` is a part of quorate.yaml, and `secrets` maps file names to their contents."""
 
     keys: Keys = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
@@ -79,7 +79,7 @@ class Reading:
                 self.remark(", ".join(places), sentence)
 
 
-NO_EQUAL = "quorate has no such setting"
+NO_EQUAL = "quorate has no equivalent setting"
 
 
 def name_of(text: str) -> str:

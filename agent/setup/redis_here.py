@@ -1,4 +1,4 @@
-"""What runs on this host of Redis or Valkey: a master with its replicas, or a Sentinel. It only asks."""
+"""Detects a running Redis or Valkey on this host: a primary with its replicas, or a Sentinel. Read-only."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ EVERYWHERE = {"*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1", "::*": "::1
 
 @dataclass(frozen=True, slots=True)
 class RunningRedis:
-    """As its process calls itself."""
+    """A running Redis or Sentinel, as described by its process title."""
 
     host: str
     port: int
@@ -48,12 +48,12 @@ def read_redis(server: RunningRedis, node: str, address: str | None) -> Reading:
     password = os.environ.get(PASSWORD_VARIABLE) or None
     facts = _ask(server, password)
     if not facts["config_file"]:
-        raise NotHere(f"Redis at port {server.port} was started without a configuration file: quorate needs one to start it by")
+        raise NotHere(f"Redis on port {server.port} was started without a configuration file, which quorate needs in order to start it")
     if server.is_sentinel:  # it writes down what it has learnt
         own = address or own_address_towards(_first_master(facts))
         return sentinel.read(read_text(Path(facts["config_file"])), own, node)
     if facts["role"] != "master":
-        raise NotHere(f"Redis here is a replica of {facts['master_host']}: run `quorate init` on the master's host")
+        raise NotHere(f"the local Redis is a replica of {facts['master_host']}; run `quorate init` on the primary's host")
     replicas = [facts[f"slave{number}"] for number in range(facts["connected_slaves"])]
     own = address or own_address_towards(replicas[0]["ip"] if replicas else None)
     reading = Reading()
@@ -71,8 +71,8 @@ def read_redis(server: RunningRedis, node: str, address: str | None) -> Reading:
         section |= {login: {"user": "default", "password_file": file} for login in ("admin", "monitor", "replication")}
     reading.put(("groups", GROUP, "redis"), section)
     if {each.lstrip("-") for each in facts["bind"].split()} <= {"127.0.0.1", "::1"}:
-        reading.remark("bind", f"no other host reaches this Redis: add {own} to it in {facts['config_file']}")
-    reading.remark("user", "agent and watchdog have to run as Redis' user, and nobody else may start it: docs/install.md#redis")
+        reading.remark("bind", f"other hosts cannot reach this Redis; add {own} to `bind` in {facts['config_file']}")
+    reading.remark("user", "run the agent and the watchdog as the Redis user, and let only quorate start Redis (docs/install.md#redis)")
     return reading
 
 
@@ -85,8 +85,10 @@ def _ask(server: RunningRedis, password: str | None) -> dict[str, Any]:
     try:
         import redis  # noqa: PLC0415 - an extra
     except ImportError:
-        raise NotHere("a Redis runs here, and asking it needs the Python package redis: install quorate with the extra `redis`") from None
-    where = f"{'Sentinel' if server.is_sentinel else 'Redis'} at port {server.port}"
+        raise NotHere(
+            "found a running Redis, but the Python package redis is not installed. Install quorate with the extra `redis`"
+        ) from None
+    where = f"{'Sentinel' if server.is_sentinel else 'Redis'} on port {server.port}"
     pool = redis.ConnectionPool(host=server.host, port=server.port, password=password, socket_timeout=ANSWER_S, decode_responses=True)
     try:
         client: Any = redis.Redis(connection_pool=pool)
@@ -94,9 +96,9 @@ def _ask(server: RunningRedis, password: str | None) -> dict[str, Any]:
         for name in () if server.is_sentinel else ("dir", "unixsocket", "bind"):
             facts[name] = client.config_get(name).get(name) or ""
     except redis.AuthenticationError:
-        raise NotHere(f"{where} lets nobody in so: the variable {PASSWORD_VARIABLE} has to hold the password of its default user") from None
+        raise NotHere(f"authentication to {where} failed; set {PASSWORD_VARIABLE} to the password of its default user") from None
     except redis.RedisError as error:
-        raise NotHere(f"{where} cannot be asked ({error}): say by --from or --answers what there is") from None
+        raise NotHere(f"cannot query {where} ({error}); describe the setup with --from or --answers") from None
     finally:
         pool.disconnect()
     return facts

@@ -1,4 +1,4 @@
-"""Reads repmgr.conf, of repmgr 3 to 5, and the environment of container images that run repmgr. A file names one member."""
+"""Imports repmgr.conf (repmgr 3 to 5) or the environment of a repmgr container image. Each file describes one member."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from agent.setup.words import without_comment
 from agent.toolkit.errors import ConfigurationError
 
 POSTGRES_PORT = 5432
-DETECTS = "lease.ttl says after how long a silent leader is replaced"
-OWN_HANDS = "quorate promotes, follows and copies by itself"
+DETECTS = "lease.ttl sets how soon an unresponsive primary is replaced"
+OWN_HANDS = "quorate promotes, repoints and clones standbys itself"
 LOGS = "the agent logs to standard error"
 INSTEAD: Mapping[str, str] = {
     "node": "",
@@ -25,7 +25,7 @@ INSTEAD: Mapping[str, str] = {
     **dict.fromkeys(("master_response_timeout", "reconnect_attempts", "reconnect_interval", "monitor_interval_secs"), DETECTS),
     **dict.fromkeys(("async_query_timeout", "retry_promote_interval_secs", "primary_visibility_consensus"), DETECTS),
     **dict.fromkeys(("loglevel", "logfacility", "logfile", "log_level", "log_facility", "log_file", "log_status_interval"), LOGS),
-    "use_replication_slots": "quorate makes a slot for each standby",
+    "use_replication_slots": "quorate creates a slot for each standby",
     "witness_sync_interval": "a node in `witnesses` only votes, and has no database",
 }
 
@@ -38,11 +38,11 @@ def read(text: str) -> Reading:
     conninfo = settings.text("conninfo")
     node = settings.text("node_name")
     if conninfo is None or node is None:
-        raise ConfigurationError((f"there is no `{'conninfo' if conninfo is None else 'node_name'}`: a repmgr.conf says it",))
+        raise ConfigurationError((f"`{'conninfo' if conninfo is None else 'node_name'}` is missing; repmgr.conf must set it",))
     try:
         link = conninfo_to_dict(conninfo)
     except ProgrammingError:
-        raise ConfigurationError(("conninfo: is no connection string",)) from None
+        raise ConfigurationError(("conninfo is not a valid connection string",)) from None
     group, member = name_of(settings.text("cluster") or "postgres"), name_of(node)
     host, port = str(link.get("host") or node), int(link.get("port") or POSTGRES_PORT)
     reading.put(("groups", group, "engine"), "postgres")
@@ -55,7 +55,7 @@ def read(text: str) -> Reading:
         reading.put(("groups", group, "members", member, "priority"), min(int(priority), 1000))
     _read_section(settings, reading, group, link)
     if (settings.text("failover") or "automatic") == "manual":
-        reading.remark("failover", "it is manual: `quorate pause GROUP` after the first start has the same effect")
+        reading.remark("failover", "set to manual; for the same effect, run `quorate pause GROUP` after the first start")
     reading.remark_rest(settings, INSTEAD)
     return reading
 
@@ -78,7 +78,7 @@ def _read_section(settings: Settings, reading: Reading, group: str, link: Mappin
     data_dir = settings.text("data_directory")
     reading.put((*place, "data_dir"), data_dir)
     if data_dir is None:
-        reading.remark("data_directory", "the file does not say it: say it in --answers")
+        reading.remark("data_directory", "not set in the file; set data_dir in --answers")
     bin_dir = settings.text("pg_bindir")
     reading.put((*place, "bin_dir"), None if bin_dir is None else bin_dir.rstrip("/"))
     user, password = settings.text("replication_user") or link.get("user"), link.get("password")
@@ -91,7 +91,7 @@ def read_environment(variables: Mapping[str, str]) -> Reading:
     partners = settings.texts("REPMGR_PARTNER_NODES")
     own, network = settings.text("REPMGR_NODE_NAME"), settings.text("REPMGR_NODE_NETWORK_NAME")
     if not partners and own is None:
-        raise ConfigurationError(("there is neither REPMGR_PARTNER_NODES nor REPMGR_NODE_NAME: they name the members",))
+        raise ConfigurationError(("neither REPMGR_PARTNER_NODES nor REPMGR_NODE_NAME is set, so the members are unknown",))
     default = int(settings.text("POSTGRESQL_PORT_NUMBER") or POSTGRES_PORT)
     reading.put(("groups", group, "engine"), "postgres")
     for each in dict.fromkeys((*partners, *([network or own] if own else []))):
@@ -106,6 +106,6 @@ def read_environment(variables: Mapping[str, str]) -> Reading:
     user = settings.text("REPMGR_USERNAME") or "repmgr"
     reading.put((*section, "replication"), reading.login("replication", user, settings.text("REPMGR_PASSWORD")))
     if (primary := settings.text("REPMGR_PRIMARY_HOST")) is not None:
-        reading.remark("REPMGR_PRIMARY_HOST", f"the primary that runs leads first, here {primary}: no file names it")
-    reading.remark_rest(settings, {"REPMGR_USER": "the image reads REPMGR_USERNAME, so its default repmgr counts"})
+        reading.remark("REPMGR_PRIMARY_HOST", f"not needed; the running primary ({primary}) becomes the first leader")
+    reading.remark_rest(settings, {"REPMGR_USER": "ignored by the image, which reads REPMGR_USERNAME (default: repmgr)"})
     return reading

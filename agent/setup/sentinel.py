@@ -1,4 +1,4 @@
-"""Reads sentinel.conf, as a person or Sentinel itself wrote it. Sentinel goes on deciding: quorate has everything else follow it."""
+"""Imports sentinel.conf, handwritten or rewritten by Sentinel. Sentinel keeps managing failover, and quorate routes clients."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from agent.setup.words import words_of
 from agent.toolkit.errors import ConfigurationError
 
 SENTINEL_PORT = 26379
-DECIDES = "Sentinel goes on deciding by it"
+DECIDES = "remains in effect, because Sentinel keeps managing failover"
 INSTEAD: Mapping[str, str] = {
-    "auth-user": "it is for the Redis servers; quorate asks Sentinel alone",
-    "auth-pass": "it is for the Redis servers; quorate asks Sentinel alone",
-    "notification-script": "it may stay; have `quorate sentinel-event` told, too (config/examples/redis-sentinel)",
-    "client-reconfig-script": "vip, dns or hook in follows_leader do what it is written for",
+    "auth-user": "applies to the Redis servers; quorate queries only Sentinel",
+    "auth-pass": "applies to the Redis servers; quorate queries only Sentinel",
+    "notification-script": "can stay; have it also call `quorate sentinel-event` (config/examples/redis-sentinel)",
+    "client-reconfig-script": "use vip, dns or hook under follows_leader instead",
 }
 
 
@@ -51,7 +51,7 @@ def read(text: str, address: str | None = None, node: str | None = None) -> Read
             case [key, *values]:
                 own[key] = values
     if not masters:
-        raise ConfigurationError(("there is no `sentinel monitor`: a sentinel.conf says it",))
+        raise ConfigurationError(("no `sentinel monitor` line found; sentinel.conf must have one",))
     return _reading(masters, own, others, address or _bound(own), node)
 
 
@@ -74,7 +74,7 @@ def _reading(
         if tls_port:
             reading.put((*group, "sentinel", "tls"), _tls(own))
         if here is None:
-            reading.remark("port", "the file does not name this Sentinel's own address: write it in place of 127.0.0.1")
+            reading.remark("port", "the file does not give this Sentinel's address; replace 127.0.0.1 with it")
     for what in others:
         if what not in ("myid", "config-epoch", "leader-epoch", "current-epoch"):
             reading.remark(f"sentinel {what}", INSTEAD.get(what, DECIDES))

@@ -1,4 +1,4 @@
-"""The settings of another tool's file, and which of them were used: what is left over has no equal here, and is told."""
+"""Another tool's settings, with a record of which were read. The unread ones have no equivalent and are reported."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ Setting: TypeAlias = "str | list[Setting] | dict[str, Setting] | None"
 
 
 class Settings:
-    """`tree`: the file as mappings, lists and text. A place is written with dots: `postgresql.listen`."""
+    """A settings file as a `tree` of mappings, lists and text. Paths are dotted, as in `postgresql.listen`."""
 
     def __init__(self, tree: Mapping[str, Setting]) -> None:
         self._tree = tree

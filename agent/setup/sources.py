@@ -1,4 +1,4 @@
-"""Finds out whose a file is, and has it read: Patroni's, keepalived's, Sentinel's, repmgr's, or one of environment variables."""
+"""Detects the format of a file and calls its importer: Patroni, keepalived, Sentinel, repmgr or environment variables."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def read(path: Path, here: str, address: str | None = None) -> Reading:
     except ConfigurationError as error:
         raise ConfigurationError(tuple(f"{path}: {problem}" for problem in error.problems)) from None
     except ValueError as error:
-        raise ConfigurationError((f"{path}: holds a number, an address or a command that cannot be read: {error}",)) from None
+        raise ConfigurationError((f"{path}: invalid number, address or command ({error})",)) from None
 
 
 def _read(text: str, here: str, address: str | None) -> Reading:
@@ -42,7 +42,7 @@ def _read(text: str, here: str, address: str | None) -> Reading:
         return repmgr.read_environment(variables)
     if variables:
         return container_names.read(variables, here)
-    raise ConfigurationError((f"is none of the files that can be read: {KNOWN}",))
+    raise ConfigurationError((f"unknown file format; expected {KNOWN}",))
 
 
 def _value(written: str) -> str:

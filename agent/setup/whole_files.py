@@ -1,4 +1,4 @@
-"""Writes files whole or not at all. What stood there before is kept beside them."""
+"""Writes files atomically, and keeps a copy of the previous version next to them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MOST_COPIES = 1000
 
 
 class NotWritten(QuorateError):
-    """A file could not be written; what stood there stands."""
+    """A file could not be written. The previous version is unchanged."""
 
 
 def put_whole(path: Path, text: str, *, mode: int = 0o600, keeps_copy: bool = True) -> Path | None:
@@ -34,7 +34,7 @@ def put_whole(path: Path, text: str, *, mode: int = 0o600, keeps_copy: bool = Tr
                 replace_file(copy, path.read_bytes(), like, mode)
         replace_file(path, text.encode("utf-8", "surrogateescape"), like, mode)
     except (OSError, ActionError) as error:
-        raise NotWritten(f"{path} cannot be written: {getattr(error, 'strerror', None) or error}") from None
+        raise NotWritten(f"cannot write {path}: {getattr(error, 'strerror', None) or error}") from None
     return copy
 
 

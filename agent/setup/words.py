@@ -1,4 +1,4 @@
-"""Lines of a configuration file to words, as most tools' files have them: blanks part, quotes hold together, a sign begins a comment."""
+"""Splits configuration lines into words as most tools do: whitespace separates, quotes group, and a marker starts a comment."""
 
 from __future__ import annotations
 

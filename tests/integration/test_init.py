@@ -43,7 +43,7 @@ def test_a_running_primary_is_found_and_made_ready(primary: PostgresServer, tmp_
     stored = primary.psql("SELECT array_agg(rolpassword ORDER BY rolname) FROM pg_authid")
     refused = init(*words, "--apply")
     assert refused.returncode == 1
-    assert "role replicator has a password already" in refused.stderr
+    assert "role replicator already has a different password" in refused.stderr
     assert primary.psql("SELECT array_agg(rolpassword ORDER BY rolname) FROM pg_authid") == stored
     output.with_name("replication.password").write_text(PASSWORDS["replicator"])
     done = init(*words, "--apply")
@@ -90,7 +90,7 @@ def test_a_master_and_a_sentinel_are_found_and_a_replica_is_refused(part: str, t
         master.start()
         replica.start()
         eventually(lambda: "slave0" in master.do("INFO", "replication"))
-        assert "REDISCLI_AUTH has to hold the password" in init(*words, master.port).stderr
+        assert "set REDISCLI_AUTH" in init(*words, master.port).stderr
         monkeypatch.setenv("REDISCLI_AUTH", "hunter2")
         assert "is a replica of 127.0.0.1" in init(*words, replica.port).stderr
         assert not output.parent.exists()

@@ -117,7 +117,7 @@ async def test_the_group_is_up_when_one_leads_and_all_others_stream() -> None:
 )
 async def test_anything_less_is_not_up(seen: GroupStatus) -> None:
     async with agents(seen) as api:
-        with pytest.raises(NotReady, match=r"^the group was not up within 0 s; "):
+        with pytest.raises(NotReady, match=r"^the group did not start within 0 s; "):
             await wait_for_group(api, 0.1)
 
 

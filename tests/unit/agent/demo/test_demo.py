@@ -29,7 +29,7 @@ RESULT = DemoResult(612.34, 1000, 0, rejoined=True, steps=(("detected", 3.14159)
 
 
 def test_a_folder_without_postgres_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match=rf"^--pg-bin {tmp_path}: there is no initdb in that folder$"):
+    with pytest.raises(UsageError, match=rf"^--pg-bin {tmp_path} does not contain initdb$"):
         bin_dir_for(tmp_path)
 
 
@@ -51,7 +51,7 @@ def test_else_the_one_from_pypi_else_the_machines(
     if used is not None:
         assert bin_dir_for(None) == used
         return
-    with pytest.raises(UsageError, match="no Postgres found: pip install"):
+    with pytest.raises(UsageError, match=r"cannot find Postgres.*pip install"):
         bin_dir_for(None)
 
 
@@ -61,7 +61,7 @@ def test_the_command_line_says_it_in_one_line(tmp_path: Path) -> None:
     assert (done.returncode, done.stdout, done.stderr) == (
         64,
         "",
-        f"quorate: --pg-bin {tmp_path}: there is no initdb in that folder\n",
+        f"quorate: --pg-bin {tmp_path} does not contain initdb\n",
     )
 
 
@@ -85,7 +85,7 @@ def test_progress_never_gets_between_the_answer(capsys: pytest.CaptureFixture[st
     assert (out, err) == (RESULT.to_json() + "\n", "… one moment\n")
     demo_module._report(RESULT, "table")
     assert capsys.readouterr().out.splitlines() == [
-        "outage            612 ms, as the client saw it",
+        "outage            612 ms, measured by the client",
         "rows acknowledged 1000",
         "rows lost         0",
     ]
@@ -235,7 +235,7 @@ def fail_over(rows: Rows, timeline: Timeline) -> asyncio.Task[DemoResult]:
 
 
 async def test_without_a_row_before_the_kill_there_is_nothing_to_see(rows: Rows) -> None:
-    with pytest.raises(DemoFailed, match="could not write a single row before the kill"):
+    with pytest.raises(DemoFailed, match="could not write any row"):
         await fail_over(rows, Timeline())
     assert "killed pg1" not in clusters[-1].told
 

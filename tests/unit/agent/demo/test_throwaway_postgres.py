@@ -150,7 +150,7 @@ def test_a_program_that_fails_says_its_own_words(server: PostgresServer) -> None
 
 
 def test_a_program_that_takes_too_long_is_ended(server: PostgresServer) -> None:
-    with pytest.raises(PostgresFailed, match=r"^slow a took longer than 0.1 s$"):
+    with pytest.raises(PostgresFailed, match=r"^slow a timed out after 0.1 s$"):
         server.run("slow", "a", timeout_s=0.1)
 
 
@@ -164,7 +164,7 @@ def test_waiting_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     answers = iter([0, "", "yes"])
     wait_until(lambda: next(answers), "it is so")
     monkeypatch.setattr("time.sleep", lambda _: None)
-    with pytest.raises(PostgresFailed, match=r"^not within 0.05 s: the sky falls$"):
+    with pytest.raises(PostgresFailed, match=r"^timed out after 0.05 s waiting until the sky falls$"):
         wait_until(lambda: False, "the sky falls", 0.05)
 
 

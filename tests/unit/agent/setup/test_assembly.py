@@ -42,7 +42,8 @@ def test_a_group_of_one_is_told_that_nobody_can_take_over(patroni: Path, tmp_pat
     """A patroni.yml names its own host alone, and the file that it becomes is right all the same."""
     ((group, remark),) = whole(Wishes("pg1", sources=(patroni,)), tmp_path).remarks
     assert (group, remark.what) == ("shop", "members")
-    assert remark.sentence.startswith("pg1 is the only one, so nobody can take over: name the others by --member")
+    assert remark.sentence.startswith("pg1 is the only member")
+    assert "--member" in remark.sentence
     assert not whole(Wishes("pg1", sources=(patroni,), members=("pg2=192.0.2.12",)), tmp_path).remarks
 
 

@@ -25,7 +25,7 @@ def test_an_odd_number_of_hosts_has_a_server(hosts: int, servers: int) -> None:
 
 @pytest.mark.parametrize(
     ("hosts", "sentence"),
-    [(first(2), "need three hosts"), ({**first(2), "pg3": "pg3.example.com"}, "pg3 has the name pg3.example.com")],
+    [(first(2), "three hosts"), ({**first(2), "pg3": "pg3.example.com"}, "pg3 has the host name pg3.example.com")],
 )
 def test_what_makes_no_quorum_is_refused(hosts: dict[str, str], sentence: str) -> None:
     with pytest.raises(UsageError, match=sentence):

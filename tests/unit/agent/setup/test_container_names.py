@@ -58,4 +58,4 @@ def test_a_stack_without_postgres_has_no_lease() -> None:
 def test_a_second_server_on_one_host_is_named_and_does_not_replace_the_first() -> None:
     reading = container_names.read(STACK | {"DATABASE_REPLICA_URL": "postgres://app@192.0.2.1:5434/shop"}, "h")
     assert reading.keys["groups"]["postgres"]["members"] == {"node-1": {"port": 5433}}
-    assert any("192.0.2.1:5434 is left out" in remark.sentence for remark in reading.remarks)
+    assert any("192.0.2.1:5434 was skipped" in remark.sentence for remark in reading.remarks)

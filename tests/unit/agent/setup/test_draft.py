@@ -39,7 +39,7 @@ def test_a_usual_port_is_not_said() -> None:
 def test_a_contradiction_names_both_files() -> None:
     draft = Draft()
     draft.take(Reading({"groups": {"pg": {"lease": {"ttl": "30s"}}}}), "a.yml")
-    with pytest.raises(ConfigurationError, match=r"groups\.pg\.lease\.ttl: a\.yml says 30s, b\.yml says 20s: which holds\?"):
+    with pytest.raises(ConfigurationError, match=r"groups\.pg\.lease\.ttl: .*30s in a\.yml and 20s in b\.yml"):
         draft.take(Reading({"groups": {"pg": {"lease": {"ttl": "20s"}}}}), "b.yml")
 
 

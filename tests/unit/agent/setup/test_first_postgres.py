@@ -20,10 +20,10 @@ def asked(lease: bytes | None = None, **words: bytes) -> str:
 def test_it_is_new_only_when_nobody_has_data_and_nobody_led() -> None:
     assert asked(b=EMPTY, c=EMPTY) == ""
     assert asked(c=WITH_DATA) == "c has data"
-    assert asked(lease=b"of a later version", b=EMPTY, c=EMPTY) == "main was formed before"
+    assert asked(lease=b"of a later version", b=EMPTY, c=EMPTY) == "main is already bootstrapped"
 
 
 @pytest.mark.parametrize("words", [{}, {"c": b"garbage"}])
 def test_silence_is_no_answer(words: dict[str, bytes]) -> None:
-    with pytest.raises(CoordinationError, match="the agent of c has not said"):
+    with pytest.raises(CoordinationError, match=r"data on c$"):
         asked(b=EMPTY, **words)

@@ -26,7 +26,7 @@ def test_a_postgres_is_known_by_the_folder_that_its_first_process_stands_in(tmp_
 
 def test_one_that_lets_nobody_in_is_one_line(tmp_path: Path) -> None:
     server = RunningPostgres(tmp_path, None, 5432, str(tmp_path), os.geteuid())
-    with pytest.raises(NotHere, match=f"Postgres in {tmp_path} lets nobody in over {tmp_path}: ") as caught, session(server):
+    with pytest.raises(NotHere, match=f"Postgres in {tmp_path} refused the connection via {tmp_path}: ") as caught, session(server):
         pytest.fail("it was let in")
     assert "\n" not in str(caught.value)
 

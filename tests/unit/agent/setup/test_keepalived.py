@@ -61,11 +61,11 @@ def test_instances_that_move_together_are_one_group() -> None:
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("vrrp_instance A {\n", "vrrp_instance A: its closing brace is missing"),
-        ("vrrp_instance A { }\n}", "line 2: a closing brace too many"),
-        ("{", "line 1: a brace that belongs to nothing"),
-        ("a {" * 50, "belongs to nothing"),
-        ("global_defs { }", "there is no `vrrp_instance`"),
+        ("vrrp_instance A {\n", "vrrp_instance A: missing closing brace"),
+        ("vrrp_instance A { }\n}", "line 2: unmatched closing brace"),
+        ("{", "line 1: unexpected opening brace"),
+        ("a {" * 50, "unexpected opening brace"),
+        ("global_defs { }", "no `vrrp_instance`"),
     ],
 )
 def test_a_broken_file_is_one_line(text: str, sentence: str) -> None:

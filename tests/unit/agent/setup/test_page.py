@@ -32,6 +32,6 @@ def test_what_is_written_is_read_again() -> None:
 
 def test_each_line_says_what_it_is_for_and_fits() -> None:
     lines = page(KEYS).splitlines()
-    assert any("data_dir" in line and "# The cluster's directory" in line for line in lines)
+    assert any("data_dir" in line and "# Data directory" in line for line in lines)
     assert any("command" in line and "# The program and its arguments" in line for line in lines)
     assert max(map(len, lines)) <= WIDTH

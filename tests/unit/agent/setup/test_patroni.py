@@ -59,11 +59,11 @@ def test_what_has_no_equal_is_named() -> None:
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("name: a\npostgresql: {}", "there is no `scope`"),
-        ("scope: a\nname: b\npostgresql: {listen: x}", "there is no `postgresql.data_dir`"),
-        ("scope: [", "line 1: is no YAML"),
+        ("name: a\npostgresql: {}", "`scope` is missing"),
+        ("scope: a\nname: b\npostgresql: {listen: x}", "`postgresql.data_dir` is missing"),
+        ("scope: [", "line 1: invalid YAML"),
         ("- scope", "expected keys and values"),
-        ("[" * 5000, "is no YAML"),
+        ("[" * 5000, "invalid YAML"),
     ],
 )
 def test_a_file_that_is_broken_or_partial_is_one_line(text: str, sentence: str) -> None:

@@ -55,7 +55,7 @@ def test_of_an_image() -> None:
 
 @pytest.mark.parametrize(
     ("text", "sentence"),
-    [("node_name=a", "`conninfo`"), ("conninfo='host=a'", "`node_name`"), ("node_name=a\nconninfo=a b", "no connection")],
+    [("node_name=a", "`conninfo`"), ("conninfo='host=a'", "`node_name`"), ("node_name=a\nconninfo=a b", "not a valid connection")],
 )
 def test_what_is_missing_is_one_line(text: str, sentence: str) -> None:
     with pytest.raises(ConfigurationError, match=sentence):

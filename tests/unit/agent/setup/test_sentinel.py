@@ -43,5 +43,5 @@ def test_tls_and_what_the_file_does_not_know() -> None:
 def test_a_broken_line_is_named() -> None:
     with pytest.raises(ConfigurationError, match="line 2: expected sentinel monitor NAME ADDRESS PORT QUORUM"):
         sentinel.read("port 1\nsentinel monitor m 192.0.2.1")
-    with pytest.raises(ConfigurationError, match="there is no `sentinel monitor`"):
+    with pytest.raises(ConfigurationError, match="no `sentinel monitor`"):
         sentinel.read("port 26379")

@@ -30,7 +30,7 @@ def test_each_is_known_by_what_is_in_it_however_it_was_saved(name: str, encoding
 def test_another_file_is_one_line_that_names_it(tmp_path: Path) -> None:
     file = tmp_path / "hosts"
     file.write_text("127.0.0.1 localhost\n")
-    with pytest.raises(ConfigurationError, match=f"{file}: is none of the files that can be read: patroni.yml"):
+    with pytest.raises(ConfigurationError, match=f"{file}: unknown file format; expected patroni.yml"):
         sources.read(file, "here")
 
 

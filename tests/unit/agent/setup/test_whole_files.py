@@ -22,6 +22,6 @@ def test_what_stood_there_is_kept_beside_it_with_its_mode(tmp_path: Path) -> Non
 
 def test_what_cannot_be_written_is_one_line_and_leaves_nothing(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(NotWritten, match="cannot be written"):
+    with pytest.raises(NotWritten, match="cannot write"):
         put_whole(tmp_path / "file" / "a", "x")
     assert [*tmp_path.iterdir()] == [tmp_path / "file"]

@@ -1,7 +1,7 @@
-"""What each agent tells the others of its checks, so that all judge a gate alike and any shows them all: one key a node.
+"""Node health reports (bulletins), one key per node, with which all agents evaluate gates alike and can show every node's checks.
 
-A bulletin says for how long something has been so, never since when: nobody compares the clocks of two hosts. It counts while its node is
-heard.
+A report gives durations, never timestamps, because the clocks of different hosts are never compared. It counts only while its node is
+reachable.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def bulletin_key(node: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class ToldCheck:
-    """What a node says of one check, or of one part of it. `for_s`: how long its status has been so."""
+    """A node's result for one check or component. `for_s` is how long it has had this status."""
 
     may_grow: ClassVar[bool] = True
     status: Status
@@ -41,7 +41,7 @@ class ToldCheck:
 
 @dataclass(frozen=True, slots=True)
 class ToldPool:
-    """A node pool. Its terms are text, to be compared and shown; empty: not known."""
+    """A node pool. Its settings (`terms`) are text for comparison and display, and empty if unknown."""
 
     may_grow: ClassVar[bool] = True
     name: str
@@ -50,7 +50,7 @@ class ToldPool:
 
 @dataclass(frozen=True, slots=True)
 class ToldCloudspace:
-    """Where a cloudspace is, as its check found it last. `available_nodes` None: nobody knows now."""
+    """A Kubernetes cluster (cloudspace) as its check last saw it. `available_nodes` is None if currently unknown."""
 
     may_grow: ClassVar[bool] = True
     name: str
@@ -61,7 +61,7 @@ class ToldCloudspace:
 
 @dataclass(frozen=True, slots=True)
 class Bulletin:
-    """All that a node says. `beat` grows with every write of one life of its agent."""
+    """One node's health report. `beat` increases with each write by the same agent process."""
 
     may_grow: ClassVar[bool] = True
     beat: int
@@ -77,7 +77,7 @@ class Bulletin:
 
 @dataclass(frozen=True, slots=True)
 class HeardBulletin:
-    """A node's newest one, and when it came. `at` None: it lay there before this agent listened, and may be old."""
+    """A node's latest report and its arrival time. `at` is None if it predates this agent's first read and may be stale."""
 
     bulletin: Bulletin
     at: Instant | None

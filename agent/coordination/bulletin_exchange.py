@@ -1,4 +1,4 @@
-"""Tells the other agents what this one's checks say, and hears theirs. While the coordinator is away nobody is heard, and nothing fails."""
+"""Publishes this agent's check results and reads those of the others. A coordinator outage stops the exchange without an error."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Own = Callable[[], Bulletin]
 
 
 class BulletinExchange:
-    """One node's mouth and ears. `own`: what it has to say now; `on_news`: called when another node was heard."""
+    """Exchanges one node's health reports. `own` returns its current report; `on_news` is called when reports have been read."""
 
     def __init__(self, node: str, clock: Clock, coordinator: Coordinator, own: Own, on_news: Callable[[], None]) -> None:
         self._node = node

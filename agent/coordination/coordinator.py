@@ -1,11 +1,11 @@
-"""The contract of every coordinator: what Consul, the local file and the simulated one promise alike.
+"""The coordinator contract, which Consul, the local file and the simulator all implement.
 
-A coordinator stores small values under keys. Each value has an index that grows with every write anywhere. Several operations form one
-transaction: all or nothing. A session stands for one living agent; a key may be locked by one session. When a session ends its
-locks are released and its keys stay (and their index changes). Values, keys and transactions are built elsewhere (`lease.py`); a
-coordinator only runs them. tests/contract/test_coordinator.py is the same suite for all of them.
+A coordinator is a key-value store for small values. Each value has an index that increases with every write to any key. A transaction
+applies all of its operations or none. A session represents one running agent, and can lock keys. When it ends, its locks are released and
+the keys remain, with a new index. Keys, values and transactions are built elsewhere (`lease.py`). tests/contract/test_coordinator.py runs
+the same tests against every implementation.
 
-Outcomes are three, never two: Committed, Refused, and `CoordinationError` = unknown, read back.
+A transaction has three outcomes: Committed, Refused, and `CoordinationError`, which means unknown and requires a read.
 """
 
 from __future__ import annotations
@@ -27,46 +27,46 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """The transaction was done; every key it wrote has this index. Of one that wrote none (it deletes, it checks) it says nothing."""
+    """The transaction committed, and every key that it wrote has this index. The index is meaningless if it wrote no key."""
 
     index: int
 
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """Nothing was done. `operation` counts from 0; `reason` is the coordinator's own sentence."""
+    """The transaction changed nothing. `operation` counts from 0, and `reason` is the coordinator's message."""
 
     operation: int
     reason: str
 
 
 class Coordinator(Protocol):
-    """What quorate needs of the place where nodes meet. Every call raises `CoordinationError` when it cannot tell the outcome."""
+    """The shared store of all nodes. Every call raises `CoordinationError` when its outcome is unknown."""
 
     @property
     def description(self) -> str:
-        """One sentence for people: what it is and what loss it does not survive."""
+        """One line for operators that names the store and the failures that it tolerates."""
 
     async def identity(self) -> str:
-        """A name of this very store. Another value later means another store: nobody resumes, nobody takes over."""
+        """Return the store's unique ID. If it changes, the store was replaced, and no node resumes or takes over a lease."""
 
     async def open_session(self, name: str) -> str:
-        """A new session of this process, named so that orphans can be found; its id."""
+        """Open a session for this process and return its ID. The name allows orphaned sessions to be found."""
 
     async def session_is_alive(self, session: str) -> bool:
-        """Whether this session can still lock keys."""
+        """Return whether the session can still lock keys."""
 
     async def close_session(self, session: str) -> None:
-        """End the session: its locks are released at once. Doing it twice is no error."""
+        """End the session and release its locks immediately. Idempotent."""
 
     async def transact(self, transaction: Transaction, timeout_s: float) -> Committed | Refused:
-        """Run a transaction. Raises `CoordinationError` after `timeout_s` or on a lost answer: it may have been done."""
+        """Run a transaction. Raises `CoordinationError` on a timeout or a lost response, in which case it may have committed."""
 
     async def read(self, folder: str, timeout_s: float) -> Snapshot:
-        """All entries whose key starts with `folder`, never stale."""
+        """Return all entries whose key starts with `folder`. The result is never stale."""
 
     async def wait(self, folder: str, index: int, timeout_s: float) -> Snapshot:
-        """Like `read`, but answers only when the folder's index differs from `index`, or after `timeout_s` with what there is."""
+        """Like `read`, but block until the prefix's index differs from `index` or `timeout_s` has passed."""
 
     async def close(self) -> None:
-        """Free what the client holds. Sessions stay as they are."""
+        """Release the client's resources. Sessions remain open."""

@@ -1,4 +1,4 @@
-"""How each epoch of a group began and ended: for people, for the page and for `quorate history`. No rule ever reads it."""
+"""A group's failover history, for the web UI and `quorate history`. No rule reads it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ HALF = "-before"
 
 
 class HistoryReason(StrEnum):
-    """Why an epoch began. Also a label of metrics: keep it short and bounded."""
+    """The reason why an epoch began. Also a metric label, so keep the values short and few."""
 
     FORMED = "formed"
     CRASHED = "crashed"
@@ -59,7 +59,7 @@ LED_ANEW = tuple(reason for reason in HistoryReason if reason not in PAUSES | {H
 
 @dataclass(frozen=True, slots=True)
 class HistoryStep:
-    """detected, fenced, stopped, vacated, elected, promoted: what happened `at_s` after the last write."""
+    """One step of a failover (detected, fenced, stopped, vacated, elected, promoted), `at_s` seconds after the last write."""
 
     may_grow: ClassVar[bool] = True
     name: str
@@ -68,10 +68,7 @@ class HistoryStep:
 
 @dataclass(frozen=True, slots=True)
 class HistoryEntry:
-    """One epoch's beginning, or what happened within it. Times are seconds since 1970 by the writer's clock.
-
-    `duration_s`: how long nobody took writes.
-    """
+    """The start of an epoch, or an event within it. Times are Unix times by the writer's clock; `duration_s` is the write outage."""
 
     may_grow: ClassVar[bool] = True
     epoch: int

@@ -1,7 +1,7 @@
-"""Operators' intents as stored values: who wants what of a group, and why; and how it ended, for whoever asked to read.
+"""Operator requests (intents) as stored in the coordinator, with their author, reason and outcome.
 
-An intent is one key. Submitting writes it if absent; finishing writes the outcome into it; the next submission clears the oldest
-finished ones away. A value that cannot be read is no intent. Deciding what an intent means is not done here.
+Each request is one key. Submitting creates it, finishing writes the outcome into it, and a later submission deletes the oldest finished
+ones. An unreadable value is ignored. What a request means is decided elsewhere.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ CLEARED_AT_ONCE = 30
 
 @dataclass(frozen=True, slots=True)
 class StoredIntent:
-    """The value of an intent's key. `created_wall_s`: seconds since 1970, for people only. `outcome`: None while it is open."""
+    """The stored value of a request. `created_wall_s` is Unix time, for display only. `outcome` is None while it is pending."""
 
     kind: IntentKind
     node: str | None
@@ -60,11 +60,11 @@ async def submit(
     snapshot = await coordinator.read(intent_key(group, ""), timeout_s)
     finished = {key: entry for key, entry in snapshot.entries.items() if _is_done(entry)}
     if len(snapshot.entries) - len(finished) >= MAX_OPEN:
-        raise CoordinationRefused(f"group {group} has {MAX_OPEN} open intents already")
+        raise CoordinationRefused(f"group {group} already has {MAX_OPEN} pending requests")
     write = Operation(Verb.CAS, intent_key(group, identity), index=0, value=encode(stored))
     outcome = await coordinator.transact((write,), timeout_s)
     if isinstance(outcome, Refused):
-        raise CoordinationRefused(f"the intent was not stored: {outcome.reason}")
+        raise CoordinationRefused(f"the request was not stored: {outcome.reason}")
     surplus = sorted(finished, key=lambda key: finished[key].index)[:-KEPT_FINISHED][:CLEARED_AT_ONCE]
     if surplus:
         with contextlib.suppress(CoordinationError):  # the intent is stored; the next submission clears

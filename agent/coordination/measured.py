@@ -1,6 +1,6 @@
-"""A coordinator whose answers are timed: passes everything on and tells how long each question took and how it was answered.
+"""A coordinator wrapper that reports the duration and outcome of each request.
 
-Waiting for a change is not timed: it takes as long as nothing happens.
+Blocking waits are not measured, because they last until something changes.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class Request(StrEnum):
-    """What was asked of the coordinator."""
+    """The type of a coordinator request."""
 
     READ = "read"
     TRANSACT = "transact"
@@ -27,7 +27,7 @@ class Request(StrEnum):
 
 
 class RequestOutcome(StrEnum):
-    """How the coordinator answered."""
+    """The outcome of a coordinator request."""
 
     ANSWERED = "answered"
     REFUSED = "refused"
@@ -38,7 +38,7 @@ Told = Callable[[Request, RequestOutcome, float], None]
 
 
 class MeasuredCoordinator:
-    """Implements Coordinator over another one. `told` is called after each answer; it must not block."""
+    """Implements Coordinator by delegation. `told` is called after each request and must not block."""
 
     def __init__(self, inner: Coordinator, clock: Clock, told: Told) -> None:
         self._inner = inner

@@ -1,7 +1,7 @@
-"""One reading of a group's folder, taken apart: from keys and bytes to typed values. Pure but for nothing: it has no clock either.
+"""Parses one read of a group's keys into typed values. Pure: it reads no clock.
 
-The reader's own sense of time (when did a heartbeat move, since when has the lease stood still) is kept in `Sightings`, from the moments
-at which readings ARRIVED.
+`Sightings` keeps the reader's own timing (when a heartbeat last advanced, how long the lease has been unchanged), based on when each read
+ARRIVED.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ RETURNS_WITHIN_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Heard:
-    """What was heard of a node: at which index of the store its heartbeat stands, and when the newest one was first seen."""
+    """A node's latest heartbeat: its index in the store, and when it was first seen."""
 
     index: int
     at: Instant
@@ -68,12 +68,12 @@ class Heard:
         if max(map(lately.count, lately), default=0) < RETURNS:
             return ""
         places = " and ".join(sorted(host or "an unknown host" for host in (self.host, self.other_host)))
-        return f"two agents have this name, on {places}: end the wrong one, or give it a node of its own in the file"
+        return f"two agents use this node name, on {places}. Stop the wrong one, or give it its own node in the configuration"
 
 
 @dataclass(frozen=True, slots=True)
 class Sightings:
-    """When this node saw what move: each node's heartbeat; the lease's sight."""
+    """The times at which this node saw each heartbeat and the lease change."""
 
     sight: Sight | None = None
     moved: Mapping[str, Heard] = field(default_factory=dict)
@@ -85,7 +85,7 @@ class Sightings:
 
 @dataclass(frozen=True, slots=True)
 class GroupReading:
-    """A group's folder at one moment. `entries`: as they were read, so that the next reading takes apart only what has changed."""
+    """A group's keys at one moment. `entries` keeps the raw values, so that the next read parses only what has changed."""
 
     index: int
     lease: LeaseView

@@ -1,6 +1,6 @@
-"""Runs of remediations as stored values: one key for each remediation and node. So the same alert twice, or from two senders, is one run.
+"""Remediation runs as stored in the coordinator. There is one key per remediation and node, so duplicate alerts make one run.
 
-What a run is for is decided elsewhere; here is what must outlive the node that it is about. A value that cannot be read is no run.
+This is the state that must outlive the affected node; decisions are made elsewhere. An unreadable value is ignored.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ MAX_SENTENCE = 300
 
 @dataclass(frozen=True, slots=True)
 class StoredPause:
-    """While this is there no node begins a step."""
+    """A pause of all remediations. While it exists, no node starts a step."""
 
     may_grow: ClassVar[bool] = True
     who: str
@@ -32,7 +32,7 @@ class StoredPause:
 
 @dataclass(frozen=True, slots=True)
 class StoredPast:
-    """An earlier run that took a step. Each node counts its age from when it saw it first; `began_wall_s` is for people."""
+    """An earlier run that executed a step. Each node counts its age from when it first saw it; `began_wall_s` is for display."""
 
     may_grow: ClassVar[bool] = True
     identity: str

@@ -1,12 +1,13 @@
-"""What a transaction must look like before any coordinator takes it: one judgement for all of them, so that none takes more than another.
+"""Validates a transaction before any coordinator runs it, so that all of them accept the same ones. Pure.
 
-The limits are the narrowest of the coordinators': Consul's HTTP request for one transaction holds 512 KiB, values in it as base64. Pure.
+The limits are those of the strictest coordinator: a Consul transaction request holds 512 KiB, with values in base64.
 """
 
 from __future__ import annotations
 
 from agent.decision.transaction import Transaction, Verb
 from agent.toolkit.errors import CoordinationRefused
+from agent.toolkit.words import size_text
 
 MAX_OPERATIONS = 64
 MAX_VALUES_BYTES = 256 * 1024
@@ -31,19 +32,19 @@ WRITE_VALUES = frozenset({Verb.CAS, Verb.LOCK, Verb.UNLOCK, Verb.SET})
 def check_shape(transaction: Transaction) -> None:
     """Raise `CoordinationRefused` for a transaction that no store takes."""
     if not 0 < len(transaction) <= MAX_OPERATIONS:
-        raise CoordinationRefused(f"a transaction has 1 to {MAX_OPERATIONS} operations, not {len(transaction)}")
+        raise CoordinationRefused(f"a transaction must have 1 to {MAX_OPERATIONS} operations, not {len(transaction)}")
     for number, operation in enumerate(transaction):
         where = f"operation {number} ({operation.verb})"
         if not 0 < len(operation.key) <= MAX_KEY_LENGTH or not operation.key.isprintable():
-            raise CoordinationRefused(f"{where}: a key has 1 to {MAX_KEY_LENGTH} printable characters")
+            raise CoordinationRefused(f"{where}: a key must have 1 to {MAX_KEY_LENGTH} printable characters")
         for name in _NEEDS[operation.verb]:
             if getattr(operation, name) is None:
-                raise CoordinationRefused(f"{where} needs its {name}")
+                raise CoordinationRefused(f"{where} is missing its {name}")
         if operation.verb is Verb.UNLOCK and operation.value is None and not _is_locked_again(operation.key, transaction[number + 1 :]):
-            raise CoordinationRefused(f"{where} needs its value: nothing after it locks the key anew")
+            raise CoordinationRefused(f"{where} is missing its value, and no later operation locks the key again")
     size = sum(len(operation.value or b"") for operation in transaction)
     if size > MAX_VALUES_BYTES:
-        raise CoordinationRefused(f"the transaction's values are larger than {MAX_VALUES_BYTES} bytes")
+        raise CoordinationRefused(f"the transaction's values are larger than {size_text(MAX_VALUES_BYTES)}")
 
 
 def _is_locked_again(key: str, later: Transaction) -> bool:

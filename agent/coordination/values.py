@@ -1,6 +1,6 @@
-"""What nodes store under a group's keys beside the lease: heartbeats with facts, votes, words. Encoding and reading them back.
+"""The values that nodes store next to a group's lease (heartbeats, votes, bootstrap confirmations), and their encoding.
 
-A value that cannot be read is as if it were not there: it is never a reason to act.
+An unreadable value is treated as absent, and never causes an action.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class VipValue:
-    """One thing that follows the leader, as it is on the node that says so: whether it points there, and who else answers for it."""
+    """The state of one VIP or route on the reporting node: whether it is assigned there, and any conflicting host."""
 
     name: str
     present: bool | None
@@ -76,7 +76,7 @@ class MemberValue:
 
 @dataclass(frozen=True, slots=True)
 class VoteValue:
-    """What a voter says of the leader's service in one epoch."""
+    """A voter's opinion of the leader's service in one epoch."""
 
     may_grow: ClassVar[bool] = True
     epoch: int
@@ -86,7 +86,7 @@ class VoteValue:
 
 @dataclass(frozen=True, slots=True)
 class ConsentValue:
-    """A member's word before the first lease: its service is not writable and stays so without one."""
+    """A member's bootstrap confirmation: its service is read-only and stays so without a lease."""
 
     may_grow: ClassVar[bool] = True
     incarnation: str

@@ -1,4 +1,4 @@
-"""Where this agent runs, for people: two agents that have one name have to be told apart by something that no file gives them."""
+"""Describes the host and process of this agent, so that an operator can tell apart two agents with the same node name."""
 
 from __future__ import annotations
 

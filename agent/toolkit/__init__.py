@@ -1,1 +1,1 @@
-"""What any program needs: time, threads, files, processes."""
+"""General utilities: time, threads, files and processes."""

@@ -1,8 +1,8 @@
-"""Linux capabilities that the agent was given are its own: no program that it starts inherits them, but the watchdog.
+"""Keeps the agent's Linux capabilities from being inherited by any child except the watchdog.
 
-A unit gives them as ambient ones (`AmbientCapabilities=`), and those go on to every child: Postgres, and whoever breaks into it, could shut
-ports and raise addresses. Ambient is only what children get: cleared, the process itself still has what it was given. They belong to a
-thread, so they are cleared before there is a second one, and lent by the one thread that starts the watchdog.
+A systemd unit grants them as ambient capabilities (`AmbientCapabilities=`), which every child inherits. Postgres, or an attacker inside it,
+could then block ports and assign addresses. Clearing the ambient set leaves the process its own capabilities. The set is per thread, so it
+is cleared before a second thread exists, and restored briefly by the thread that starts the watchdog.
 """
 
 from __future__ import annotations

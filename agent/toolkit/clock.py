@@ -1,6 +1,6 @@
-"""The only module that reads a clock or makes a random number for the agent. Everything else is told the time.
+"""The agent's only source of time and randomness. All other code is given the time.
 
-`Clock` is the small protocol that tests and the simulator implement.
+Tests and the simulator implement the `Clock` protocol.
 """
 
 from __future__ import annotations
@@ -13,18 +13,18 @@ from agent.toolkit.instant import Instant
 
 
 class Clock(Protocol):
-    """What the agent may know about time and chance."""
+    """Source of time and randomness."""
 
     def now(self) -> Instant:
-        """The moment by both lease clocks."""
+        """The current time on both lease clocks."""
         ...
 
     def wall_s(self) -> float:
-        """Seconds since 1970, for people and logs only; no rule may depend on it."""
+        """Unix time, for display and logs only. No rule may depend on it."""
         ...
 
     def nonce(self) -> str:
-        """A fresh name for an attempt: 16 hex digits that nobody used before."""
+        """A unique ID of 16 hex digits."""
         ...
 
     def fraction(self) -> float:

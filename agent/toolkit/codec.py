@@ -1,10 +1,11 @@
-"""Frozen dataclasses to plain JSON and back, exactly. For what is kept on disk and for what a person opens in an editor.
+"""Lossless conversion between frozen dataclasses and plain JSON, for stored state and for files that operators read.
 
-Knows dataclasses, enums, tuples, frozensets, mappings, optionals, bytes (base64) and plain scalars; nothing else. A dataclass that has a
-dataclass as its base (a Command) carries its class name under "class": so a field of type `Command` gets back the very command.
-Reading is strict: a wrong type, an unknown or a missing field is one `CodecError` with the path to it. A missing field that has a
-default takes it, so that older files stay readable. What agents say to one another has `may_grow`: an older one leaves out what it does not
-know, so that a newer one is heard while one host after the other is upgraded.
+It supports only dataclasses, enums, tuples, frozensets, mappings, optionals, bytes (base64) and scalars. A dataclass that derives from
+another (a Command) stores its class name under "class", so a field of type `Command` gets the right subclass back.
+
+Decoding is strict: a wrong type or an unknown or missing field raises a `CodecError` with its path. A missing field with a default takes
+the default, so older files stay readable. Values exchanged between agents set `may_grow`, so an older agent ignores unknown fields during a
+rolling upgrade.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ T = TypeVar("T")
 
 
 class CodecError(ValueError):
-    """The value is none of the type asked for. The text begins with the path to the place."""
+    """The value does not have the requested type. The message begins with its path."""
 
 
 # ------------------------------------------------------------------ writing
@@ -56,7 +57,7 @@ def _writer(kind: Any) -> Writer:
     for base, writer in _WRITERS:
         if issubclass(kind, base):
             return writer
-    raise CodecError(f"{kind.__name__} is none of the types that are stored")
+    raise CodecError(f"{kind.__name__} is not a supported type")
 
 
 def _stored_name(kind: Any) -> str:
@@ -79,7 +80,7 @@ def _dataclass_writer(kind: Any) -> Writer:
 
 def _write_float(value: float) -> Json:
     if not math.isfinite(value):
-        raise CodecError(f"{value} has no place in JSON")
+        raise CodecError(f"{value} cannot be represented in JSON")
     return value
 
 
@@ -128,7 +129,7 @@ def loads(kind: type[T], text: bytes) -> T:
     try:
         raw = json.loads(text)
     except (ValueError, RecursionError) as error:
-        raise CodecError(f"no JSON: {error}") from error
+        raise CodecError(f"invalid JSON: {error}") from error
     return from_json(kind, raw)
 
 
@@ -159,7 +160,7 @@ def _reader(kind: Any) -> Reader:
         return _enum_reader(kind)
     scalar = _SCALARS.get(kind)
     if scalar is None:
-        raise CodecError(f"{kind} is none of the types that are stored")
+        raise CodecError(f"{kind} is not a supported type")
     return scalar
 
 
@@ -174,7 +175,7 @@ def _generic_reader(origin: Any, arguments: tuple[Any, ...]) -> Reader:
         return lambda raw: frozenset(_read_items(reader, raw))
     if isinstance(origin, type) and issubclass(origin, Mapping):
         return lambda raw: _read_mapping(arguments[0], arguments[1], raw)
-    raise CodecError(f"{origin} is none of the types that are stored")
+    raise CodecError(f"{origin} is not a supported type")
 
 
 def _union_reader(members: tuple[Any, ...]) -> Reader:
@@ -193,7 +194,7 @@ def _union_reader(members: tuple[Any, ...]) -> Reader:
             except _Misfit as misfit:
                 misfits.append(misfit)
         if len(found) != 1:
-            raise _Misfit("fits several types") if found else misfits[0]
+            raise _Misfit("matches several types") if found else misfits[0]
         return found[0]
 
     return read
@@ -201,7 +202,7 @@ def _union_reader(members: tuple[Any, ...]) -> Reader:
 
 def _read_items(reader: Reader, raw: object) -> list[Any]:
     if not isinstance(raw, list):
-        raise _Misfit(f"{_shown(raw)} is no list")
+        raise _Misfit(f"{_shown(raw)} is not a list")
     return [_read_below(f"[{number}]", reader, item) for number, item in enumerate(raw)]
 
 
@@ -214,7 +215,7 @@ def _read_below(step: str, reader: Reader, raw: object) -> Any:
 
 def _read_fixed(kinds: tuple[Any, ...], raw: object) -> tuple[Any, ...]:
     if not isinstance(raw, list) or len(raw) != len(kinds):
-        raise _Misfit(f"{_shown(raw)} is no list of {len(kinds)}")
+        raise _Misfit(f"{_shown(raw)} is not a list of {len(kinds)}")
     return tuple(_read_below(f"[{number}]", _reader(kind), item) for number, (kind, item) in enumerate(zip(kinds, raw, strict=True)))
 
 
@@ -228,7 +229,7 @@ def _read_mapping(key_kind: Any, value_kind: Any, raw: object) -> dict[Any, Any]
 
 def _read_dataclass(kind: Any, raw: object) -> Any:
     if not isinstance(raw, dict):
-        raise _Misfit(f"{_shown(raw)} is no {kind.__name__}")
+        raise _Misfit(f"{_shown(raw)} is not a valid {kind.__name__}")
     kind = _class_of(kind, raw)
     fields = _fields(kind)
     if not raw.keys() <= fields.keys() and not getattr(kind, "may_grow", False) and (unknown := raw.keys() - fields.keys() - {CLASS}):
@@ -241,7 +242,7 @@ def _read_dataclass(kind: Any, raw: object) -> Any:
             except _Misfit as misfit:
                 raise misfit.below(f".{name}") from None
         elif is_needed:
-            raise _Misfit(f"{kind.__name__} needs it", f".{name}")
+            raise _Misfit(f"{kind.__name__} requires this field", f".{name}")
     return kind(**values)
 
 
@@ -253,7 +254,7 @@ def _class_of(kind: Any, raw: dict[str, object]) -> Any:
     known = {_stored_name(each): each for each in (kind, *_descendants(kind))}
     name = raw.get(CLASS, _stored_name(kind) if not _is_tagged(kind) else None)
     if not isinstance(name, str) or name not in known:
-        raise _Misfit(f"{_shown(name)} is no kind of {kind.__name__}", f".{CLASS}")
+        raise _Misfit(f"{_shown(name)} is not a subclass of {kind.__name__}", f".{CLASS}")
     return known[name]
 
 
@@ -291,7 +292,7 @@ def _enum_reader(kind: type[Enum]) -> Reader:
         for value, member in members:
             if value == raw and type(value) is type(raw):
                 return member
-        raise _Misfit(f"{_shown(raw)} is none of {', '.join(str(value) for value, _ in members)}")
+        raise _Misfit(f"{_shown(raw)} is not one of {', '.join(str(value) for value, _ in members)}")
 
     return read
 
@@ -299,7 +300,7 @@ def _enum_reader(kind: type[Enum]) -> Reader:
 def _read_scalar(accepted: tuple[type, ...], name: str) -> Reader:
     def read(raw: object) -> Any:
         if not isinstance(raw, accepted) or (isinstance(raw, bool) and bool not in accepted):
-            raise _Misfit(f"{_shown(raw)} is no {name}")
+            raise _Misfit(f"{_shown(raw)} is not {name}")
         return raw
 
     return read
@@ -310,14 +311,14 @@ def _read_float(raw: object) -> float:
         with contextlib.suppress(OverflowError):
             if math.isfinite(raw):
                 return float(raw)
-    raise _Misfit(f"{_shown(raw)} is no number")
+    raise _Misfit(f"{_shown(raw)} is not a number")
 
 
 def _read_bytes(raw: object) -> bytes:
     try:
         return base64.b64decode(_read_scalar((str,), "base64")(raw), validate=True)
     except (binascii.Error, ValueError) as error:
-        raise _Misfit(f"{_shown(raw)} is no base64") from error
+        raise _Misfit(f"{_shown(raw)} is not base64") from error
 
 
 def _shown(raw: object) -> str:
@@ -328,9 +329,9 @@ def _shown(raw: object) -> str:
 _SCALARS: dict[Any, Reader] = {
     type(None): _read_scalar((type(None),), "null"),
     bool: _read_scalar((bool,), "true or false"),
-    int: _read_scalar((int,), "whole number"),
+    int: _read_scalar((int,), "an integer"),
     float: _read_float,
-    str: _read_scalar((str,), "text"),
+    str: _read_scalar((str,), "a string"),
     bytes: _read_bytes,
     object: lambda raw: raw,
 }

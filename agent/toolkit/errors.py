@@ -1,23 +1,23 @@
-"""The errors that quorate raises on purpose. A leaf is named by what the caller can do about it.
+"""The errors that quorate raises deliberately. Each subclass tells the caller how to react.
 
 QuorateError
-├── ConfigurationError      the user's file is wrong: show its problems, exit 78, change nothing
-├── UsageError              the command line is wrong: say it, exit 64
-├── CoordinationError       the coordinator gave no answer: the outcome is UNKNOWN, read back and judge
-│   └── CoordinationRefused     it answered no (a bad token, a network file system): the outcome is known
-├── ActionError             an action could not be done; its sentence says why; the next turn decides again
-│   ├── ActionTimeout           its deadline passed; whatever was begun was ended
-│   └── ActionTooLate           its lease ended before its irreversible step: nothing was done
-├── PeerError               another agent gave no answer that can be trusted: it has promised nothing as far as anybody knows
-├── WatchdogError           the watchdog did not acknowledge: no deadline moved
-└── AlreadyRunning          another agent uses this node name or state folder: the second one refuses to start
+├── ConfigurationError      the configuration is invalid: show its problems, exit 78, change nothing
+├── UsageError              the command line is invalid: report it, exit 64
+├── CoordinationError       the coordinator did not respond: the outcome is UNKNOWN, so read it back
+│   └── CoordinationRefused     it rejected the request (a bad token, a network file system): the outcome is known
+├── ActionError             an action failed, and the message says why; the next iteration decides again
+│   ├── ActionTimeout           it timed out, and whatever it started was stopped
+│   └── ActionTooLate           its lease ended before the irreversible step, so nothing was done
+├── PeerError               another agent gave no trustworthy reply, so no acknowledgement from it counts
+├── WatchdogError           the watchdog did not acknowledge, so no deadline moved
+└── AlreadyRunning          another agent uses this node name or state directory, so this one does not start
 """
 
 from __future__ import annotations
 
 
 class QuorateError(Exception):
-    """Root of all errors raised on purpose. Its text is one sentence for a person."""
+    """Base class of all deliberate errors. The message is one line for the operator."""
 
 
 class ConfigurationError(QuorateError):
@@ -33,15 +33,15 @@ class UsageError(QuorateError):
 
 
 class CoordinationError(QuorateError):
-    """The coordinator did not answer in time or the answer was lost. Whether it acted is unknown."""
+    """The coordinator timed out or its response was lost. The outcome of the request is unknown."""
 
 
 class CoordinationRefused(CoordinationError):
-    """The coordinator answered that it will not. Nothing was changed."""
+    """The coordinator rejected the request. Nothing was changed."""
 
 
 class PeerError(QuorateError):
-    """Another agent did not answer in time, or its answer proves nothing."""
+    """Another agent timed out, or its reply cannot be trusted."""
 
 
 class WatchdogError(QuorateError):
@@ -49,4 +49,4 @@ class WatchdogError(QuorateError):
 
 
 class AlreadyRunning(QuorateError):
-    """Another agent holds this node's state folder."""
+    """Another agent has locked this node's state directory."""

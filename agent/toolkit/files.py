@@ -1,6 +1,6 @@
-"""How the agent writes to its own disk: whole files or nothing, durable when that was promised, one sentence when the disk will not.
+"""Atomic and optionally durable writes to the agent's own disk, with one-line errors.
 
-Everything here blocks; call it in a `Worker`.
+Everything here blocks, so call it in a `Worker`.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from agent.toolkit.errors import QuorateError
 
 
 class StorageError(QuorateError):
-    """The agent's own disk did not keep what must be kept. Whatever depends on it must not be sent."""
+    """Required state could not be written to disk. Nothing that depends on it may be sent."""
 
 
 class PerhapsWritten(StorageError):
-    """The disk gave up, or was given up, after the point of no return: what it was to keep may be there, or may still come."""
+    """A write failed or timed out after the point of no return, so the data may be on disk or may still arrive."""
 
 
 def private_folder(path: Path) -> Path:
@@ -72,7 +72,7 @@ def sync_folder(folder: Path) -> None:
 
 def failed(path: Path, error: OSError) -> StorageError:
     """The error as one sentence."""
-    return StorageError(f"{path} cannot be written: {error.strerror or error}")
+    return StorageError(f"cannot write {path}: {error.strerror or error}")
 
 
 def reason_of(error: StorageError) -> str:
@@ -93,5 +93,5 @@ def open_regular(path: Path) -> BinaryIO:
     file = open(path, "rb", opener=open_without_waiting)  # noqa: SIM115 - the caller closes it
     if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
         file.close()
-        raise OSError(errno.EINVAL, "it is not a regular file")
+        raise OSError(errno.EINVAL, "not a regular file")
     return file

@@ -1,7 +1,7 @@
-"""Files that change while we run: people and tools renew passwords, keys and certificates, and nobody restarts an agent for that.
+"""Reloads files that change at run time, such as renewed passwords, keys and certificates, without a restart of the agent.
 
-What is made from a file is made anew once the file is another one. A file that cannot be used, because it is half written or gone, changes
-nothing: what was made last stays in force, and the log says so once. Must never put what a file holds into a message.
+A value is rebuilt when its file changes. If the file is unusable (half written or deleted), the previous value stays in use and one warning
+is logged. A file's contents must never appear in a message.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 
 
 class Followed(Generic[T]):
-    """What `make` makes of the files. `make` raises an error that names the file and says what is wrong, and never what it holds."""
+    """The value that `make` builds from the files. Errors from `make` name the file and the problem, never its contents."""
 
     def __init__(self, files: Sequence[Path], make: Callable[[], T]) -> None:
         self._files = tuple(files)
@@ -40,7 +40,7 @@ class Followed(Generic[T]):
                 raise
             if self._told != seen:
                 self._told = seen
-                log.warning("%s; what was read before stays in force", error)
+                log.warning("%s; the previous contents remain in use", error)
         return self._kept[1]
 
 
@@ -53,7 +53,7 @@ def _look_at(file: Path) -> tuple[int, ...] | None:
 
 
 class FollowedContext(ssl.SSLContext):
-    """TLS from files: each new connection is judged by what they hold by then. Settings of this object itself are of no effect."""
+    """A TLS context that uses the current contents of its files for each new connection. Its own settings have no effect."""
 
     _followed: Followed[ssl.SSLContext]
 

@@ -1,4 +1,4 @@
-"""Names for HTTP connections: aiohttp's own resolver takes the loop's threads, and with a hanging name service all of them."""
+"""Name resolution for aiohttp. Its own resolver uses the event loop's threads, and exhausts them when DNS hangs."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from agent.toolkit.names import addresses_of
 
 
 class Names(AbstractResolver):
-    """For one connector, or for several."""
+    """A resolver that one or several connectors can use."""
 
     async def resolve(self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET) -> list[ResolveResult]:
         """Whatever the name has, of either family."""

@@ -1,7 +1,7 @@
-"""A moment on the two clocks that a lease is kept by.
+"""A point in time on the two clocks that time a lease.
 
-CLOCK_BOOTTIME goes on while a machine sleeps but is slewed by NTP; CLOCK_MONOTONIC_RAW is never slewed but stops in suspend. A holder's
-time is over as soon as EITHER says so; an observer waits until BOTH do. This module is pure: `agent.toolkit.clock` reads the clocks.
+CLOCK_BOOTTIME keeps running during suspend but is slewed by NTP. CLOCK_MONOTONIC_RAW is never slewed but stops during suspend. A holder's
+lease expires as soon as EITHER says so, and an observer waits until BOTH do. Pure: `agent.toolkit.clock` reads the clocks.
 """
 
 from __future__ import annotations

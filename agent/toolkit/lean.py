@@ -1,6 +1,6 @@
-"""What keeps the agent small: an optional library of a library that nobody here uses is not imported along with it.
+"""Saves memory by keeping a library from importing an optional dependency that quorate does not use.
 
-It runs beside a database on every host. Must never change what a library does for us: only what it would do if asked.
+The agent runs next to a database on every host. This must never change the library features that quorate does use.
 """
 
 from __future__ import annotations

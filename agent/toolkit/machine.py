@@ -1,4 +1,4 @@
-"""Which machine this is, and which of its boots."""
+"""The machine ID and the boot ID."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How this process gets its memory from the C library, and gives it back. Other C libraries than GNU's have none of it to set."""
+"""Tunes glibc's memory allocator and returns free memory to the system. Has no effect with other C libraries."""
 
 from __future__ import annotations
 

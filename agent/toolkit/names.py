@@ -1,4 +1,4 @@
-"""Host names, looked up without ever blocking the event loop or its threads."""
+"""Host name resolution that never blocks the event loop or its thread pool."""
 
 from __future__ import annotations
 
@@ -22,5 +22,5 @@ async def addresses_of(host: str) -> list[str]:
     try:
         return await in_thread(lambda: look_up(host), f"lookup {host}")
     except (OSError, UnicodeError) as error:
-        words = getattr(error, "strerror", None) or "it is none"
-        raise OSError(0, f"the host name {host} cannot be resolved: {words}") from None
+        words = getattr(error, "strerror", None) or "invalid host name"
+        raise OSError(0, f"cannot resolve host name {host} ({words})") from None

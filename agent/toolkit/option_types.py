@@ -1,4 +1,4 @@
-"""Types of options that people write in one way everywhere: with a unit, or as a path that begins with /."""
+"""Option types shared by all configuration models: durations, sizes and absolute paths."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Notices the death of a process at once, by the kernel's word (pidfd), not at the next check.
+"""Detects the exit of a process immediately through a pidfd, instead of at the next check.
 
-A pid alone may be somebody else's by now: with a start time the watch is on that very process, and a pid that was given anew counts as
-dead. The process need not be a child. One file descriptor a watch, closed when it fires or is given up.
+Pids are reused. With a start time the watch applies to that exact process, and a reused pid counts as an exit. The process need not be a
+child. Each watch holds one file descriptor until it fires or is cancelled.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ def process_start_time(pid: int) -> int | None:
 
 
 class Watch(Protocol):
-    """Tells of the death of a process at once (toolkit/process_watch.py)."""
+    """Reports the exit of a process immediately."""
 
     def watch(self, pid: int, callback: Callable[[], None], start_time_ticks: int | None = None) -> Callable[[], None]:
-        """Call `callback` once when the process ends; returns what gives the watch up."""
+        """Call `callback` once when the process exits. Returns a function that cancels the watch."""
         ...
 
     def close(self) -> None:
-        """Give up all watches."""
+        """Cancel all watches."""
         ...
 
 

@@ -1,7 +1,6 @@
-"""Whether the process that once wrote down its name still lives: pid, start time and boot tell one life from all others.
+"""Checks whether a recorded process is still running. Its pid, start time and boot ID identify it despite pid reuse.
 
-A pid alone may be somebody else's by now. When the answer cannot be known (another PID namespace) the process counts as alive:
-a lease never depends on this answer, only on clocks.
+If that cannot be determined (another PID namespace), the process counts as running. A lease never depends on this, only on clocks.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ STARTED = 19
 
 @dataclass(frozen=True, slots=True)
 class Life:
-    """One life of one process. `started`: clock ticks from the boot to its start. `namespace`: where pid and ticks have their meaning."""
+    """The identity of one process. `started` is in clock ticks since boot; `namespace` is where pid and ticks are valid."""
 
     pid: int
     started: int

@@ -1,4 +1,4 @@
-"""A trouble that lasts, in the log: said when it begins and then once a minute, not with each try."""
+"""Logs a persistent problem when it begins and then once a minute, instead of at every attempt."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ TELL_AGAIN_S = 60.0
 
 
 class RepeatedWarning:
-    """One kind of trouble of one group."""
+    """A rate-limited warning for one event of one group."""
 
     def __init__(self, event: str, group: str, clock: Clock) -> None:
         self._event, self._group, self._clock = event, group, clock

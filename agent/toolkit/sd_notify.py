@@ -1,4 +1,4 @@
-"""Tells systemd how the agent is: one datagram. Without NOTIFY_SOCKET it does nothing; it never raises and never waits."""
+"""Sends the agent's state to systemd in one datagram. Does nothing without NOTIFY_SOCKET, and never raises or blocks."""
 
 from __future__ import annotations
 

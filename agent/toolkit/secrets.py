@@ -1,6 +1,6 @@
-"""Secrets: which keys hold one, and how to read one from its file. Never logs, never puts one into a message.
+"""Recognises secret keys and reads secrets from files. A secret is never logged or put in a message.
 
-A password file holds the password and nothing else; the newline that editors add at its end is not part of it.
+A password file contains only the password. A trailing newline is not part of it.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from pathlib import Path
 
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.files import open_without_waiting
+from agent.toolkit.words import size_text
 
 LONGEST_SECRET_BYTES = 4096
 
@@ -41,10 +42,10 @@ def is_secret_key(key: str) -> bool:
 
 def read_secret(file: Path) -> str:
     """What the file holds, without one newline at its end. Raises ConfigurationError with one line that names the file."""
-    secret = read_small_file(file, LONGEST_SECRET_BYTES, "this is no password")
+    secret = read_small_file(file, LONGEST_SECRET_BYTES, "expected only a password")
     secret = secret.removesuffix("\n").removesuffix("\r")
     if not secret or "\n" in secret or "\0" in secret:
-        raise ConfigurationError((f"{file}: expected one line with the password and nothing else",))
+        raise ConfigurationError((f"{file}: expected exactly one line that contains only the password",))
     return secret
 
 
@@ -54,7 +55,7 @@ def first_line(file: Path) -> str:
         with open(file, encoding="utf-8-sig", opener=open_without_waiting) as opened:  # skips a byte order mark
             secret = opened.readline(LONGEST_SECRET_BYTES).rstrip("\r\n")
     except (OSError, UnicodeDecodeError) as error:
-        raise ConfigurationError((f"{file} cannot be read: {getattr(error, 'strerror', None) or 'it is no text'}",)) from None
+        raise ConfigurationError((f"cannot read {file}: {getattr(error, 'strerror', None) or 'invalid UTF-8'}",)) from None
     if not secret:
         raise ConfigurationError((f"{file} is empty",))
     return secret
@@ -69,18 +70,18 @@ def read_private_file(file: Path, most_bytes: int, otherwise: str) -> str:
 
 
 def read_small_file(file: Path, most_bytes: int, otherwise: str) -> str:
-    """The file's text. Raises ConfigurationError with one line; `otherwise` is what a file longer than `most_bytes` is."""
+    """The file's text. Raises ConfigurationError with one line; `otherwise` says what was expected of a file over `most_bytes`."""
     try:
         with open(file, "rb", opener=open_without_waiting) as opened:
             content = opened.read(most_bytes + 1)
     except OSError as error:
-        raise ConfigurationError((f"{file}: cannot be read: {error.strerror or 'the system refused'}",)) from None
+        raise ConfigurationError((f"cannot read {file}: {error.strerror or 'unknown error'}",)) from None
     if len(content) > most_bytes:
-        raise ConfigurationError((f"{file}: is longer than {most_bytes} bytes: {otherwise}",))
+        raise ConfigurationError((f"{file}: the file is larger than {size_text(most_bytes)}; {otherwise}",))
     try:
         return content.decode("utf-8-sig")  # a mark that Windows puts before the text is no part of it
     except UnicodeDecodeError:
-        raise ConfigurationError((f"{file}: is not UTF-8 text",)) from None
+        raise ConfigurationError((f"{file}: invalid UTF-8",)) from None
 
 
 def exposure(file: Path) -> str | None:
@@ -89,4 +90,4 @@ def exposure(file: Path) -> str | None:
         mode = stat.S_IMODE(file.stat().st_mode)
     except OSError:
         return None
-    return f"{file}: every user of this host may read it (mode {mode:04o}); chmod 0600 or 0640" if mode & 0o007 else None
+    return f"{file} is accessible to all users (mode {mode:04o}); change its mode to 0600 or 0640" if mode & 0o007 else None

@@ -1,4 +1,4 @@
-"""Questions that take long and are asked once in a while, beside everything else: nobody waits for their answers."""
+"""Runs slow diagnostic queries periodically in the background, so that no caller waits for them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Question = Callable[[], Awaitable[str]]
 
 
 class Survey:
-    """Asks one question after the other, again and again, and keeps what it found."""
+    """Runs its queries in sequence at intervals, and keeps the first problem that they report."""
 
     def __init__(self, questions: Sequence[Question], clock: Clock) -> None:
         self._questions = questions

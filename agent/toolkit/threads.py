@@ -1,8 +1,8 @@
-"""Threads for what blocks: one for a single call, or a `Worker` that does one job after the other. No disk ever stops the event loop.
+"""Threads for blocking calls: one for a single call, or a `Worker` that runs jobs in order. Disk I/O never blocks the event loop.
 
-A disk can hang for minutes. Then the loop goes on: whoever waits gets `LateAnswer` at its deadline, and learns whether the job was
-stopped before its change (`undone`) or may still happen. A job that nobody waits for any more is never begun. The queue is bounded,
-and the thread is a daemon: a hung disk never keeps the agent from exiting.
+A disk can hang for minutes. The caller then gets `LateAnswer` at its deadline, which says whether the job was stopped before its change
+(`undone`) or may still complete. A job whose caller has stopped waiting never starts. The queue is bounded and the thread is a daemon, so a
+hung disk never keeps the agent from exiting.
 """
 
 from __future__ import annotations
@@ -40,19 +40,19 @@ def in_thread(work: Callable[[], T], name: str = "call") -> asyncio.Future[T]:
 
 
 class LateAnswer(Exception):
-    """The job did not end in time. `undone`: it changed nothing and never will; else it may yet."""
+    """The job timed out. If `undone`, it changed nothing and never will; otherwise it may still complete."""
 
     def __init__(self, undone: bool) -> None:
-        super().__init__("the job did not end in time")
+        super().__init__("the job timed out")
         self.undone = undone
 
 
 class Withdrawn(Exception):
-    """Raised inside a job by `claim`: nobody waits any more, so nothing may be changed."""
+    """Raised inside a job by `claim` when the caller has stopped waiting. The job must not make its change."""
 
 
 class Ticket:
-    """What a job shows before it makes its change final. Whoever gave up waiting has withdrawn it."""
+    """A job's permission to commit its change. The caller withdraws it when it stops waiting."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

@@ -1,7 +1,7 @@
-"""Durations and sizes as people write them. Pure: text in, seconds or bytes out, and back.
+"""Parses and formats durations and sizes with units. Pure.
 
-A bare number is always refused: nobody can see whether `timeout: 30` is seconds or milliseconds. The refusals never repeat what was
-written (it may have come out of an environment variable that holds a secret); the loader adds it where that is safe.
+A bare number is always rejected, because `timeout: 30` could mean seconds or milliseconds. Errors never quote the input, which may come
+from an environment variable that holds a secret. The loader adds it where that is safe.
 """
 
 from __future__ import annotations

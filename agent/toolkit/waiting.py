@@ -1,4 +1,4 @@
-"""A wait that somebody may cut short: what the agent's loops do between two rounds."""
+"""An interruptible sleep, used by the agent's loops between iterations."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 
 
 async def wait_for_event(bell: asyncio.Event, within_s: float) -> None:
-    """Wait until the bell is wait_for_event. It rings by itself when the time is over: for loops that go on either way, and then clear it.
+    """Wait until the event is set. The timeout also sets it, which suits loops that continue either way and then clear it.
 
     A fifth of the cost of `asyncio.timeout`, which has to cancel its task and to take that back.
     """

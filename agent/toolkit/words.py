@@ -1,4 +1,4 @@
-"""Words from outside, fit for a sentence of ours. Pure."""
+"""Formats external text, sizes and system errors for messages. Pure."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""Whether an address stands on this host, and taking it off: without the network, without a program, one netlink message each.
+"""Checks whether a VIP is assigned to this host and removes it, with one netlink message each and no network or subprocess.
 
-It stands here if the kernel would deliver to itself what is sent there. The address that a datagram would come from does not tell: of a
-second address in the host's own network, which a VIP mostly is, that is the first one.
+An address is assigned if the kernel routes it locally. A datagram's source address would not tell: for a secondary address in the host's
+own network, as most VIPs are, the source is the primary address.
 
-The kernel is asked to remove the address from EVERY interface, because whoever put it there may have chosen another one than the agent
-would; where it does not stand the kernel says so, and that is well. The socket is opened once and kept: a machine whose file table is full
-must not keep the address up. Needs CAP_NET_ADMIN; without it the address falls by the lifetime that the agent gave it.
+The address is removed from EVERY interface, because it may have been added to another one than the agent would choose. The kernel's error
+for an interface that lacks it is harmless. The socket stays open, so a full file table cannot prevent the removal. Removal needs
+CAP_NET_ADMIN; without it the address expires with the lifetime that the agent gave it.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def remove_address(text: str) -> str:
     """Take it off every interface; never waits. What the kernel refused, as a sentence; empty: it stands nowhere here any more."""
     address = parse_address(text)
     if address is None:
-        return f"{text} is no address"
+        return f"{text} is not a valid address"
     refused = ""
     try:
         line = _line()
@@ -98,9 +98,9 @@ def remove_address(text: str) -> str:
                 line.send(delete_message(address._replace(prefix=prefix), index, index))
                 code = _answer(line.recv(LARGEST_ANSWER))
                 if code not in HARMLESS:
-                    refused = f"{text} was not taken off {name}: {errno.errorcode.get(code, code)}"
+                    refused = f"cannot remove {text} from {name} ({errno.errorcode.get(code, code)})"
     except OSError as error:
-        return f"{text} was not taken off: {error.strerror}"
+        return f"cannot remove {text} ({error.strerror})"
     return refused
 
 

@@ -1,7 +1,7 @@
-"""The watchdog's socket: who may come in, and their messages. It never waits for anybody.
+"""The watchdog's control socket: access control and message handling. It never blocks.
 
-At most MOST_CLIENTS; only root and our own user, as the kernel names them; an answer that a client does not take at once ends that client,
-and a client that talks without pause is heard a few times a turn only.
+It admits at most MOST_CLIENTS, and only root and the watchdog's own user, by their peer credentials. A client that does not accept a reply
+immediately is dropped, and only a few messages per client are read in each iteration.
 """
 
 from __future__ import annotations
@@ -76,9 +76,9 @@ class ControlSocket:
     def _why_not(self, connection: socket.socket) -> Refused | None:
         _, uid, _ = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
         if uid not in {0, os.geteuid()}:
-            return Refused("forbidden", f"user {uid} may not talk to the watchdog of user {os.geteuid()}")
+            return Refused("forbidden", f"user {uid} is not allowed to connect to the watchdog of user {os.geteuid()}")
         if len(self._clients) >= MOST_CLIENTS:
-            return Refused("busy", f"{MOST_CLIENTS} clients are connected already")
+            return Refused("busy", f"too many connections (the limit is {MOST_CLIENTS})")
         return None
 
     def _hear(self, client: socket.socket) -> None:

@@ -1,13 +1,13 @@
-"""The rules of a deadline: when it may move, when it is over, and what follows. Pure: no clock, no process, no file.
+"""The rules for the watchdog's deadlines: when one may move, when it expires, and what follows. Pure: no clock, process or file.
 
-A holder may let its service take writes until its deadline. The watchdog holds that deadline and kills the service when it passes,
-whatever has become of the agent. So a deadline must never be moved by somebody whose right to it is over: it moves only forwards, only
-inside its epoch, only before it passed. A passed deadline latches: nothing but the proof that the service was fenced opens it again.
-Another epoch (or the same one, anew) is armed only for a service that is proven not writable, so that a service which never stopped is
-not carried from one lease into the next. Its very first lease alone may find it running.
+A leader's service may accept writes until its deadline. When that passes, the watchdog kills the service regardless of the agent's state. A
+deadline must never be moved by a leader whose lease has ended, so it moves only forwards, only within its epoch, and only before it
+expires. An expired deadline latches until the service is proven fenced. A new epoch (or the same one again) is armed only for a service
+that is proven not writable, so a service that never stopped is not carried from one lease into the next. Only the very first lease may find
+it running.
 
-Without a valid deadline a writable service is fenced, again and again: a level, not an edge. Only a pause keeps that off, and only for
-the epoch that paused.
+A writable service without a valid deadline is fenced every time it is found (level-triggered). Only a pause prevents that, and only in the
+epoch that was paused.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Moment(NamedTuple):
 
 
 class Kind(StrEnum):
-    """What a target's `data_dir` names, and so what is killed and when the service counts as active."""
+    """The meaning of a target's `data_dir`, which determines what is killed and when the service counts as active."""
 
     POSTGRES = "postgres"
     """A cluster's directory: its processes are killed; its own files say whether it takes writes."""
@@ -43,9 +43,9 @@ class Kind(StrEnum):
 
 
 class Target(NamedTuple):
-    """What is fenced: every process of `uid` that works in `data_dir`. `fence_budget_s`: how long that may take.
+    """The fencing target: every process of `uid` whose working directory is `data_dir`, to be killed within `fence_budget_s`.
 
-    `addresses`: what else the holder alone may have, taken off the host once the service is fenced.
+    `addresses` are the VIPs, which are removed from the host once the service is fenced.
     """
 
     data_dir: str
@@ -56,7 +56,7 @@ class Target(NamedTuple):
 
 
 class Deadline(NamedTuple):
-    """Until when the service may be writable, in which epoch, and which attempt at a renewal said so."""
+    """The time until which the service may be writable, with the epoch and the renewal attempt that granted it."""
 
     epoch: int
     at: Moment
@@ -64,7 +64,7 @@ class Deadline(NamedTuple):
 
 
 class GroupState(NamedTuple):
-    """All that is known of one group. It starts with nothing armed: held."""
+    """The watchdog's state for one group. Initially nothing is armed, so the service is held: fenced if it becomes writable."""
 
     target: Target
     highest_epoch: int = 0
@@ -77,26 +77,26 @@ class GroupState(NamedTuple):
 
 
 class Refusal(Enum):
-    """Why a wish was not granted. The value is the sentence for people."""
+    """The reason why a request was rejected. The value is the message for operators."""
 
-    LATCHED = "the deadline passed or a fence was asked for, and the service is not yet proven fenced"
-    PASSED = "the deadline passed already: the service is being fenced"
-    ALREADY_OVER = "the new deadline is already over"
+    LATCHED = "the deadline expired or fencing was requested, and fencing is not yet confirmed"
+    PASSED = "the deadline has already expired, and the service is being fenced"
+    ALREADY_OVER = "the new deadline is in the past"
     TOO_FAR = "the new deadline is more than ten minutes ahead"
-    BACKWARDS = "a deadline moves only forwards"
-    OLDER_EPOCH = "a newer epoch was armed here before"
-    NOT_PROVEN = "the service is not proven to be not writable"
-    NOT_ARMED = "nothing is armed in this epoch"
-    ARMED = "another target of this group, or another group with this target, is still armed or being fenced"
+    BACKWARDS = "a deadline can only be extended"
+    OLDER_EPOCH = "a newer epoch has already been armed on this node"
+    NOT_PROVEN = "cannot verify that the service is stopped or read-only"
+    NOT_ARMED = "no deadline is armed for this epoch"
+    ARMED = "this group's previous target, or another group with the same target, is still armed or being fenced"
     UNKNOWN_GROUP = "this group is not registered"
-    CANNOT_KILL = "this watchdog may not end the processes of that service: it needs its user, or CAP_KILL and CAP_SYS_PTRACE"
+    CANNOT_KILL = "the watchdog cannot kill the service's processes; run it as the service's user, or grant it CAP_KILL and CAP_SYS_PTRACE"
     TOO_MANY = "too many groups are registered"
-    NOT_KEPT = "this could not be written to the state folder"
-    DEVICE_NEEDED = "a service is being fenced: the device that resets the machine is not disarmed"
+    NOT_KEPT = "cannot write to the state directory"
+    DEVICE_NEEDED = "the watchdog device cannot be disarmed while a service is being fenced"
 
 
 def has_passed(at: Moment, now: Moment) -> bool:
-    """Whether a holder's time is over: either clock is enough (A21)."""
+    """Whether a holder's deadline has expired. Either clock is enough."""
     return now.boot_ns >= at.boot_ns or now.raw_ns >= at.raw_ns
 
 

@@ -1,13 +1,13 @@
-"""The device that resets the machine (`/dev/watchdog`) when nobody feeds it: the fence for a watchdog that is frozen itself.
+"""The watchdog device (`/dev/watchdog`), which resets the host unless it is fed. It fences the host if the watchdog process freezes.
 
-It counts from the moment it is opened. It is fed after a turn only, and only while the guard sees no reason against it, so that its time
-ends no later than the lease plus fence_budget: then it is over before anybody else leads. What to know of it:
-- Closing it does not stop it, unless a `V` was written last (and the kernel was not built with nowayout: then nothing stops it).
-- The death of this process leaves it running on purpose. Whoever comes next has the rest of its time to open it again.
-- One process at a time may have it open. The time that it takes is the driver's choice, in whole seconds, and may be another than asked.
-- Any byte written feeds it, with every driver; the ioctl for that is not known to all of them.
+Its timer starts when it is opened. It is fed only after a complete iteration and only while the guard has no objection, so that it expires
+no later than the lease plus fence_budget, before another node can lead. Its properties:
+- Closing it does not stop it unless a `V` was written last. If the kernel was built with nowayout, nothing stops it.
+- It deliberately keeps running when this process dies. The next watchdog has the remaining time to open it again.
+- Only one process can have it open. The driver chooses the timeout, in whole seconds, and may not use the requested one.
+- Writing any byte feeds it with every driver, whereas not all drivers support the keepalive ioctl.
 
-The seam for tests, where no such device is: a named pipe, which refuses the ioctls and takes the bytes.
+Tests use a named pipe instead, which rejects the ioctls and accepts the bytes.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ HUNGRY_LOOK_NS = 50_000_000
 
 
 class DeviceError(Exception):
-    """It cannot be used. Its text says why, for a person."""
+    """The watchdog device cannot be used. The message gives the reason."""
 
 
 class Device:
-    """An opened device: from here on it counts. Raises DeviceError."""
+    """An open watchdog device, whose timer is running. Raises DeviceError."""
 
     def __init__(self, wanted: UseDevice) -> None:
         self.path = wanted.path
         try:
             self._handle = os.open(wanted.path, os.O_WRONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY)
         except OSError as error:
-            raise DeviceError(f"{wanted.path} cannot be opened: {error.strerror}") from None
+            raise DeviceError(f"cannot open {wanted.path}: {error.strerror}") from None
         try:
             self.timeout_s = self._agree(wanted.timeout_s)
         except DeviceError:
@@ -54,14 +54,14 @@ class Device:
         """Set the time; the one that it has then. A driver that cannot be told keeps its own."""
         mode = os.fstat(self._handle).st_mode
         if not stat.S_ISCHR(mode) and not stat.S_ISFIFO(mode):
-            raise DeviceError(f"{self.path} is no device")
+            raise DeviceError(f"{self.path} is not a device")
         timeout = bytearray(struct.pack("i", wanted_s))
         for request in (WDIOC_SETTIMEOUT, WDIOC_GETTIMEOUT):
             try:
                 fcntl.ioctl(self._handle, request, timeout)
             except OSError as error:
                 if error.errno == errno.ENOTTY and stat.S_ISCHR(mode) and request == WDIOC_GETTIMEOUT:
-                    raise DeviceError(f"{self.path} is no watchdog device") from None
+                    raise DeviceError(f"{self.path} is not a watchdog device") from None
         return max(1, int(struct.unpack("i", timeout)[0]))
 
     def feed(self) -> str:
@@ -69,7 +69,7 @@ class Device:
         try:
             os.write(self._handle, FOOD)
         except OSError as error:
-            return f"{self.path} could not be fed: {error.strerror}"
+            return f"cannot send a keepalive to {self.path}: {error.strerror}"
         return ""
 
     def disarm(self) -> str:
@@ -77,14 +77,14 @@ class Device:
         try:
             os.write(self._handle, MAGIC_CLOSE)
         except OSError as error:
-            return f"{self.path} could not be disarmed: {error.strerror}: it resets the machine in {self.timeout_s} s"
+            return f"cannot disarm {self.path} ({error.strerror}); the host will be reset in {self.timeout_s} s"
         finally:
             os.close(self._handle)
         return ""
 
 
 class Feeder:
-    """The device that is in use, if any. `say`: where its lines for people go."""
+    """Sends keepalives to the watchdog device, if one is in use. `say` receives the log lines."""
 
     def __init__(self, say: Callable[[str], None]) -> None:
         self._say = say
@@ -113,7 +113,7 @@ class Feeder:
         """`yes` and when it resets, or why not; empty: none is asked for."""
         if self._device is None or self._problem:
             return self._problem
-        return f"yes, {self._device.path} after {self._device.timeout_s} s without food{self._note}"
+        return f"yes, {self._device.path} resets the host after {self._device.timeout_s} s without a keepalive{self._note}"
 
     def use(self, wanted: UseDevice) -> str:
         """Take this one instead of the one in use; no path: none. Why that cannot be, empty: it is so."""
@@ -128,7 +128,7 @@ class Feeder:
         except DeviceError as error:
             self._problem = str(error)
         self._next_ns = 0
-        self._say(f"device that resets the machine: {self.report}")
+        self._say(f"watchdog device: {self.report}")
         return "" if self._device is not None else self._problem
 
     def turn(self, now: Moment, why_not: str, note: str) -> None:
@@ -139,7 +139,7 @@ class Feeder:
         self._note = note
         if self._device is None or now.raw_ns < self._next_ns:
             return
-        problem = f"not fed: {why_not}" if why_not else self._device.feed()
+        problem = f"keepalives are withheld because {why_not}" if why_not else self._device.feed()
         every_ns = self.timeout_ns // MEALS
         self._next_ns = now.raw_ns + (min(HUNGRY_LOOK_NS, every_ns) if problem else every_ns)
         if not problem:
@@ -148,7 +148,7 @@ class Feeder:
             return  # a renewal that is a little late, or a fence that takes its milliseconds
         before, self._problem = self._problem, problem
         if bool(problem) != bool(before):
-            self._say(problem or f"{self._device.path} is fed again")
+            self._say(problem or f"keepalives to {self._device.path} have resumed")
 
     def wait_ns(self, now: Moment) -> int:
         """How long it can wait for its next meal."""

@@ -1,13 +1,13 @@
-"""Whether a Postgres takes writes, judged without the network and without asking it.
+"""Determines whether a Postgres accepts writes, without connecting to it.
 
-The witnesses: the state in global/pg_control, the status line of postmaster.pid, and /proc. Their traps:
-- pg_control speaks of the last life until the startup process has written it: after a crash it says "in production" while a sealed
-  server is only starting. So "in production" counts only for a server whose own lock file says `ready`, or that is no longer young and
-  has no startup process.
-- postmaster.pid of a killed server stays. Its status counts only if its pid is a living member of this very data directory.
-- Only archive recovery (a standby) and the absence of every process are PROOF that nothing can be written; all else is unknown.
+The evidence is the state in global/pg_control, the status line of postmaster.pid, and /proc. The pitfalls:
+- pg_control describes the previous run until the startup process updates it, so after a crash it says "in production" while a sealed server
+  is still starting. That state counts only if the server's lock file says `ready`, or if the server is past its first seconds and has no
+  startup process.
+- A killed server leaves postmaster.pid behind. Its status counts only if its pid is a live process of this data directory.
+- Only archive recovery (a standby) or the absence of all processes PROVES that no write is possible. Anything else is unknown.
 
-A disk may hang. These files are read only as far as they are in memory: a read that would wait for the disk says "unknown".
+A disk can hang, so these files are read only from the page cache. A read that would block yields "unknown".
 """
 
 from __future__ import annotations

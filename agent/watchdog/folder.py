@@ -1,9 +1,9 @@
-"""The node's state folder as the watchdog uses it: one watchdog a folder (flock), its socket, and what it keeps over its own death.
+"""The watchdog's use of the node's state directory: its lock (one watchdog per directory), its socket and its persistent state.
 
-Deadlines are NOT kept here: after a start nothing is armed. Kept are: the groups, so that a watchdog that is started again holds
-their services at once, before any agent comes; the device that resets the machine, which goes on counting; and the pauses, or it would
-fence a service that is left unguarded on purpose. Each file is written whole. Groups and device are durable before they are answered. A
-pause counts in its own boot only, so it waits for no disk; and it ends by the removal of a file, for which a full disk has room.
+Deadlines are NOT persisted, so nothing is armed after a start. Three things are: the groups, so that a restarted watchdog holds their
+services before an agent connects; the watchdog device, whose timer keeps running; and the pauses, so that it does not fence a service that
+is deliberately unguarded. Each file is written atomically. Groups and the device are durable before the reply is sent. A pause is valid
+only in its own boot, so it needs no fsync, and it ends by deleting a file, which works on a full disk.
 """
 # pathlib would cost 1 MB of locked memory:
 # ruff: noqa: PTH116, PTH123
@@ -38,33 +38,35 @@ LARGEST_FILE = 1 << 20
 
 
 class FolderError(Exception):
-    """The folder cannot be used. Its text is one sentence for a person."""
+    """The state directory cannot be used. The message is one line for the operator."""
 
 
 class Folder:
-    """An opened, locked state folder. Raises FolderError when that is impossible."""
+    """An open, locked state directory. Raises FolderError if it cannot be opened or locked."""
 
     def __init__(self, path: str) -> None:
         self.path = os.path.realpath(path)
         try:
             self._handle = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         except OSError as error:
-            raise FolderError(f"the state folder {path} cannot be opened: {error.strerror}") from None
+            raise FolderError(f"cannot open the state directory {path}: {error.strerror}") from None
         found = os.fstat(self._handle)
         if found.st_uid not in {0, os.geteuid()} or found.st_mode & stat.S_IWOTH:
-            raise FolderError(f"the state folder {path} belongs to another user or can be written by everybody: that one could kill here")
+            raise FolderError(
+                f"the state directory {path} is owned by another user or is world-writable, which would let other users kill processes"
+            )
         self._lock = self._take_lock()
 
     def _take_lock(self) -> int:
         try:
             lock = os.open(LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600, dir_fd=self._handle)
         except OSError as error:
-            raise FolderError(f"{self.path}/{LOCK} cannot be opened: {error.strerror}") from None
+            raise FolderError(f"cannot open {self.path}/{LOCK}: {error.strerror}") from None
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
             first = os.read(lock, 20).decode("ascii", "replace").strip() or "unknown"
-            raise FolderError(f"another watchdog (pid {first}) guards {self.path}") from None
+            raise FolderError(f"another watchdog (pid {first}) is already using {self.path}") from None
         os.ftruncate(lock, 0)
         os.pwrite(lock, b"%d\n" % os.getpid(), 0)
         return lock
@@ -95,7 +97,7 @@ class Folder:
             listener.listen(16)
         except OSError as error:
             listener.close()
-            raise FolderError(f"{self.path}/{SOCKET} cannot be made: {error.strerror}") from None
+            raise FolderError(f"cannot create {self.path}/{SOCKET}: {error.strerror}") from None
         finally:
             os.umask(before)
         return listener
@@ -104,14 +106,14 @@ class Folder:
 
     def read_groups(self) -> tuple[dict[str, Target], list[str]]:
         """The groups that were registered before, and a sentence on each entry that cannot be believed. A missing file is none."""
-        entries, problems = self._entries(GROUPS, "groups", "nothing is held until an agent registers")
+        entries, problems = self._entries(GROUPS, "groups", "no service is guarded until an agent registers it")
         groups: dict[str, Target] = {}
         for place, entry in enumerate(entries, 1):
             try:
                 name, target = _group_of(entry)
             except (ValueError, TypeError) as error:
                 problems.append(
-                    f"entry {place} of {self.path}/{GROUPS} is no group ({error}): it is not guarded until an agent registers it"
+                    f"entry {place} of {self.path}/{GROUPS} is invalid ({error}); that group is not guarded until an agent registers it"
                 )
             else:
                 groups[name] = target
@@ -126,13 +128,15 @@ class Folder:
         raw, _ = self._load(PAUSES)
         if isinstance(raw, dict) and raw.get("boot_id") != boot_id():
             return {}, []
-        entries, problems = self._entries(PAUSES, "pauses", "the services of paused groups are held")
+        entries, problems = self._entries(PAUSES, "pauses", "the services of paused groups will be fenced if they are writable")
         pauses: dict[str, Deadline] = {}
         for place, entry in enumerate(entries, 1):
             try:
                 request = decode_request(json.dumps(entry).encode())
             except (ValueError, TypeError) as error:
-                problems.append(f"entry {place} of {self.path}/{PAUSES} is no pause ({error}): its service is held")
+                problems.append(
+                    f"entry {place} of {self.path}/{PAUSES} is invalid ({error}); that service will be fenced if it is writable"
+                )
                 continue
             if isinstance(request, HandOver):
                 pauses[request.group] = Deadline(request.epoch, Moment(request.boot_ns, request.raw_ns), request.nonce)
@@ -158,7 +162,7 @@ class Folder:
                 return request, problems
         except ValueError:
             pass
-        return None, [f"{self.path}/{DEVICE} names no device"]
+        return None, [f"{self.path}/{DEVICE} does not specify a valid device"]
 
     def keep_device(self, request: UseDevice) -> None:
         """Write the file anew and see it on disk. Raises OSError; then the old file stands."""
@@ -167,10 +171,10 @@ class Folder:
     def _entries(self, name: str, key: str, consequence: str) -> tuple[list[object], list[str]]:
         raw, problems = self._load(name)
         if raw is None:
-            return [], [f"{problem}: {consequence}" for problem in problems]
+            return [], [f"{problem}; {consequence}" for problem in problems]
         entries = raw.get(key) if isinstance(raw, dict) else None
         if not isinstance(entries, list):
-            return [], [f"{self.path}/{name} holds no list of {key}: {consequence}"]
+            return [], [f"{self.path}/{name} contains no list of {key}; {consequence}"]
         return entries[:MOST_GROUPS], problems
 
     def _load(self, name: str) -> tuple[object, list[str]]:
@@ -182,9 +186,9 @@ class Folder:
         except FileNotFoundError:
             return None, []
         except OSError as error:
-            return None, [f"{self.path}/{name} cannot be read: {error.strerror}"]
+            return None, [f"cannot read {self.path}/{name}: {error.strerror}"]
         except (ValueError, RecursionError):
-            return None, [f"{self.path}/{name} is no JSON"]
+            return None, [f"{self.path}/{name} is not valid JSON"]
 
     def _write(self, name: str, content: dict[str, object], *, durably: bool) -> None:
         new = name + ".new"
@@ -212,8 +216,8 @@ def _entry_of(name: str, target: Target) -> dict[str, object]:
 def _group_of(entry: object) -> tuple[str, Target]:
     """Read as the message that it once was: what a registration would refuse is refused here."""
     if not isinstance(entry, dict):
-        raise Malformed("no JSON object")
+        raise Malformed("not a JSON object")
     request = decode_request(json.dumps({"is": "register", **entry}).encode())
     if not isinstance(request, Register):
-        raise Malformed("another message")
+        raise Malformed("not a registration")
     return request.group, Target(request.data_dir, request.uid, request.fence_budget_s, request.addresses, request.kind)

@@ -1,9 +1,8 @@
-"""The groups that are guarded: each turn fences what is due, then looks after what is held.
+"""Guards the registered groups. Each iteration fences those whose deadline has expired, then checks those without a deadline.
 
-The order is the point: kill first, answer and speak afterwards. A fence is a blow a turn, not a loop of its own, so one group whose
-processes will not end never delays another group's deadline. deadline.py says what is right, process.py kills, evidence.py sees.
-
-The service's port needs nothing from here: its lease in the packet filter, where that layer stands, expires by itself at the same deadline.
+The order matters: kill first, then reply and log. Fencing makes one kill attempt per iteration instead of looping, so a group whose
+processes will not exit never delays another group's deadline. deadline.py has the rules, process.py kills, and evidence.py detects
+writability. The kernel fence needs nothing from here, because it expires at the same deadline on its own.
 """
 
 from __future__ import annotations
@@ -49,17 +48,17 @@ SCAN_NS = NANOSECONDS
 
 
 class Memory(Protocol):
-    """What outlives this process. Both raise OSError; then what was kept before stands."""
+    """State that survives a restart of the watchdog. Both methods raise OSError, and then the previous state remains."""
 
     def keep_groups(self, groups: dict[str, Target]) -> None:
-        """All groups, durably."""
+        """Save all groups durably."""
 
     def keep_pauses(self, pauses: dict[str, Deadline]) -> None:
-        """All groups that are paused, for this boot."""
+        """Save the paused groups for this boot."""
 
 
 class Guard:
-    """All groups. `say`: where its lines for people go."""
+    """Guards all groups. `say` receives the log lines."""
 
     def __init__(self, say: Callable[[str], None], memory: Memory) -> None:
         self._say = say
@@ -219,7 +218,7 @@ class Guard:
             return _refused(Refusal.UNKNOWN_GROUP)
         if not watch.state.latched:
             watch.state = rules.demand_fence(watch.state)
-            self._strike(watch, "the agent asked for it")
+            self._strike(watch, "the agent requested it")
         return None
 
     def fenced(self, group: str, now: Moment) -> Fenced | None:
@@ -247,7 +246,7 @@ class Guard:
         for watch in self._watches.values():
             watch.state = rules.expire(watch.state, now)
             if watch.state.latched:
-                self._strike(watch, "the deadline passed")
+                self._strike(watch, "the lease expired")
         for group, watch in self._watches.items():
             self._finish(group, watch)
             if watch.fence is not None and watch.fence.is_patient:  # what will not die must not be reached by its address
@@ -294,7 +293,8 @@ class Guard:
         watch.fences += 1
         if watch.fences <= 10 or watch.fences & (watch.fences - 1) == 0:  # a service that is started again and again must not fill the log
             self._say(
-                f"fenced {group} ({fence.cause}; epoch {epoch}): {len(fence.killed)} processes in {took_ms:.1f} ms, fence {watch.fences}"
+                f"fenced {group} because {fence.cause} (epoch {epoch}, {len(fence.killed)} processes killed in {took_ms:.1f} ms, "
+                f"fence number {watch.fences})"
             )
 
     def _take_addresses(self, group: str, watch: Watch) -> None:
@@ -302,7 +302,7 @@ class Guard:
         for address in watch.state.target.addresses:
             refused = remove_address(address)
             if refused and refused != watch.refused:
-                self._say(f"{group}: {refused}; it falls by its own lifetime, if the agent gave it one")
+                self._say(f"{group}: {refused}; the address will expire if the agent gave it a lifetime")
             watch.refused = refused
 
     def _look(self, watch: Watch, now: Moment) -> None:
@@ -324,7 +324,7 @@ class Guard:
         writable = is_writable(target.data_dir, target.uid)
         if writable:
             watch.state = rules.demand_fence(watch.state)
-            self._strike(watch, "it was writable without a valid deadline")
+            self._strike(watch, "it was writable without a valid lease")
         elif writable is None:
             watch.next_look_ns = now.raw_ns + SLOW_LOOK_NS
 
@@ -334,7 +334,7 @@ class Guard:
             watch.next_look_ns = now.raw_ns + SLOW_LOOK_NS
         if is_active(watch.state.target):
             watch.state = rules.demand_fence(watch.state)
-            self._strike(watch, "it was active without a valid deadline")
+            self._strike(watch, "it was active without a valid lease")
 
     def wait_ns(self, now: Moment) -> int:
         """How long nothing will have to be done, at most a second. The wait stops in suspend, so never over a quarter of fence_budget."""
@@ -346,7 +346,7 @@ class Guard:
             if watch.state.latched:
                 return f"{group} is being fenced"
             if watch.state.deadline is not None and not watch.state.suspended and not _proven_not_writable(watch.state.target):
-                return f"{group} is writable under the deadline of epoch {watch.state.deadline.epoch}"
+                return f"{group} may accept writes under the lease of epoch {watch.state.deadline.epoch}"
         return ""
 
     def why_not_feed(self, now: Moment, timeout_ns: int) -> str:

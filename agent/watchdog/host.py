@@ -1,8 +1,8 @@
-"""What the watchdog takes from the machine: the clocks, its own protection, a way to speak.
+"""The watchdog's access to the host: clocks, process protections and logging.
 
-Every protection is tried and none is demanded: an ordinary user has none of them, and a watchdog without them is better than none. What
-was refused is said in `hello` and `status`. Speaking must never block or end the watchdog: a terminal that is gone, a pipe that nobody
-reads and a full disk are all the same to it.
+Every protection is attempted and none is required, because an ordinary user has none and an unprotected watchdog is better than no
+watchdog. `hello` and `status` report which were denied. Logging must never block or stop the watchdog, even with a closed terminal, an
+unread pipe or a full disk.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LONGEST_LINE = 500
 
 
 class Privileges(NamedTuple):
-    """Each `yes`, or why not."""
+    """The watchdog's process protections. Each is `yes` or the reason why it was denied."""
 
     memory_locked: str
     real_time: str
@@ -104,7 +104,7 @@ def complain(text: str) -> None:
 
 
 class Voice:
-    """Lines for people on standard error. The log that the agent made for us (a file we are told of) is emptied when it grows too long."""
+    """Logs to standard error. If that is the log file that the agent created, it is truncated when it grows too large."""
 
     def __init__(self, own_log: tuple[int, int] | None) -> None:
         self._poll = select.poll()
@@ -128,7 +128,7 @@ class Voice:
 
 
 class Supervisor:
-    """systemd's notifications, if it asked for them: one datagram each."""
+    """Sends readiness and keepalive notifications to systemd, if it requested them."""
 
     def __init__(self) -> None:
         self._address = os.environ.pop("NOTIFY_SOCKET", "")

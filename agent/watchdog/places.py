@@ -1,9 +1,9 @@
-"""Services that are no Postgres: a folder of their own, a cgroup, or nothing but addresses. What is killed, and whether it is active.
+"""Fencing targets other than Postgres: a working directory, a cgroup, or only VIPs. Kills them and detects whether they are active.
 
-Of these nobody has to ask the service's own files: a folder's or a cgroup's service is active while a process of it lives, and what
-only has addresses is active while one of them stands on this host. So the proof that it is not is plain, too. Where it runs on each
-member (NOTED) the agent's note says which process leads; a standby that a hand made writable only the agent sees. No fork, no network, no
-question to the service.
+The service's own files are not needed. A directory or cgroup target is active while it has a live process, and a VIP target while one of
+its addresses is assigned, so inactivity is easy to prove. For a service that runs on every member (NOTED), the agent's role file says which
+process is the primary; only the agent can detect a replica that was made writable manually. Nothing here forks, uses the network or queries
+the service.
 """
 # pathlib would cost 1 MB of locked memory:
 # ruff: noqa: PTH118

@@ -1,14 +1,14 @@
-"""Finding and killing a service's processes, without forking, without the network, without asking the service.
+"""Finds and kills a service's processes without forking, using the network or querying the service.
 
-A service is every process of its user whose working directory IS the data directory (compared by device and inode, so symbolic links,
-bind mounts and containers do not matter), and the one process that the caller knows by pid and start time, wherever that works by now. A
-pid alone is never believed: by now it may be somebody else's. Parents are killed before their children, so the postmaster, which alone
-makes new ones, goes first. Nothing here reads the service's own files: its disk may hang, and the fence must not hang with it; /proc
-never does. Zombies have no working directory any more, and no open files: they do not count. A process that the kernel cannot end (state
-D, a frozen cgroup of version 1) counts as left.
+A service consists of every process of its user whose working directory IS the data directory, plus the one process that the caller
+identifies by pid and start time, wherever it runs. Directories are compared by device and inode, so symbolic links, bind mounts and
+containers do not matter. A pid alone is never trusted, because it may have been reused. Parents are killed before their children, so the
+postmaster, the only one that forks, goes first. Only /proc is read, never the service's files, because its disk may hang. Zombies have no
+working directory or open files and do not count. A process that the kernel cannot kill (state D, or a frozen cgroup v1) counts as
+remaining.
 
-Working directories are compared by what the kernel has in memory first: another one may be on a network file system that hangs, and the
-service's own on a disk that gives nothing but errors any more.
+Working directories are compared by the kernel's cached data first, because another process's may be on a hung network file system, and the
+service's own on a failed disk.
 """
 # pathlib would cost 1 MB of locked memory:
 # ruff: noqa: PTH115, PTH116
@@ -47,7 +47,7 @@ class Place(NamedTuple):
 
 
 class Killed(NamedTuple):
-    """What became of a tree: processes still seen at the last look, and how many different ones were sent SIGKILL."""
+    """The result of killing a process tree: the processes that remained at the last scan, and the number that were sent SIGKILL."""
 
     left: int
     killed: int

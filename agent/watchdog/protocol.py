@@ -1,8 +1,7 @@
-"""What agent and watchdog say to each other: one small JSON object a message, over a SOCK_SEQPACKET socket in the node's state folder.
+"""The protocol between agent and watchdog: one small JSON object per message, over a SOCK_SEQPACKET socket in the state directory.
 
-Each request has one answer. An answer that does not come means UNKNOWN: the request may have been taken. Whatever arrives is checked field
-by field before it is believed; what is wrong is answered with a sentence, and never ends the watchdog. Times are absolute, in nanoseconds
-of the two clocks of deadline.py, so a message that was held up can do no harm.
+Each request has one reply. Without a reply the outcome is UNKNOWN. Every field is validated; an invalid message gets an error reply and
+never stops the watchdog. Times are absolute, in nanoseconds of the two clocks of deadline.py, so a delayed message is harmless.
 """
 
 # No `from __future__ import annotations` here: the annotations of the messages are what their fields are checked against.
@@ -33,14 +32,14 @@ LONGEST_DEVICE_TIMEOUT_S = 600
 
 
 class Malformed(ValueError):
-    """A message that cannot be believed. Its text is one sentence."""
+    """An invalid message. The error text is one line."""
 
 
 # ------------------------------------------------------------------ requests
 
 
 class Hello(NamedTuple):
-    """Ask who answers here."""
+    """Request the watchdog's identity."""
 
 
 class Register(NamedTuple):
@@ -62,7 +61,7 @@ class Register(NamedTuple):
 
 
 class HandOver(NamedTuple):
-    """Let the service be writable until then."""
+    """Allow the service to be writable until this deadline."""
 
     group: str
     epoch: int
@@ -72,7 +71,7 @@ class HandOver(NamedTuple):
 
 
 class Adopt(NamedTuple):
-    """What is armed? For an agent that starts."""
+    """Request the armed deadline, when an agent starts."""
 
     group: str
 
@@ -97,11 +96,11 @@ class Release(NamedTuple):
 
 
 class Status(NamedTuple):
-    """Everything, for people."""
+    """Request the state of all groups, for display."""
 
 
 class UseDevice(NamedTuple):
-    """Keep this device from resetting the machine for as long as all is well here. No path: disarm the one in use."""
+    """Feed this watchdog device while all is healthy. An empty path disarms the device in use."""
 
     path: str
     timeout_s: int
@@ -114,7 +113,7 @@ Request = Hello | Register | HandOver | Adopt | FenceNow | Suspend | Release | S
 
 
 class Greeting(NamedTuple):
-    """Who answers, and on which clocks. The sentences say which protections of its own it has: `yes`, or why not."""
+    """The watchdog's identity and clocks. Each protection is `yes` or the reason why it was denied."""
 
     protocol: int
     pid: int
@@ -129,7 +128,7 @@ class Greeting(NamedTuple):
 
 
 class Done(NamedTuple):
-    """It is so."""
+    """The request succeeded."""
 
 
 class Acknowledged(NamedTuple):
@@ -142,7 +141,7 @@ class Acknowledged(NamedTuple):
 
 
 class Fenced(NamedTuple):
-    """How the fence ended: nothing left is the proof."""
+    """The result of fencing. It is confirmed if no process is `left`."""
 
     left: int
     killed: int
@@ -232,21 +231,21 @@ def check_registration(request: Register) -> None:
     """Raise Malformed unless this names a folder that a service could own. `/` is nobody's: every daemon works there."""
     path = request.data_dir
     if request.kind not in set(Kind):
-        raise Malformed(f"kind is none of {', '.join(Kind)}")
+        raise Malformed(f"kind must be one of {', '.join(Kind)}")
     if request.kind == Kind.ADDRESSES:
         if path:
-            raise Malformed("data_dir is not empty although nothing but addresses is guarded")
+            raise Malformed("data_dir must be empty when only addresses are guarded")
         path = "/nothing"
     try:
         os.fsencode(path)
     except ValueError:
-        raise Malformed("data_dir cannot be a path of this system") from None
+        raise Malformed("data_dir is not a valid path") from None
     if not path.startswith("/") or "\0" in path or not os.path.normpath(path).strip("/") or len(path) > 4095:
-        raise Malformed("data_dir is no absolute path of a folder of its own")
+        raise Malformed("data_dir must be an absolute path other than /")
     if not 0 < request.fence_budget_s <= LONGEST_BUDGET_S:
-        raise Malformed(f"fence_budget_s is not above 0 and at most {LONGEST_BUDGET_S:g}")
+        raise Malformed(f"fence_budget_s must be greater than 0 and at most {LONGEST_BUDGET_S:g}")
     if len(request.addresses) > MOST_ADDRESSES or not all(parse_address(text) for text in request.addresses):
-        raise Malformed(f"addresses are not at most {MOST_ADDRESSES} of the form 192.0.2.100/24")
+        raise Malformed(f"addresses must have at most {MOST_ADDRESSES} entries of the form 192.0.2.100/24")
 
 
 def check_device(request: UseDevice) -> None:
@@ -269,20 +268,20 @@ def _load(data: bytes) -> object:
     try:
         return json.loads(data)
     except (ValueError, RecursionError):
-        raise Malformed("the message is no JSON") from None
+        raise Malformed("the message is not valid JSON") from None
 
 
 def _decode(raw: object, kinds: Mapping[str, type[_Message]]) -> _Message:
     """The message named by `is`, each field checked against its annotation."""
     if not isinstance(raw, dict):
-        raise Malformed("the message is no JSON object")
+        raise Malformed("the message is not a JSON object")
     name = raw.pop("is", None)
     kind = kinds.get(name) if isinstance(name, str) else None
     if kind is None:
-        raise Malformed("the message names no verb that is known here")
+        raise Malformed("unknown message type")
     raw = {**kind._field_defaults, **raw}  # a field that came later may be missing, and is left out when it says nothing
     if raw.keys() != set(kind._fields):
-        raise Malformed(f"{name} wants the fields {', '.join(kind._fields) or 'none'}")
+        raise Malformed(f"{name} requires the fields {', '.join(kind._fields) or 'none'}")
     return cast("_Message", kind._make(_checked(key, raw[key], kind.__annotations__[key]) for key in kind._fields))
 
 
@@ -297,4 +296,4 @@ def _checked(key: str, value: object, wanted: object) -> object:
         return tuple(value)
     if wanted == tuple[GroupReport, ...] and isinstance(value, list):
         return tuple(_decode(group, {"group": GroupReport}) for group in value)
-    raise Malformed(f"the field {key} does not hold what belongs there")
+    raise Malformed(f"the field {key} has an invalid value")

@@ -1,6 +1,6 @@
-"""One group as the guard sees it: what is right, the fence under way, and whether a device that resets the machine may be fed for it.
+"""The guard's state for one group: its deadline, any fencing in progress, and whether the watchdog device may be fed.
 
-Values and judgement only: nothing is done here.
+This module only holds and evaluates state.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Fence(NamedTuple):
 
 
 class Watch:
-    """One group: what is right (`state`), and what is going on."""
+    """One group's deadline `state` and fencing progress."""
 
     def __init__(self, target: Target) -> None:
         self.state = GroupState(target)
@@ -58,11 +58,11 @@ def why_not_feed(group: str, watch: Watch, now: Moment, timeout_ns: int) -> str:
     this epoch cannot do that: it is fed until a fence fails.
     """
     if watch.fence is not None and now.raw_ns - watch.fence.began.raw_ns > _budget_ns(watch):
-        return f"the fence of {group} does not succeed"
+        return f"fencing of {group} has exceeded fence_budget"
     if watch.end is None or timeout_ns > longest_ns(watch):
         return ""
     left_ns = min(watch.end.boot_ns - now.boot_ns, watch.end.raw_ns - now.raw_ns)
-    return f"the lease of {group} is not renewed" if left_ns + _budget_ns(watch) < timeout_ns else ""
+    return f"the lease of {group} has not been renewed" if left_ns + _budget_ns(watch) < timeout_ns else ""
 
 
 def _budget_ns(watch: Watch) -> int:

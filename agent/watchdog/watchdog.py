@@ -1,7 +1,7 @@
-"""The watchdog's process: `quorate watchdog --state-dir DIR`. One a node; it outlives the agent and never trusts it to be alive.
+"""The watchdog process, `quorate watchdog --state-dir DIR`. There is one per node, and it does not depend on the agent being alive.
 
-One thread, one loop: fence what is due, answer what was asked, sleep until the next deadline or look. No fork, no network, no agent; only
-the standard library, so that it stays small enough to be locked in memory. It refuses to end while it is the only one who would fence.
+A single thread fences expired groups, replies to requests, and sleeps until the next deadline or check. It does not fork or use the
+network, and imports only the standard library, so it is small enough to lock in memory. It refuses to exit while fencing depends on it.
 """
 
 from __future__ import annotations
@@ -42,9 +42,9 @@ from agent.watchdog.protocol import (
 USAGE = """\
 usage: quorate watchdog --state-dir DIR
 
-Guards the services of this node: it kills a service whose deadline passed, and any writable one that has no deadline.
-DIR is the node's own state folder, the same as the agent's (state_dir/NODE; it must exist); one watchdog a folder.
-Run it as the agent's user or root. To take a VIP off it needs CAP_NET_ADMIN.
+Fence this node's services: kill a service when its lease expires, or when it accepts writes without a lease.
+DIR is the node's state directory, the same as the agent's (state_dir/NODE). It must exist, and only one watchdog can use it.
+Run the watchdog as the agent's user or as root. It needs CAP_NET_ADMIN to remove a VIP.
 
 example: quorate watchdog --state-dir /var/lib/quorate/pg1
 """
@@ -57,7 +57,7 @@ ENDING = ("SIGTERM", "SIGINT", "SIGQUIT")
 
 
 class Watchdog:
-    """Everything of one process, wired together."""
+    """The watchdog process and its main loop."""
 
     def __init__(self, folder: Folder) -> None:
         self._folder = folder
@@ -86,7 +86,7 @@ class Watchdog:
                 if self._turn():
                     return EXIT_OK
             except Exception as error:  # noqa: BLE001 - whatever it is (no memory, a fault of ours): nobody else would fence
-                self._voice.say(f"a turn failed and is tried again: {error!r}")
+                self._voice.say(f"error in the main loop, retrying: {error!r}")
                 time.sleep(PAUSE_AFTER_FAULT_S)
 
     def _turn(self) -> bool:
@@ -109,8 +109,8 @@ class Watchdog:
         gc.collect()
         gc.freeze()
         self._voice.say(
-            f"guarding {self._folder.path}; memory locked: {self._privileges.memory_locked}; real-time: {self._privileges.real_time}; "
-            f"spared by the OOM killer: {self._privileges.oom_protected}"
+            f"started in {self._folder.path} (memory locked: {self._privileges.memory_locked}; real-time priority: "
+            f"{self._privileges.real_time}; OOM protection: {self._privileges.oom_protected})"
         )
         self._supervisor.ready()
 
@@ -130,7 +130,7 @@ class Watchdog:
         timeout_ns = self._feeder.timeout_ns
         if timeout_ns:
             late = self._guard.outlived_by(timeout_ns)
-            note = f", later than a lease of {late} ends" if late else ""
+            note = f", which is after the lease of {late} expires" if late else ""
             self._feeder.turn(now, self._guard.why_not_feed(now, timeout_ns), note)
 
     def _note_end(self, _number: int, _frame: FrameType | None) -> None:
@@ -150,14 +150,14 @@ class Watchdog:
         if asked or (is_time and now.raw_ns < self._end_wish_until_ns):
             why_not = self._guard.is_needed()
             if not why_not:
-                self._voice.say("ending, as asked: nothing is held from now on")
+                self._voice.say("exiting on request; services are no longer guarded")
                 return True
             if asked:
-                self._voice.say(f"not ending before {END_WISH_NS // NANOSECONDS} s or the need are over: {why_not}")
+                self._voice.say(f"cannot exit yet because {why_not}; will exit if that ends within {END_WISH_NS // NANOSECONDS} s")
         if not is_time:
             return False
         if self._guard.is_idle() and not self._folder.is_ours():
-            self._voice.say("ending: the state folder was removed or replaced, and nothing is armed")
+            self._voice.say("exiting because the state directory was removed or replaced and no deadline is armed")
             return True
         return False
 
@@ -224,7 +224,7 @@ def main(argv: list[str]) -> int:
         return EXIT_OK
     path = _state_dir_of(argv)
     if path is None:
-        host.complain("quorate watchdog: wants --state-dir DIR and nothing else; see quorate watchdog --help\n")
+        host.complain("quorate watchdog: expected only --state-dir DIR; see quorate watchdog --help\n")
         return EXIT_USAGE
     for name in IGNORED:
         signal.signal(getattr(signal, name), signal.SIG_IGN)

@@ -59,12 +59,14 @@ async def test_another_agent_of_the_same_name_is_told_with_where_it_is(tmp_path:
 
     async def is_told() -> bool:
         seen = await edge()
-        return seen is not None and seen.problem.startswith("two agents have this name") and seen.problem.count("(127.0.0.1, process") == 2
+        return (
+            seen is not None and seen.problem.startswith("two agents use this node name") and seen.problem.count("(127.0.0.1, process") == 2
+        )
 
     log = start(tmp_path, "one", api, supervisor)
     await eventually_async(is_well, 60, "one agent is well")
     start(tmp_path, "copy", f"127.0.0.1:{free_port()}" if serves else api, supervisor)
     await eventually_async(is_told, 60, "status tells of both")
     async with aiohttp.ClientSession(trust_env=False) as session, session.get(f"http://{api}/api/v1/explain/main") as response:
-        assert "edge1: two agents have this name" in await response.text()
+        assert "edge1: two agents use this node name" in await response.text()
     assert "name.taken_twice" in log.read_text(encoding="utf-8")

@@ -203,9 +203,9 @@ async def test_a_writable_primary_is_not_carried_into_another_epoch(client: Watc
     server = make_postgres()
     await asyncio.to_thread(copy_new_cluster, server)
     await start_armed(client, server, epoch=1, ahead_s=5.0)
-    with pytest.raises(WatchdogError, match="not proven to be not writable"):
+    with pytest.raises(WatchdogError, match="stopped or read-only"):
         await arm(client, epoch=2, ahead_s=6.0)
-    with pytest.raises(WatchdogError, match="not proven to be not writable"):
+    with pytest.raises(WatchdogError, match="stopped or read-only"):
         await client.release("pg")
     result = await fence_now(client, "pg")
     assert result.left == 0

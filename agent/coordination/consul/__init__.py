@@ -1,1 +1,1 @@
-"""The coordinator in Consul."""
+"""The Consul coordinator."""

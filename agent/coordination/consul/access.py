@@ -1,7 +1,7 @@
-"""Where Consul is and how this agent shows who it is: addresses, token, certificates. Files that change are read again.
+"""Consul's addresses and credentials: token and certificates. Files are reloaded when they change.
 
-A token or certificate that is renewed by a tool (Vault, consul-template) takes effect with the next question, without a restart. A renewed
-file that cannot be read changes nothing: what was read last stays in force. Must never put a token into an error or a log.
+A token or certificate that a tool renews (Vault, consul-template) takes effect with the next request, without a restart. If the new file is
+unreadable, the previous contents stay in use. A token must never appear in an error or a log.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from agent.toolkit.followed_files import Followed
 
 @dataclass(frozen=True, slots=True)
 class ConsulPlace:
-    """A Consul as configured. `read_token` reads the token's file; it raises ConfigurationError with one line."""
+    """The configured connection settings for Consul."""
 
     urls: tuple[str, ...]
     prefix: str = "quorate"
@@ -33,7 +33,7 @@ class ConsulPlace:
 
 
 class Access:
-    """Token and TLS of each question. Raises ConfigurationError when they cannot be read at the start."""
+    """The token and TLS context for each request. Raises ConfigurationError if they cannot be read at startup."""
 
     def __init__(self, place: ConsulPlace, read_secret: Callable[[Path], str]) -> None:
         file = place.token_file
@@ -60,20 +60,20 @@ def _context(place: ConsulPlace) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=None if place.ca_file is None else str(place.ca_file))
     except (OSError, ssl.SSLError) as error:
-        raise ConfigurationError((f"{place.ca_file}: is no file of certificates in PEM: {_reason(error)}",)) from None
+        raise ConfigurationError((f"cannot load PEM certificates from {place.ca_file}: {_reason(error)}",)) from None
     if place.cert is not None and place.key is not None:
         try:
             context.load_cert_chain(place.cert, place.key, password=_no_passphrase)
         except (OSError, ssl.SSLError, ValueError) as error:
-            raise ConfigurationError((f"{place.cert} and {place.key}: cannot be used together: {_reason(error)}",)) from None
+            raise ConfigurationError((f"cannot load certificate {place.cert} with key {place.key}: {_reason(error)}",)) from None
     return context
 
 
 def _no_passphrase() -> str:
-    raise ValueError("the key asks for a passphrase")
+    raise ValueError("the key is protected by a passphrase")
 
 
 def _reason(error: Exception) -> str:
     if isinstance(error, OSError) and not isinstance(error, ssl.SSLError):
-        return error.strerror or "the system refused"
+        return error.strerror or "unknown error"
     return str(error)

@@ -1,12 +1,13 @@
-"""Sends questions to Consul: deadlines, several addresses, errors in sentences. The only file that talks HTTP to the coordinator.
+"""HTTP client for Consul, with timeouts, failover between addresses and readable errors. No other module sends HTTP to the coordinator.
 
-A question is asked again within its own deadline only where that cannot do harm: at another address when nothing was sent or Consul said
-that it did nothing, and after any failure when the question may be repeated. A transaction whose outcome is unknown is never sent twice,
-not even by the HTTP library, which by itself repeats a PUT whose connection drops: here its second connection is refused it. The address
-that failed is asked last from then on, so one that hangs costs one deadline and not one each time. One that was silent is left out while
-others answer, even if all they say is that Consul has no leader: the host that died must not keep anybody from seeing its successor.
+A request is retried within its timeout only when that is harmless: at another address if nothing was sent or Consul reports that it did
+nothing, and after any failure if the request is idempotent. A transaction with an unknown outcome is never sent twice. The HTTP library
+would repeat a PUT whose connection drops, so its second connection is refused.
 
-Must never use a proxy of the environment, follow a redirect, or put the token into a sentence.
+An address that fails moves to the end of the list, so a hanging one costs a single timeout. An unresponsive address is skipped while others
+respond, even if they only report that Consul has no leader, so a dead host does not hide the new Consul leader.
+
+The client never uses a proxy from the environment, follows a redirect or puts the token in a message.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.http_names import Names
 from agent.toolkit.instant import Instant, remaining_s
+from agent.toolkit.words import size_text
 
 MAX_ANSWER_BYTES = 64 << 20
 LEAST_SHARE_S = 0.5
@@ -76,7 +78,7 @@ class _Flight:
     def refuse_to_send_again(self) -> None:
         """The HTTP library begins another connection for the same question."""
         if self.connected and self._repeat is Repeat.NEVER:
-            raise ConnectionResetError("the connection was cut before an answer")
+            raise ConnectionResetError("the connection was closed before a response arrived")
 
     def note_connected(self) -> None:
         """From here on it is no use to hurry to another address with what may be sent only once: it has all that is left."""
@@ -87,7 +89,7 @@ class _Flight:
 
 
 class Addresses:
-    """In which order the addresses are asked: a good one stays first, the one that failed last comes last, the silent ones after all."""
+    """The order in which addresses are tried: a working one stays first, then those that failed, then the unresponsive ones."""
 
     def __init__(self, urls: tuple[str, ...]) -> None:
         self._urls = list(urls)
@@ -114,7 +116,7 @@ class Addresses:
 
 
 class LastingResolver(Names):
-    """Where a name led last counts on while nobody says where it leads: a DNS that is away, or hangs, must not end a lease."""
+    """Resolver that falls back to a name's last known addresses, so that a DNS outage does not end a lease."""
 
     def __init__(self) -> None:
         self._known: dict[_Asked, list[ResolveResult]] = {}
@@ -140,7 +142,7 @@ class LastingResolver(Names):
 
 
 class ConsulClient:
-    """Connections to the servers of one Consul. Made inside the event loop that uses it. Every call raises `CoordinationError`."""
+    """Connections to the servers of one Consul cluster. Create it in the event loop that uses it. Calls raise `CoordinationError`."""
 
     def __init__(self, urls: tuple[str, ...], access: Access, clock: Clock) -> None:
         self.addresses = Addresses(urls)
@@ -184,7 +186,7 @@ class ConsulClient:
                 url = self.addresses.next_after(asked, was_denied=was_denied) if may_go_on and len(asked) < most else None
                 if url is None or remaining_s(deadline, self._clock.now()) <= 0:
                     raise (CoordinationRefused if was_denied else CoordinationError)(str(error)) from error
-        raise CoordinationError("no address of Consul is known")
+        raise CoordinationError("no Consul address is configured")
 
     async def _ask_one(self, session: aiohttp.ClientSession, url: str, request: Request[T], deadline: Instant, shares: int) -> T:
         """Ask one address. It may take its share of what is left; a question that may not be repeated has all of it once connected."""
@@ -238,7 +240,7 @@ class ConsulClient:
             async for chunk in response.content.iter_any():
                 body += chunk
                 if len(body) > MAX_ANSWER_BYTES:
-                    raise ValueError(f"its answer is longer than {MAX_ANSWER_BYTES} bytes")
+                    raise ValueError(f"the response is larger than {size_text(MAX_ANSWER_BYTES)}")
             return Answer(response.status, response.headers, body.decode("utf-8"))
 
 
@@ -271,11 +273,11 @@ async def _connected(_session: aiohttp.ClientSession, context: SimpleNamespace, 
 
 def _failure(url: str, error: Exception, waited_s: float, *, sent: bool) -> _Nothing | _Unknown:
     if isinstance(error, TimeoutError):
-        what = f"no {'answer' if sent else 'connection'} within {waited_s:.3g} s"
+        what = f"no {'response' if sent else 'connection'} within {waited_s:.3g} s"
     elif isinstance(error, aiohttp.ClientConnectorCertificateError) and "certificate is not valid for" in str(error):
-        what = "its certificate has another name: say which in tls_server_name (those that Consul makes itself: server.DATACENTER.consul)"
+        what = "the certificate does not match the address; set tls_server_name (Consul's own certificates use server.DATACENTER.consul)"
     elif isinstance(error, aiohttp.ClientConnectorError):
-        what = f"no connection: {error.os_error.strerror or error.os_error}"
+        what = f"cannot connect ({error.os_error.strerror or error.os_error})"
     else:
         what = f"{error}" or type(error).__name__
     return (_Unknown if sent else _Nothing)(f"Consul at {url}: {what[:LONGEST_QUOTE]}")
@@ -289,18 +291,18 @@ def _value(url: str, request: Request[T], answer: Answer) -> T:
     try:
         return request.read(answer)
     except NO_ANSWER_OF_CONSUL as error:
-        raise _Unknown(f"Consul at {url}: an answer ({answer.status}) that is none of Consul's") from error
+        raise _Unknown(f"Consul at {url}: the response (HTTP {answer.status}) is not a valid Consul response") from error
 
 
 def _refuse_filtered(url: str, answer: Answer) -> None:
     """Consul leaves out what a token may not read, as if it were not there. A missing key must never mean a missing right."""
     if answer.headers.get("X-Consul-Results-Filtered-By-ACLs") == "true":
-        raise CoordinationRefused(f"Consul at {url}: its token may not read all that quorate keeps there")
+        raise CoordinationRefused(f"Consul at {url}: the ACL token cannot read all of quorate's keys")
 
 
 def _error_of(url: str, answer: Answer) -> CoordinationError:
     said = " ".join(answer.body.split()).removeprefix("rpc error making call: ")[:LONGEST_QUOTE]
-    sentence = f"Consul at {url}: {answer.status} {said}".rstrip()
+    sentence = f"Consul at {url}: HTTP {answer.status} {said}".rstrip()
     if answer.status in _NOT_ALLOWED:
         return _Denied(f"Consul at {url} denies access: {said}")
     if answer.status == 429 or any(word in said for word in _NOTHING_WAS_DONE):

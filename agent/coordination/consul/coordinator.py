@@ -1,10 +1,10 @@
-"""The coordinator of several hosts: Consul's key-value store and sessions. It survives the loss of a minority of Consul's servers.
+"""The coordinator for several hosts, on Consul's KV store and sessions. It survives the loss of a minority of the Consul servers.
 
-Consul runs the transactions of `lease.py` as they are. This file only says which question each call of the contract is; how questions are
-sent is `client.py`, what they look like `requests.py`, how sessions are kept `sessions.py`. Imported only when Consul is configured. All
-reading is `consistent`: the server that answers has just asked a majority whether it still leads.
+Consul runs the transactions of `lease.py` unchanged. This module maps each call of the contract to a request: `requests.py` defines the
+requests, `client.py` sends them and `sessions.py` manages sessions. It is imported only if Consul is configured. All reads are
+`consistent`, so the responding server has just confirmed its leadership with a majority.
 
-Must never need Consul to be built: an agent starts without it, and its calls raise `CoordinationError` until Consul is back.
+Construction must never need Consul. An agent starts without it, and calls raise `CoordinationError` until it is available.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ ELECTION_S_PER_MULTIPLIER = 3.0
 
 
 class ConsulCoordinator:
-    """`Coordinator` on Consul. Made inside the event loop that uses it; making it asks nothing of Consul."""
+    """`Coordinator` on Consul. Create it in the event loop that uses it; construction sends no request."""
 
     def __init__(self, place: ConsulPlace, access: Access, clock: Clock) -> None:
         self._place = place
@@ -57,7 +57,7 @@ class ConsulCoordinator:
     @property
     def description(self) -> str:
         where = ", ".join(self._place.urls)
-        sentence = f"Consul at {where}, keys below {self._place.prefix}/: it survives the loss of a minority of its servers"
+        sentence = f"Consul at {where}, key prefix {self._place.prefix}/ (tolerates the loss of a minority of its servers)"
         return "; ".join((sentence, *self._weaknesses()))
 
     def _weaknesses(self) -> Iterator[str]:
@@ -65,11 +65,14 @@ class ConsulCoordinator:
         if self._multiplier is not None and self._multiplier > 1:
             slow_s = self._multiplier * ELECTION_S_PER_MULTIPLIER
             yield (
-                f"when it loses its leader nothing can be written for about {slow_s:.0f} s"
-                f" (raft_multiplier {self._multiplier}; with 1 about {ELECTION_S_PER_MULTIPLIER:.0f} s)"
+                f"a Consul leader election blocks writes for about {slow_s:.0f} s with raft_multiplier {self._multiplier} (about "
+                f"{ELECTION_S_PER_MULTIPLIER:.0f} s with 1)"
             )
         if self._cleans_up:
-            yield "a server that was dead for some seconds has no vote until it is back for 10 s (cleanup_dead_servers; better false)"
+            yield (
+                "a Consul server that is down for a few seconds loses its vote until it has been back for 10 s (set "
+                "cleanup_dead_servers to false)"
+            )
 
     async def identity(self) -> str:
         """A name that lies beside the data: restored with it, it is the same store (epochs say how old); made anew, it is another one."""
@@ -81,7 +84,7 @@ class ConsulCoordinator:
             await self.transact(first, OWN_TIMEOUT_S)
             found = await self._client.ask(get_key(self._place.prefix, IDENTITY_KEY), OWN_TIMEOUT_S)
         if not found:
-            raise CoordinationError(f"Consul's key {self._place.prefix}/{IDENTITY_KEY} is gone as soon as it was written")
+            raise CoordinationError(f"the Consul key {self._place.prefix}/{IDENTITY_KEY} disappeared right after it was written")
         return found.decode("utf-8", errors="replace")
 
     async def _learn_about_servers(self) -> None:

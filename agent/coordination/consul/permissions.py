@@ -1,4 +1,4 @@
-"""Whether Consul lets this node's token read and write a group's keys: the coordinator's part of `quorate config check --node`."""
+"""Checks that this node's Consul token can read and write a group's keys, for `quorate config check --node`."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""The questions that quorate asks Consul, as values: path, parameters, body, and how the answer is read. It sends nothing here.
+"""quorate's Consul requests as values: path, parameters, body and response parser. Nothing is sent here.
 
-Each function returns a `Request` that `client.py` sends, with its own deadline, address, token and TLS. Ten questions of Consul's HTTP
-API are all that is needed: a client library (py-consul) would cost every agent 6 MB, and the traps of its sending with it. Must never
-hold a token: the sender adds it.
+Each function returns a `Request`, which `client.py` sends with its own timeout, address, token and TLS. Only ten calls of Consul's HTTP API
+are needed. A client library (py-consul) would cost each agent 6 MB and bring its own pitfalls in sending. A request never holds a token;
+the sender adds it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 
 class Repeat(Enum):
-    """Whether a question whose outcome is unknown may be asked again, at another address."""
+    """Retry policy of a request whose outcome is unknown."""
 
     SAFE = auto()
     """It changes nothing, or twice is the same as once."""
@@ -42,7 +42,7 @@ class Repeat(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What came back: status, headers, body."""
+    """An HTTP response: status, headers and body."""
 
     status: int
     headers: Mapping[str, str]
@@ -51,7 +51,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Request(Generic[T]):
-    """One question. `read` turns the answer into a value; it raises NO_ANSWER_OF_CONSUL for anything else."""
+    """One request. `read` parses the response, and raises one of NO_ANSWER_OF_CONSUL if it is invalid."""
 
     method: str
     path: str
@@ -155,7 +155,7 @@ def _outcome(answer: Answer) -> Committed | Refused:
         first = raw["Errors"][0]
         reason = str(first["What"])
         if reason.startswith("Permission denied"):
-            raise CoordinationRefused(f"Consul denies this: {reason}")
+            raise CoordinationRefused(f"Consul denies access: {reason}")
         return Refused(int(first["OpIndex"]), reason)
     return Committed(max((int(each["KV"]["ModifyIndex"]) for each in raw["Results"] or ()), default=0))
 

@@ -1,8 +1,9 @@
-"""The sessions of one client on Consul: named for whose they are, renewed for as long as the client lives, swept when lost.
+"""One client's Consul sessions: named after their owner, renewed while the client runs, and cleaned up when orphaned.
 
-A session's name says which life of which process on which machine opened it. So a session that nobody owns (its answer was lost, or its
-process is gone) can be told from one that is in use, and is ended by the next client that opens one under the same name on this machine.
-Must never end a session that a living process may own, and never count a renewal for anything: the lease lives by its record alone.
+A session's name identifies the machine and the process that opened it. An orphan (its response was lost, or its process is gone) can
+therefore be recognised, and the next client that opens a session of that name on this machine destroys it.
+
+A session that a live process may own is never destroyed. Session renewals have no effect on the lease, which depends only on its record.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ MARK = "quorate "
 
 
 class Sessions:
-    """The sessions that this client opened. `nonce` tells it from other clients of the same process, `prefix` from other installations."""
+    """The sessions that this client opened. `nonce` distinguishes clients in one process, and `prefix` distinguishes installations."""
 
     def __init__(self, client: ConsulClient, nonce: str, prefix: str = "") -> None:
         self._client = client
@@ -54,7 +55,7 @@ class Sessions:
     async def open(self, name: str, timeout_s: float) -> str:
         """A new session; sessions of this name that nobody owns any more are ended."""
         if not 0 < len(name) <= MAX_NAME_LENGTH:
-            raise CoordinationRefused(f"a session's name has 1 to {MAX_NAME_LENGTH} characters")
+            raise CoordinationRefused(f"a session name must have 1 to {MAX_NAME_LENGTH} characters")
         async with self._opening:
             session = await self._client.ask(create_session(self._full_name(name)), timeout_s)
             self._open.add(session)

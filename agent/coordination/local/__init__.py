@@ -1,1 +1,1 @@
-"""The coordinator in a local file."""
+"""The local coordinator, in an SQLite file."""

@@ -1,12 +1,12 @@
-"""The coordinator of one host: an SQLite file that all its agents share. It does not survive the loss of the host.
+"""The coordinator for one host: an SQLite file that its agents share. It does not survive the loss of the host.
 
-The same operations and the same rules as Consul, so that a demo, a test and a single machine run the real thing. Three threads with a
-connection each: one writes, one reads, one watches; the event loop never waits for a disk. When a deadline passes, a change that has not
-reached COMMIT is stopped and never made; one that has is UNKNOWN, and read back as after a lost answer. An agent that is frozen (not
-killed) within a write keeps the file's lock: nobody can lead until it goes on or is killed. Consul has no such lock.
+It has the same operations and semantics as Consul, so demos, tests and single hosts run the production code. Three threads, each with a
+connection, write, read and watch, so the event loop never waits for the disk. On a timeout, a change that has not reached COMMIT is
+abandoned. One that has is UNKNOWN and is read back, as after a lost response. An agent that is frozen during a write keeps the file locked,
+and no node can lead until it continues or is killed. Consul has no such lock.
 
-Must never: make a second store silently (a deleted or replaced file is an error for ever), live on a network file system, or let a
-session outlive its process: its locks are released by whichever agent looks next.
+It never silently creates a second store (a deleted or replaced file is a permanent error), never runs on a network file system, and never
+lets a session outlive its process: the next agent to look releases its locks.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ T = TypeVar("T")
 
 
 class Watcher:
-    """A thread that looks at the store's version while anybody waits, and rings when it changed. It sleeps when nobody does."""
+    """A thread that polls the store's version and wakes the waiters when it changes. It sleeps while there are none."""
 
     def __init__(self, store: Store, on_dead_session: Callable[[], None]) -> None:
         self._store = store
@@ -102,7 +102,7 @@ class Watcher:
 
 
 class LocalCoordinator:
-    """`Coordinator` on a file of this host. Made by `open`."""
+    """`Coordinator` on a local file. Create it with `open`."""
 
     def __init__(self, path: Path, clock: Clock, stores: tuple[Store, Store, Store], workers: tuple[Worker, Worker]) -> None:
         self._path = path
@@ -128,20 +128,20 @@ class LocalCoordinator:
         except BaseException as error:
             writer.stop()
             if isinstance(error, LateAnswer):
-                raise CoordinationError(f"{path} could not be opened within {OWN_TIMEOUT_S:g} s") from None
+                raise CoordinationError(f"timed out after {OWN_TIMEOUT_S:g} s opening {path}") from None
             raise
         return cls(path, clock, stores, (writer, reader))
 
     @property
     def description(self) -> str:
-        return f"local file {self._path}: shared by the agents of this host, it does not survive the loss of the host"
+        return f"local file {self._path} (shared by the agents on this host; does not survive the loss of the host)"
 
     async def identity(self) -> str:
         return await self._ask(self._reader, lambda _: self._read_store.identity(), OWN_TIMEOUT_S)
 
     async def open_session(self, name: str) -> str:
         if not 0 < len(name) <= MAX_NAME_LENGTH:
-            raise CoordinationRefused(f"a session's name has 1 to {MAX_NAME_LENGTH} characters")
+            raise CoordinationRefused(f"a session name must have 1 to {MAX_NAME_LENGTH} characters")
         session = self._clock.nonce() + self._clock.nonce()
         await self._change(partial(self._write_store.open_session, session, name), OWN_TIMEOUT_S)
         return session
@@ -200,8 +200,8 @@ class LocalCoordinator:
         try:
             return await worker.run(work, timeout_s)
         except LateAnswer as late:
-            outcome = "nothing was changed" if late.undone else "whether the change was made is unknown"
-            raise CoordinationError(f"{self._path} did not answer within {timeout_s:g} s; {outcome}") from None
+            outcome = "nothing was changed" if late.undone else "the outcome of the change is unknown"
+            raise CoordinationError(f"timed out after {timeout_s:g} s accessing {self._path}; {outcome}") from None
 
     def _sweep_later(self) -> None:
         def sweep() -> None:

@@ -1,6 +1,6 @@
-"""The file of the local coordinator: made whole or not at all, never on a network, and noticed when it is taken away.
+"""The local coordinator's file: created atomically, never on a network file system, and monitored for deletion.
 
-Never opens the file by hand while SQLite has it open: closing any descriptor of it would drop all of SQLite's locks in this process.
+The file is never opened directly while SQLite has it open, because closing any descriptor drops all of SQLite's locks in this process.
 """
 
 from __future__ import annotations
@@ -58,15 +58,15 @@ def sentence(error: sqlite3.Error, path: Path) -> str:
     """What went wrong, for a person."""
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF
     if code in {BUSY, LOCKED}:
-        return f"another process has locked {path} for longer than the time allowed"
+        return f"timed out waiting for another process to unlock {path}"
     if code == FULL:
-        return f"the disk of {path} is full"
+        return f"the disk that holds {path} is full"
     if code in {PERM, READONLY, CANTOPEN}:
-        return f"{path} cannot be opened for writing by this user"
+        return f"this user cannot open {path} for writing"
     if code in {CORRUPT, NOTADB}:
-        return f"{path} is damaged or no quorate store ({error})"
+        return f"{path} is corrupt or is not a quorate store ({error})"
     if code == IOERR:
-        return f"the disk of {path} failed ({getattr(error, 'sqlite_errorname', error)})"
+        return f"I/O error on {path} ({getattr(error, 'sqlite_errorname', error)})"
     return f"{path}: {error}"
 
 
@@ -74,7 +74,7 @@ def refuse_network(folder: Path) -> None:
     """Raise `CoordinationRefused` when `folder` lies on a file system that other hosts may share."""
     kind = NETWORK_FILE_SYSTEMS.get(file_system(folder))
     if kind is not None:
-        raise CoordinationRefused(f"{folder} lies on a network file system ({kind}): the local coordinator needs a disk of this host")
+        raise CoordinationRefused(f"{folder} is on a network file system ({kind}), but the local coordinator needs a local disk")
 
 
 def file_system(folder: Path) -> int:
@@ -103,7 +103,7 @@ def make_if_absent(path: Path, identity: str, name: str) -> None:
             draft.unlink()
         sync_folder(path.parent)
     except OSError as error:
-        raise CoordinationRefused(f"{path} cannot be made: {error.strerror or error}") from error
+        raise CoordinationRefused(f"cannot create {path}: {error.strerror or error}") from error
     except sqlite3.Error as error:
         raise CoordinationRefused(sentence(error, path)) from error
 
@@ -128,7 +128,7 @@ def connect(path: Path, busy_s: float) -> sqlite3.Connection:
         db = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False, timeout=busy_s)
         marks = (db.execute("PRAGMA application_id").fetchone()[0], db.execute("PRAGMA user_version").fetchone()[0])
         if marks != (APPLICATION, LAYOUT):
-            raise CoordinationRefused(f"{path} is no quorate store, or of another version: nothing was changed in it")
+            raise CoordinationRefused(f"{path} is not a quorate store, or has an unsupported version; the file was not changed")
         db.execute("PRAGMA synchronous = FULL")
         db.execute("PRAGMA journal_size_limit = 4194304")
         db.execute("SELECT idx FROM store").fetchone()
@@ -143,7 +143,7 @@ def connect(path: Path, busy_s: float) -> sqlite3.Connection:
 
 @dataclass(frozen=True, slots=True)
 class FileGuard:
-    """Knows the very files that were opened: the store, its write-ahead log and its shared index."""
+    """Remembers the inodes of the open store, its write-ahead log and its shared index, to detect their replacement."""
 
     path: Path
     inodes: tuple[tuple[int, int] | None, ...]
@@ -156,7 +156,7 @@ class FileGuard:
     def check(self) -> None:
         """Raise `CoordinationError` when the path shows another file, or none: else two stores would stand side by side."""
         if _inodes(self.path) != self.inodes:
-            raise CoordinationError(f"{self.path} was deleted or replaced while in use: restart every agent of this store")
+            raise CoordinationError(f"{self.path} was deleted or replaced while in use; restart every agent that uses it")
 
 
 def _inodes(path: Path) -> tuple[tuple[int, int] | None, ...]:

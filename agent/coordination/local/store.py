@@ -1,10 +1,10 @@
-"""The local coordinator's operations on SQLite: one connection, synchronous, called by one thread at a time.
+"""The local coordinator's operations on SQLite: one synchronous connection, used by one thread at a time.
 
-Each change is one BEGIN IMMEDIATE transaction with one new index. Before anything else it releases the locks of sessions whose process
-is gone, so that whoever comes next sees what Consul would show. The verbs mean what `coordinator.py` says; where that is silent, what
-Consul does: `cas` and `set` keep a lock, deleting a key that is not there succeeds, an operation sees what those before it wrote.
+Each change is one BEGIN IMMEDIATE transaction with one new index. It first releases the locks of sessions whose process is gone, so that
+readers see what Consul would show. The verbs follow `coordinator.py`, and Consul where that is silent: `cas` and `set` keep a lock,
+deleting a missing key succeeds, and an operation sees the writes before it.
 
-A change calls `claim` right before COMMIT: it raises when nobody waits any more. Everything that fails before COMMIT changed nothing.
+A change calls `claim` right before COMMIT, which raises if the caller has stopped waiting. A failure before COMMIT changes nothing.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ class Store:
         with self._changing(busy_s):
             self._sweep(self._index() + 1)
             if self._db.execute("SELECT count(*) FROM sessions").fetchone()[0] >= MAX_SESSIONS:
-                raise CoordinationRefused(f"{self._path} has {MAX_SESSIONS} sessions already")
+                raise CoordinationRefused(f"{self._path} already has {MAX_SESSIONS} sessions, which is the limit")
             self._db.execute("INSERT INTO sessions VALUES (?, ?, ?, ?, ?, ?)", (session, name, *astuple(self._here)))
             self._commit(claim)
 
@@ -250,7 +250,7 @@ class Store:
         try:
             self._db.execute("COMMIT")
         except sqlite3.Error as error:
-            raise CoordinationError(f"{sentence(error, self._path)}; whether the change was made is unknown") from error
+            raise CoordinationError(f"{sentence(error, self._path)}; the outcome of the change is unknown") from error
         self.guard.check()
 
     def _roll_back(self) -> None:

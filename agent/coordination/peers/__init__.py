@@ -1,1 +1,1 @@
-"""Direct questions between agents."""
+"""Direct requests between agents."""

@@ -1,7 +1,7 @@
-"""Asks other agents directly, over HTTP with kept-alive connections: the way that does not lead through the coordinator.
+"""Sends requests directly to other agents over persistent HTTP connections, bypassing the coordinator.
 
-No proxy of the environment, no redirects, no cookies; each question has its own deadline. An answer counts only when it is signed with
-the shared key for this very question by the very node that was asked: an address can be another host's today.
+It uses no proxy from the environment, no redirects and no cookies, and each request has its own timeout. A reply counts only if the
+addressed node signed it for this request with the shared key, because an address may have moved to another host.
 """
 
 from __future__ import annotations
@@ -70,7 +70,9 @@ def _to_peers(tls: ApiTls) -> ssl.SSLContext:
         else:
             context.load_verify_locations(tls.client_ca)
     except OSError as error:  # SSLError is one, too
-        raise ConfigurationError((f"api.tls: cannot be used towards the other agents: {error.strerror or 'it is no PEM file'}",)) from None
+        raise ConfigurationError(
+            (f"cannot load the files of api.tls for connections to other agents: {error.strerror or 'invalid PEM file'}",)
+        ) from None
     return context
 
 
@@ -81,7 +83,7 @@ class _Reply:
 
 
 class PeerClient:
-    """Implements hands.PeerLine for one agent. `addresses`: HOST:PORT of each node's agent. `tls`: how to reach them by https, if so."""
+    """Implements tools.PeerLine. `addresses` has each agent's HOST:PORT, and `tls` is the context for https, if it is used."""
 
     def __init__(self, node: str, addresses: Mapping[str, str], keys: KnownKeys, clock: Clock, tls: ssl.SSLContext | None = None) -> None:
         self._node = node
@@ -99,11 +101,11 @@ class PeerClient:
         """The node's own answer to this very question. Raises `PeerError` when there is none that can be trusted."""
         reply = await self._ask(node, f"/api/v1/peers/{question.group}/promise", dumps(question), timeout_s)
         if reply.status != 200:
-            raise PeerError(f"its agent answered {reply.status}")
+            raise PeerError(f"the agent responded with HTTP {reply.status}")
         try:
             return loads(Answer, reply.body)
         except CodecError as error:
-            raise PeerError(f"its agent's answer cannot be read: {error}") from None
+            raise PeerError(f"invalid reply from the agent ({error})") from None
 
     async def close(self) -> None:
         """End all connections, for good."""
@@ -113,14 +115,14 @@ class PeerClient:
 
     async def _ask(self, node: str, path: str, body: bytes, timeout_s: float) -> _Reply:
         if node not in self._addresses:
-            raise PeerError("nobody knows where its agent listens")
+            raise PeerError("the agent's address is not configured")
         try:
             async with asyncio.timeout(timeout_s):
                 return await self._ask_in_turn(node, path, body)
         except TimeoutError:
-            raise PeerError(f"no answer within {timeout_s:g} s") from None
+            raise PeerError(f"no response within {timeout_s:g} s") from None
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise PeerError(f"its agent cannot be reached: {_short(error)}") from error
+            raise PeerError(f"the agent is unreachable ({_short(error)})") from error
 
     async def _ask_in_turn(self, node: str, path: str, body: bytes) -> _Reply:
         """With the key that it knew last, then with the others."""
@@ -140,7 +142,7 @@ class PeerClient:
         url = f"{'http' if self._tls is None else 'https'}://{self._addresses[node]}{path}"
         async with self._open().post(url, data=body, headers=asked.headers(PeerKeys((key,))), allow_redirects=False) as response:
             if response.content_length is None or response.content_length > MAX_ANSWER_BYTES:
-                raise PeerError("its agent's answer has no length, or is too long")
+                raise PeerError("the agent's reply has no Content-Length or is too long")
             reply = _Reply(response.status, await response.read())
             self._believe(asked, reply, response.headers)
         return reply
@@ -151,7 +153,9 @@ class PeerClient:
         answered = Answered(reply.status, asked.sender, asked.receiver, stamp, asked.nonce, reply.body)
         if headers.get(PEER) != asked.receiver or signed_with(answered, headers.get(MAC, ""), self._keys) is None:
             wrong = _StrangeKey if reply.status == STRANGER else PeerError
-            raise wrong(f"what answered there ({reply.status}) is not {asked.receiver}'s agent, or has another peer key")
+            raise wrong(
+                f"the reply (HTTP {reply.status}) is not from the agent of {asked.receiver}, or that agent has a different peer key"
+            )
         self._stamps[asked.receiver] = stamp
 
     def _open(self) -> aiohttp.ClientSession:

@@ -1,8 +1,8 @@
-"""The keys by which agents know one another: `api.peer_key_file`. One key a line; the first signs, all are believed.
+"""The peer keys with which agents authenticate each other (`api.peer_key_file`). One key per line; the first signs, all are accepted.
 
-To change the key without a gap: write the new one into the file of one node after the other. A running agent takes it at once and goes on
-believing the old one for FORMER_S; one that starts anew knows only what the file says. So where that takes longer, leave the old key in the
-second line until all nodes have the new one. Keys never stand in a message, a log or a repr.
+To rotate the key without interruption, write the new one to the file on each node in turn. A running agent uses it immediately and accepts
+the old one for FORMER_S, but a restarted agent knows only the file. If the rotation takes longer, keep the old key on the second line until
+all nodes have the new one. Keys never appear in a message, a log or a repr.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ FORMER_S = 3600.0
 
 
 class KnownKeys(Protocol):
-    """What is believed at this moment."""
+    """The peer keys that are currently accepted."""
 
     @property
     def keys(self) -> tuple[bytes, ...]:
-        """All of them, the one that signs first."""
+        """All accepted keys, the signing key first."""
 
     @property
     def signing(self) -> bytes:
-        """The one that signs."""
+        """The signing key."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -51,13 +51,15 @@ class PeerKeys:
 
 def load_peer_keys(file: Path) -> PeerKeys:
     """The keys in the file; blank lines and lines that begin with `#` are passed over. Raises ConfigurationError with one line."""
-    lines = [line.strip() for line in read_private_file(file, LONGEST_SECRET_BYTES, "these are no peer keys").splitlines()]
+    lines = [line.strip() for line in read_private_file(file, LONGEST_SECRET_BYTES, "expected peer keys").splitlines()]
     keys = tuple(line for line in lines if line and not line.startswith("#"))
     if not keys:
-        raise ConfigurationError((f"{file}: holds no key; `openssl rand -hex 32` makes one",))
+        raise ConfigurationError((f"{file} contains no key; generate one with `openssl rand -hex 32`",))
     short = next((number for number, line in enumerate(lines, start=1) if line in keys and len(line) < SHORTEST_KEY), None)
     if short is not None:
-        raise ConfigurationError((f"{file}:{short}: expected at least {SHORTEST_KEY} characters; `openssl rand -hex 32` makes a key",))
+        raise ConfigurationError(
+            (f"{file}:{short}: expected at least {SHORTEST_KEY} characters; generate a key with `openssl rand -hex 32`",)
+        )
     return PeerKeys(tuple(key.encode("utf-8") for key in keys))
 
 

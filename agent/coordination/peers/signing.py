@@ -1,11 +1,12 @@
-"""How agents prove to each other who speaks: HMAC-SHA256 with the shared key over everything that is said, both ways. No I/O.
+"""Authentication between agents: HMAC-SHA256 with the shared key over each request and reply. No I/O.
 
-A question is signed over method, path, who asks, who is meant, a time, a nonce and the body; an answer over its status, both names, the
-question's nonce, a time and the body. The time is the RECEIVER's own: a *stamp* that it gave out with its last answer, naming its life
-and its boot clock. So a wall clock that is an hour off changes nothing, a recorded question is worth nothing to another receiver, after a
-restart of it, after STAMP_S, or twice: within STAMP_S each nonce is taken once, and the memory for that is bounded. Who has no stamp, or
-an old one, is told a fresh one in a signed answer and asks again: once after a start, once after a quiet while. Nothing that is not
-signed makes this side remember anything.
+A request's signature covers method, path, sender, receiver, a time, a nonce and the body. A reply's covers its status, both names, the
+request's nonce, a time and the body. The time is a *stamp* that the RECEIVER issued with its last reply, made of its incarnation and its
+boot clock, so wall clock errors do not matter.
+
+A captured request cannot be replayed to another receiver, after a restart, after STAMP_S, or twice: within STAMP_S each nonce is accepted
+once, with bounded memory. A sender without a valid stamp gets a fresh one in a signed reply and retries, which happens once after a start
+and once after an idle period. Unsigned input never creates state.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ MAC = "Quorate-Mac"
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A question as it is signed."""
+    """The signed fields of a request."""
 
     method: str
     path: str
@@ -54,7 +55,7 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """An answer as it is signed. `sender` is who had asked, `stamp` a fresh one of the receiver's."""
+    """The signed fields of a reply. `sender` is the requesting node, and `stamp` is a fresh one from the receiver."""
 
     status: int
     sender: str
@@ -91,7 +92,7 @@ def signed_with(said: Asked | Answered, mac: str, keys: KnownKeys) -> bytes | No
 
 
 class Verdict(Enum):
-    """What the door says to a question."""
+    """The result of authenticating a request."""
 
     ADMITTED = auto()
     STALE = auto()
@@ -101,7 +102,7 @@ class Verdict(Enum):
 
 
 class PeerVerifier:
-    """The receiver's side: gives out stamps, and lets each signed question in once."""
+    """The receiving side: issues stamps, and admits each signed request once."""
 
     def __init__(self, node: str, keys: KnownKeys, clock: Clock) -> None:
         self.node = node

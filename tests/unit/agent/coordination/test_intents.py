@@ -106,7 +106,7 @@ async def test_an_intent_is_finished_once(coordinator: LocalCoordinator) -> None
 async def test_open_intents_are_bounded(coordinator: LocalCoordinator, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(intents, "MAX_OPEN", 3)
     identities = [await ask(coordinator) for _ in range(3)]
-    with pytest.raises(CoordinationRefused, match="3 open intents already"):
+    with pytest.raises(CoordinationRefused, match="3 pending requests"):
         await ask(coordinator)
     await finish(coordinator, identities[0])
     await ask(coordinator)

@@ -177,7 +177,8 @@ def test_two_agents_that_have_one_name_are_told_with_where_they_are() -> None:
 
     indexes, seen, now = count(3), Sightings(), NOW
     assert heard(("db7", 90), ("db2", 1), ("db7", 91), ("db2", 2), ("db2", 3)) == MEMBER.problem
-    told = "two agents have this name, on db2 (192.0.2.3) and db7 (192.0.2.3): end the wrong one, or give it a node of its own in the file"
+    told = "two agents use this node name, on db2 (192.0.2.3) and db7 (192.0.2.3). "
+    told += "Stop the wrong one, or give it its own node in the configuration"
     assert heard(("db7", 92), ("db2", 4)) == MEMBER.problem
     assert heard(("db7", 93)) == heard(("db2", 5)) == told
     assert seen.moved["pg2"].namesakes(now) == told

@@ -116,7 +116,7 @@ def test_a_derived_dataclass_carries_its_class_and_a_plain_one_does_not() -> Non
 def test_a_derived_class_is_found_below_any_of_its_bases_only() -> None:
     ring = {"class": "Hoop", "name": "r", "centre": {"x": 1}, "width": None}
     assert from_json(Circle, ring) == from_json(Shape, ring) == from_json(Ring, ring) == Ring("r", Point(1))
-    with pytest.raises(CodecError, match=r"\$\.class: 'Circle' is no kind of Ring"):
+    with pytest.raises(CodecError, match=r"\$\.class: 'Circle' is not a subclass of Ring"):
         from_json(Ring, {"class": "Circle", "name": "c", "centre": {"x": 1}})
 
 
@@ -127,37 +127,37 @@ def test_a_missing_field_takes_its_default() -> None:
 @pytest.mark.parametrize(
     ("kind", "raw", "message"),
     [
-        (int, "1", "$: '1' is no whole number"),
-        (int, True, "$: True is no whole number"),
-        (int, 1.0, "$: 1.0 is no whole number"),
-        (bool, 1, "$: 1 is no true or false"),
-        (str, 1, "$: 1 is no text"),
-        (float, "1", "$: '1' is no number"),
-        (float, True, "$: True is no number"),
-        (float, 10**400, "is no number"),
-        (float, float("nan"), "$: nan is no number"),
-        (bytes, "!", "$: '!' is no base64"),
-        (bytes, 7, "$: 7 is no base64"),
-        (Colour, "green", "$: 'green' is none of red, blue"),
-        (Size, True, "$: True is none of 1"),
-        (Point, [], "$: [] is no Point"),
-        (Point, {"y": 1}, "$.x: Point needs it"),
+        (int, "1", "$: '1' is not an integer"),
+        (int, True, "$: True is not an integer"),
+        (int, 1.0, "$: 1.0 is not an integer"),
+        (bool, 1, "$: 1 is not true or false"),
+        (str, 1, "$: 1 is not a string"),
+        (float, "1", "$: '1' is not a number"),
+        (float, True, "$: True is not a number"),
+        (float, 10**400, "is not a number"),
+        (float, float("nan"), "$: nan is not a number"),
+        (bytes, "!", "$: '!' is not base64"),
+        (bytes, 7, "$: 7 is not base64"),
+        (Colour, "green", "$: 'green' is not one of red, blue"),
+        (Size, True, "$: True is not one of 1"),
+        (Point, [], "$: [] is not a valid Point"),
+        (Point, {"y": 1}, "$.x: Point requires this field"),
         (Point, {"x": 1, "z": 1}, "$.z: Point has no such field"),
         (Point, {"x": 1, "class": "Point"}, "$.class: Point has no such field"),
-        (Circle, {"name": "c", "centre": {"x": 1}}, "$.class: None is no kind of Circle"),
-        (Circle, {"class": "Circle", "name": "c", "centre": {"x": "1"}}, "$.centre.x: '1' is no whole number"),
-        (Shape, {"class": "Square", "name": "s"}, "$.class: 'Square' is no kind of Shape"),
-        (Shape, {"class": [], "name": "s"}, "$.class: [] is no kind of Shape"),
-        (tuple[int, ...], {}, "$: {} is no list"),
-        (tuple[int, ...], [1, "2"], "$[1]: '2' is no whole number"),
-        (tuple[int, str], [1], "$: [1] is no list of 2"),
-        (Mapping[str, int], {"a": "b"}, "$.a: 'b' is no whole number"),
-        (Mapping[int, int], {"a": 1}, "$.a (key): 'a' is no whole number"),
-        (Mapping[str, int], 7, "$: 7 is no list"),
-        (int | None, "x", "$: 'x' is no whole number"),
-        (int | float, 1, "$: fits several types"),
+        (Circle, {"name": "c", "centre": {"x": 1}}, "$.class: None is not a subclass of Circle"),
+        (Circle, {"class": "Circle", "name": "c", "centre": {"x": "1"}}, "$.centre.x: '1' is not an integer"),
+        (Shape, {"class": "Square", "name": "s"}, "$.class: 'Square' is not a subclass of Shape"),
+        (Shape, {"class": [], "name": "s"}, "$.class: [] is not a subclass of Shape"),
+        (tuple[int, ...], {}, "$: {} is not a list"),
+        (tuple[int, ...], [1, "2"], "$[1]: '2' is not an integer"),
+        (tuple[int, str], [1], "$: [1] is not a list of 2"),
+        (Mapping[str, int], {"a": "b"}, "$.a: 'b' is not an integer"),
+        (Mapping[int, int], {"a": 1}, "$.a (key): 'a' is not an integer"),
+        (Mapping[str, int], 7, "$: 7 is not a list"),
+        (int | None, "x", "$: 'x' is not an integer"),
+        (int | float, 1, "$: matches several types"),
         (str, 10**100, "..."),
-        (type(None), 0, "$: 0 is no null"),
+        (type(None), 0, "$: 0 is not null"),
     ],
     ids=str,
 )
@@ -169,7 +169,7 @@ def test_what_is_not_of_the_type_is_refused_with_the_place(kind: type[object], r
 
 @pytest.mark.parametrize("text", [b"", b"{", b"\xff", b"[" * 100_000], ids=["empty", "torn", "binary", "deep"])
 def test_what_is_no_json_is_refused(text: bytes) -> None:
-    with pytest.raises(CodecError, match="no JSON"):
+    with pytest.raises(CodecError, match="invalid JSON"):
         loads(Point, text)
 
 
@@ -181,7 +181,7 @@ def test_what_has_no_place_in_json_is_not_written(value: object) -> None:
 
 @pytest.mark.parametrize("kind", [complex, list[int], set[int]])
 def test_types_that_are_not_stored_are_not_read(kind: type[object]) -> None:
-    with pytest.raises(CodecError, match="none of the types"):
+    with pytest.raises(CodecError, match="not a supported type"):
         from_json(kind, [])
 
 

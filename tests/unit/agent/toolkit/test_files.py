@@ -18,7 +18,7 @@ def test_a_private_folder_is_for_this_user_only(tmp_path: Path) -> None:
 
 def test_a_folder_that_cannot_be_made_is_one_sentence(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(StorageError, match=r"file/two cannot be written: Not a directory"):
+    with pytest.raises(StorageError, match=r"cannot write .*file/two: Not a directory"):
         private_folder(tmp_path / "file" / "two")
 
 
@@ -54,7 +54,7 @@ def test_an_error_after_the_point_of_no_return_is_another_one(tmp_path: Path, mo
         raise OSError(5, "Input/output error")
 
     monkeypatch.setattr(disk, "sync_folder", broken)
-    with pytest.raises(PerhapsWritten, match="cannot be written: Input/output error"):
+    with pytest.raises(PerhapsWritten, match=r"cannot write .*: Input/output error"):
         disk.replace_file(tmp_path / "state", b"new", durable=True)
     assert (tmp_path / "state").read_bytes() == b"new"
 
@@ -63,7 +63,7 @@ def test_a_full_disk_is_one_sentence_and_leaves_the_old_file(tmp_path: Path) -> 
     path = tmp_path / "state"
     replace_file(path, b"old", durable=True)
     (tmp_path / "state.new").symlink_to("/dev/full")
-    with pytest.raises(StorageError, match=r"state cannot be written: No space left on device"):
+    with pytest.raises(StorageError, match=r"cannot write .*state: No space left on device"):
         replace_file(path, b"new", durable=True)
     assert path.read_bytes() == b"old"
     replace_file(path, b"new", durable=True)

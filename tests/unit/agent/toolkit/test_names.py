@@ -15,5 +15,5 @@ async def test_names_and_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
     monkeypatch.setattr(socket, "getaddrinfo", fail)
-    with pytest.raises(OSError, match=r"the host name ns1\.example\.test cannot be resolved: Name or service not known"):
+    with pytest.raises(OSError, match=r"ns1\.example\.test \(Name or service not known"):
         await addresses_of("ns1.example.test")

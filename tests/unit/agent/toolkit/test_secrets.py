@@ -18,7 +18,7 @@ def test_a_file_that_holds_no_password_is_one_line_without_its_content(tmp_path:
 
 
 def test_a_missing_password_file_is_one_line(tmp_path: Path) -> None:
-    with pytest.raises(ConfigurationError, match="none: cannot be read: No such file or directory"):
+    with pytest.raises(ConfigurationError, match=r"cannot read .*none: No such file or directory"):
         read_secret(tmp_path / "none")
 
 

@@ -69,7 +69,7 @@ def test_where_it_does_not_stand_there_is_nothing_to_do() -> None:
     """Also for an ordinary user: then the kernel refuses before it looks, and says which right is missing."""
     said = remove_address("192.0.2.100/24")
     assert said == "" or "EPERM" in said
-    assert remove_address("nonsense") == "nonsense is no address"
+    assert remove_address("nonsense") == "nonsense is not a valid address"
 
 
 def test_a_refusal_is_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -81,4 +81,4 @@ def test_a_refusal_is_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
             return struct.pack("=IHHIIi", 20, 2, 0, 1, 0, -errno.EBUSY)
 
     monkeypatch.setattr(address, "_line", Line)
-    assert remove_address("192.0.2.100/24").endswith(": EBUSY")
+    assert remove_address("192.0.2.100/24").endswith("(EBUSY)")

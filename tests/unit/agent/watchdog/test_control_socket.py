@@ -100,7 +100,7 @@ def test_an_answer_may_come_later_and_only_to_who_asked(house: House) -> None:
 
 def test_nonsense_is_answered_with_a_sentence_and_the_talk_goes_on(house: House) -> None:
     client = house.client()
-    assert house.ask(client, b"\0\1") == Refused("malformed", "the message is no JSON")
+    assert house.ask(client, b"\0\1") == Refused("malformed", "the message is not valid JSON")
     answer = house.ask(client, b"x" * (LARGEST_REQUEST + 1))
     assert answer == Refused("malformed", f"the message is longer than {LARGEST_REQUEST} bytes")
     assert house.ask(client, encode(Status())) == Done()
@@ -149,7 +149,7 @@ def test_there_is_an_end_to_clients(house: House) -> None:
     house.serve(MOST_CLIENTS)
     one_more = house.client()
     house.serve()
-    assert decode_answer(one_more.recv(1000)) == Refused("busy", f"{MOST_CLIENTS} clients are connected already")
+    assert decode_answer(one_more.recv(1000)) == Refused("busy", f"too many connections (the limit is {MOST_CLIENTS})")
     assert one_more.recv(1000) == b""
     clients[0].close()
     house.serve()
@@ -162,7 +162,9 @@ def test_another_user_is_turned_away(house: House, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(struct, "unpack", lambda form, data: (1, 4242, 1) if form == "3i" else real(form, data))
     house.serve()
     monkeypatch.undo()
-    assert decode_answer(stranger.recv(1000)) == Refused("forbidden", f"user 4242 may not talk to the watchdog of user {os.geteuid()}")
+    assert decode_answer(stranger.recv(1000)) == Refused(
+        "forbidden", f"user 4242 is not allowed to connect to the watchdog of user {os.geteuid()}"
+    )
 
 
 def test_the_kernel_says_who_comes() -> None:

@@ -97,13 +97,13 @@ def test_the_time_is_the_one_that_the_driver_has(
 def test_what_is_no_such_device_is_refused_and_left_as_it_was(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     cases = {
-        str(tmp_path / "none"): "cannot be opened: No such file or directory",
-        str(tmp_path / "file"): "is no device",
-        "/dev/null": "is no watchdog device",
+        str(tmp_path / "none"): "cannot open {}: No such file or directory",
+        str(tmp_path / "file"): "{} is not a device",
+        "/dev/null": "{} is not a watchdog device",
     }
     before = len(tuple(Path("/proc/self/fd").iterdir()))
     for path, sentence in cases.items():
-        with pytest.raises(DeviceError, match=f"^{path} {sentence}$"):
+        with pytest.raises(DeviceError, match=f"^{sentence.format(path)}$"):
             Device(UseDevice(path, 4))
     assert len(tuple(Path("/proc/self/fd").iterdir())) == before
     assert (tmp_path / "file").read_bytes() == b""
@@ -121,9 +121,9 @@ def test_it_is_fed_four_times_in_each_of_its_times(feeder: Feeder, pipe: Pipe) -
     assert feeder.wait_ns(at(100.4)) == int(0.6 * NANOSECONDS)
     feeder.turn(at(101), "", "")
     assert pipe.taken() == device.FOOD
-    assert feeder.report == f"yes, {pipe.path} after 4 s without food"
+    assert feeder.report == f"yes, {pipe.path} resets the host after 4 s without a keepalive"
     feeder.turn(at(102), "", ", later than a lease of g ends")
-    assert feeder.report.endswith("without food, later than a lease of g ends")
+    assert feeder.report.endswith("without a keepalive, later than a lease of g ends")
 
 
 def test_a_reason_against_it_stops_the_food_and_is_said_once(feeder: Feeder, pipe: Pipe, lines: list[str]) -> None:
@@ -135,10 +135,13 @@ def test_a_reason_against_it_stops_the_food_and_is_said_once(feeder: Feeder, pip
     for tenth in range(21, 40):
         feeder.turn(at(100 + tenth / 10), "the fence of g does not succeed", "")
     assert pipe.taken() == b""
-    assert feeder.report == "not fed: the fence of g does not succeed"
+    assert feeder.report == "keepalives are withheld because the fence of g does not succeed"
     feeder.turn(at(104), "", "")
     assert pipe.taken() == device.FOOD
-    assert [line for line in lines if "fed" in line] == ["not fed: the fence of g does not succeed", f"{pipe.path} is fed again"]
+    assert [line for line in lines if "keepalives" in line] == [
+        "keepalives are withheld because the fence of g does not succeed",
+        f"keepalives to {pipe.path} have resumed",
+    ]
 
 
 def test_the_magic_letter_is_written_on_giving_up_and_at_no_other_end(feeder: Feeder, pipe: Pipe, lines: list[str]) -> None:
@@ -157,7 +160,7 @@ def test_the_magic_letter_is_written_on_giving_up_and_at_no_other_end(feeder: Fe
 
 def test_one_that_is_refused_is_reported_and_tried_again(feeder: Feeder, tmp_path: Path) -> None:
     path = str(tmp_path / "later")
-    sentence = f"{path} cannot be opened: No such file or directory"
+    sentence = f"cannot open {path}: No such file or directory"
     assert feeder.use(UseDevice(path, 4)) == sentence
     assert feeder.report == sentence
     feeder.turn(at(1), "", "")
@@ -171,6 +174,6 @@ def test_one_that_fails_is_said_and_does_not_end_anything(feeder: Feeder, pipe: 
     feeder.use(UseDevice(pipe.path, 4))
     pipe.close()
     feeder.turn(at(100), "", "")
-    assert feeder.report == f"{pipe.path} could not be fed: Broken pipe"
+    assert feeder.report == f"cannot send a keepalive to {pipe.path}: Broken pipe"
     feeder.give_up()
-    assert lines[-1] == f"{pipe.path} could not be disarmed: Broken pipe: it resets the machine in 4 s"
+    assert lines[-1] == f"cannot disarm {pipe.path} (Broken pipe); the host will be reset in 4 s"

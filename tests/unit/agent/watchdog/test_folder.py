@@ -19,7 +19,7 @@ GROUP = {"g": Target("/data/\udcff", 5, 0.5)}
 
 def test_the_second_is_told_who_the_first_is(tmp_path: Path) -> None:
     first = Folder(str(tmp_path))
-    with pytest.raises(FolderError, match=rf"^another watchdog \(pid {os.getpid()}\) guards {tmp_path}$"):
+    with pytest.raises(FolderError, match=rf"^another watchdog \(pid {os.getpid()}\) is already using {tmp_path}$"):
         Folder(str(tmp_path))
     first.close()
     Folder(str(tmp_path)).close()
@@ -28,19 +28,19 @@ def test_the_second_is_told_who_the_first_is(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", ["missing", "file"])
 def test_what_is_no_folder_is_refused(tmp_path: Path, name: str) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(FolderError, match="cannot be opened"):
+    with pytest.raises(FolderError, match="cannot open"):
         Folder(str(tmp_path / name))
 
 
 def test_a_folder_that_everybody_may_write_is_refused(tmp_path: Path) -> None:
     tmp_path.chmod(0o777)
-    with pytest.raises(FolderError, match="could kill here"):
+    with pytest.raises(FolderError, match="world-writable"):
         Folder(str(tmp_path))
 
 
 def test_a_lock_that_cannot_be_opened_is_told(tmp_path: Path) -> None:
     (tmp_path / LOCK).symlink_to("/dev/null")
-    with pytest.raises(FolderError, match="cannot be opened"):
+    with pytest.raises(FolderError, match="cannot open"):
         Folder(str(tmp_path))
 
 
@@ -61,7 +61,7 @@ def test_the_socket_is_reached_through_the_longest_path_and_by_us_only(tmp_path:
 def test_a_socket_that_cannot_be_made_is_told(tmp_path: Path) -> None:
     folder = Folder(str(tmp_path))
     (tmp_path / SOCKET).mkdir()
-    with pytest.raises(FolderError, match="cannot be made"):
+    with pytest.raises(FolderError, match="cannot create"):
         folder.listen()
     folder.close()
 
@@ -93,10 +93,10 @@ GOOD = '{"group": "g", "data_dir": "/d", "uid": 0, "fence_budget_s": 1}'
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("", "is no JSON"),
-        ("[" * 100_000, "is no JSON"),
-        ("[]", "holds no list of groups"),
-        ('{"groups": 1}', "holds no list of groups"),
+        ("", "not valid JSON"),
+        ("[" * 100_000, "not valid JSON"),
+        ("[]", "no list of groups"),
+        ('{"groups": 1}', "no list of groups"),
     ],
 )
 def test_a_broken_list_of_groups_is_told(tmp_path: Path, text: str, sentence: str) -> None:
@@ -105,7 +105,7 @@ def test_a_broken_list_of_groups_is_told(tmp_path: Path, text: str, sentence: st
     groups, (problem,) = folder.read_groups()
     assert groups == {}
     assert sentence in problem
-    assert "nothing is held until an agent registers" in problem
+    assert "no service is guarded" in problem
     folder.close()
 
 
@@ -126,7 +126,7 @@ def test_one_broken_entry_does_not_leave_the_others_unguarded(tmp_path: Path, en
     folder = Folder(str(tmp_path))
     groups, (problem,) = folder.read_groups()
     assert groups == {"g": Target("/d", 0, 1.0)}
-    assert problem.startswith(f"entry 1 of {tmp_path}/{GROUPS} is no group (")
+    assert problem.startswith(f"entry 1 of {tmp_path}/{GROUPS} is invalid (")
     folder.close()
 
 
@@ -135,7 +135,7 @@ def test_an_unreadable_list_of_groups_is_told(tmp_path: Path) -> None:
     folder = Folder(str(tmp_path))
     groups, (problem,) = folder.read_groups()
     assert groups == {}
-    assert "cannot be read" in problem
+    assert "cannot read" in problem
     folder.close()
 
 
@@ -176,7 +176,7 @@ def test_nonsense_is_no_pause_and_that_is_said(tmp_path: Path) -> None:
         (tmp_path / PAUSES).write_text(broken)
         pauses, (problem,) = folder.read_pauses()
         assert pauses == {"h": PAUSED["h"]}
-        assert "is no pause" in problem
+        assert "is invalid" in problem
     for broken in ("", "[" * 100_000, whole.replace('"pauses"', '"pause"')):
         (tmp_path / PAUSES).write_text(broken)
         pauses, (problem,) = folder.read_pauses()
@@ -230,7 +230,7 @@ def test_addresses_are_kept_and_an_older_list_has_none(tmp_path: Path) -> None:
         (tmp_path / GROUPS).write_text(
             f'{{"groups": [{{"group": "g", "data_dir": "/data", "uid": 5, "fence_budget_s": 0.5, "addresses": {wrong}}}]}}'
         )
-        assert "is no group" in folder.read_groups()[1][0]
+        assert "is invalid" in folder.read_groups()[1][0]
     folder.close()
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from agent.watchdog import evidence, guard, host, process
-from agent.watchdog.deadline import NANOSECONDS, Deadline, Moment, Target
+from agent.watchdog.deadline import NANOSECONDS, Deadline, Moment, Refusal, Target
 from agent.watchdog.guard import Guard
 from agent.watchdog.process import members_of, title_of
 from agent.watchdog.protocol import (
@@ -141,7 +141,7 @@ def test_a_passed_deadline_kills_and_then_holds(watch: Guard, kept: Kept, data: 
     assert phase(watch) == "armed"
     turn_until(watch, lambda: phase(watch) == "held")
     assert members_of(str(data), UID) == ()
-    assert ["the deadline passed; epoch 1" in line and "1 processes" in line for line in kept.lines] == [True]
+    assert ["the lease expired (epoch 1" in line and "1 processes" in line for line in kept.lines] == [True]
     assert isinstance(hand_over(watch, 5), Acknowledged)
 
 
@@ -184,7 +184,7 @@ def test_a_writable_service_is_not_armed_for_a_new_epoch(watch: Guard, data: Pat
     in_production(data, run(data))
     assert isinstance(watch.register(registration(data.parent)), Refused), "the old place would go unguarded"
     assert isinstance(hand_over(watch, 6, epoch=1), Acknowledged)
-    assert hand_over(watch, 6, epoch=2) == Refused("not_proven", "the service is not proven to be not writable")
+    assert hand_over(watch, 6, epoch=2) == Refused("not_proven", Refusal.NOT_PROVEN.value)
     watch.turn()
     assert len(members_of(str(data), UID)) == 1
 
@@ -204,7 +204,7 @@ def test_a_pause_keeps_the_hold_off_until_it_is_armed_again(watch: Guard, data: 
     with time_stops_at(host.moment()):
         hand_over(watch, 0.2)
         in_production(data, run(data))
-        assert watch.suspend(Suspend("g", 2)) == Refused("not_armed", "nothing is armed in this epoch")
+        assert watch.suspend(Suspend("g", 2)) == Refused("not_armed", Refusal.NOT_ARMED.value)
         assert watch.suspend(Suspend("g", 1)) == Done()
     end = time.monotonic() + 0.4
     turn_until(watch, lambda: time.monotonic() > end)
@@ -320,7 +320,7 @@ def test_an_armed_group_keeps_its_place(watch: Guard, kept: Kept, data: Path, tm
 
 def test_a_registration_that_cannot_be_kept_is_refused(watch: Guard, kept: Kept, data: Path) -> None:
     kept.broken = True
-    assert watch.register(registration(data)) == Refused("not_kept", "this could not be written to the state folder")
+    assert watch.register(registration(data)) == Refused("not_kept", Refusal.NOT_KEPT.value)
     assert watch.report().groups == ()
 
 
@@ -351,7 +351,7 @@ def test_it_says_when_it_must_not_end(watch: Guard, data: Path, run: Run) -> Non
     assert watch.is_needed() == ""  # nothing runs
     assert not watch.is_idle()
     in_production(data, run(data))
-    assert watch.is_needed() == "g is writable under the deadline of epoch 4"
+    assert watch.is_needed() == "g may accept writes under the lease of epoch 4"
 
 
 def test_it_sleeps_no_longer_than_it_may(watch: Guard, data: Path) -> None:
@@ -485,6 +485,6 @@ def test_a_fence_that_does_not_succeed_stops_the_food_until_it_does(
         began = host.moment()
         watch.fence_now("g")
         assert (watch.why_not_feed(began, TEN_S), watch.is_fencing()) == ("", True)
-        turn_until(watch, lambda: hungry(watch, TEN_S, 0) == "the fence of g does not succeed")
+        turn_until(watch, lambda: hungry(watch, TEN_S, 0) == "fencing of g has exceeded fence_budget")
     turn_until(watch, lambda: phase(watch) == "held")
     assert (hungry(watch, TEN_S, 0), watch.is_fencing()) == ("", False)

@@ -20,7 +20,7 @@ def test_a_device_is_fed_only_while_it_would_still_reset_before_the_lease_is_ove
     assert hungry(watch, TWO_S, 1000) == ""  # nothing was handed over: nothing here is writable
     hand_over(watch, 3)
     assert hungry(watch, TWO_S, 1.4) == ""
-    assert hungry(watch, TWO_S, 1.6) == "the lease of g is not renewed"
+    assert hungry(watch, TWO_S, 1.6) == "the lease of g has not been renewed"
     assert (watch.outlived_by(TWO_S), watch.outlived_by(TEN_S), hungry(watch, TEN_S, 1.6)) == ("", "g", "")
     hand_over(watch, 5)
     assert hungry(watch, TWO_S, 1.6) == ""

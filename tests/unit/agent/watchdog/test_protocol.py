@@ -101,7 +101,7 @@ def test_the_version_is_the_agents() -> None:
     ],
 )
 def test_nonsense_is_refused_with_a_sentence(data: bytes) -> None:
-    with pytest.raises(Malformed, match=r"^(the|adopt|suspend|data_dir|fence_budget_s) .*\w$"):
+    with pytest.raises(Malformed, match=r"^(the|unknown|adopt|suspend|data_dir|fence_budget_s) .*\w$"):
         decode_request(data)
 
 
@@ -154,7 +154,7 @@ def test_addresses_may_be_left_out_and_must_be_addresses() -> None:
     whole = plain._replace(addresses=("192.0.2.100/24", "2001:db8::64/64"))
     assert decode_request(encode(whole)) == whole
     for wrong in (("eth0",), ("192.0.2.100",), ("192.0.2.100/24",) * (protocol.MOST_ADDRESSES + 1)):
-        with pytest.raises(Malformed, match="addresses are not at most"):
+        with pytest.raises(Malformed, match="addresses must have at most"):
             decode_request(encode(plain._replace(addresses=wrong)))
     with pytest.raises(Malformed, match="the field addresses"):
         decode_request(json.dumps({**json.loads(encode(plain)), "addresses": [5]}).encode())
@@ -168,7 +168,7 @@ def test_a_service_without_a_folder_is_named_as_what_it_is() -> None:
     for request in (bare, plain._replace(kind="cgroup"), plain._replace(kind="folder")):
         assert decode_request(encode(request)) == request
     for wrong in (plain._replace(kind="service"), plain._replace(kind="addresses"), plain._replace(data_dir="", kind="folder")):
-        with pytest.raises(Malformed, match=r"^(kind|data_dir) is n"):
+        with pytest.raises(Malformed, match=r"^(kind|data_dir) must be"):
             decode_request(encode(wrong))
 
 

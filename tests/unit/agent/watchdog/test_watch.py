@@ -7,7 +7,7 @@ import pytest
 from agent.watchdog.deadline import NANOSECONDS, Moment, Target
 from agent.watchdog.watch import Fence, Watch, longest_ns, why_not_feed
 
-UNRENEWED, UNFENCED = "the lease of g is not renewed", "the fence of g does not succeed"
+UNRENEWED, UNFENCED = "the lease of g has not been renewed", "fencing of g has exceeded fence_budget"
 
 
 def at(seconds: float) -> Moment:

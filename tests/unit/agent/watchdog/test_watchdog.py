@@ -40,7 +40,7 @@ LARGEST_RESIDENT_KB = 15 * 1024
 
 
 def refused_again(running: Running, before: int) -> bool:
-    return running.log.read_text().count("not ending before") > before
+    return running.log.read_text().count("cannot exit yet") > before
 
 
 Start = Callable[..., Running]
@@ -93,14 +93,14 @@ def test_help_shows_an_example() -> None:
 def test_a_folder_that_is_not_there_is_one_line(tmp_path: Path) -> None:
     done = call(f"--state-dir={tmp_path / 'no'}")
     assert done.returncode == 1
-    assert done.stderr == f"quorate watchdog: the state folder {tmp_path / 'no'} cannot be opened: No such file or directory\n"
+    assert done.stderr == f"quorate watchdog: cannot open the state directory {tmp_path / 'no'}: No such file or directory\n"
 
 
 def test_the_second_in_a_folder_names_the_first(start: Start) -> None:
     first = start()
     done = call("--state-dir", str(first.state))
     assert done.returncode == 1
-    assert done.stderr == f"quorate watchdog: another watchdog (pid {first.process.pid}) guards {first.state}\n"
+    assert done.stderr == f"quorate watchdog: another watchdog (pid {first.process.pid}) is already using {first.state}\n"
 
 
 def test_it_says_who_it_is_and_is_small(start: Start) -> None:
@@ -228,7 +228,7 @@ sys.exit(watchdog.main(["--state-dir", sys.argv[1]]))
 def test_whoever_can_reach_it_can_also_ask_it_to_end(tmp_path: Path) -> None:
     """It was killed by the signal when that came right after the socket, whatever an earlier life had left it to hold."""
     done = subprocess.run([sys.executable, "-c", ASKED_AS_IT_LISTENS, tmp_path], check=False, capture_output=True, text=True, timeout=240)
-    assert (done.returncode, "ending, as asked" in done.stderr) == (0, True), done.stderr
+    assert (done.returncode, "exiting on request" in done.stderr) == (0, True), done.stderr
 
 
 def test_it_refuses_to_end_while_it_is_needed_and_then_does_its_duty(start: Start, member: Path) -> None:
@@ -241,13 +241,13 @@ def test_it_refuses_to_end_while_it_is_needed_and_then_does_its_duty(start: Star
         assert isinstance(running.arm(1.0), protocol.Acknowledged)
     with subprocess.Popen(["/bin/sleep", "60"], cwd=member) as service:
         for _ in range(2):
-            refusals = running.log.read_text().count("not ending before")
+            refusals = running.log.read_text().count("cannot exit yet")
             running.process.send_signal(signal.SIGTERM)
             eventually(functools.partial(refused_again, running, refusals), what="it says so")
         assert service.poll() is None
         assert service.wait(10) == -signal.SIGKILL
     assert running.process.wait(10) == 0  # the wish stands: a machine that shuts down asks once only
-    assert "the deadline passed" in running.log.read_text()
+    assert "the lease expired" in running.log.read_text()
 
 
 def test_a_restarted_one_remembers_its_groups_and_no_deadline(start: Start, tmp_path: Path) -> None:
@@ -266,7 +266,7 @@ def test_a_broken_list_of_groups_does_not_keep_it_from_starting(start: Start, tm
     (tmp_path / "state" / protocol.GROUPS).write_text("{")
     running = start()
     assert isinstance(running.ask(Hello()), Greeting)
-    assert "nothing is held until an agent registers" in running.log.read_text()
+    assert "no service is guarded" in running.log.read_text()
 
 
 def test_it_ends_when_its_folder_is_gone_and_nothing_is_armed(start: Start, tmp_path: Path) -> None:
@@ -346,7 +346,7 @@ def test_the_device_is_fed_until_a_lease_runs_out_and_again_after_its_fence(star
     assert isinstance(running.ask(UseDevice(str(device), 1)), protocol.Done)
     greeting = running.ask(Hello())
     assert isinstance(greeting, Greeting)
-    assert greeting.device == f"yes, {device} after 1 s without food"
+    assert greeting.device == f"yes, {device} resets the host after 1 s without a keepalive"
     running.ask(Register("g", str(data), UID, BUDGET_S))
     began = time.monotonic()
     assert isinstance(running.arm(1.2), protocol.Acknowledged)
@@ -383,7 +383,7 @@ def test_a_device_that_is_not_there_is_told_and_ends_nothing(start: Start, tmp_p
     running = start()
     answer = running.ask(UseDevice(str(tmp_path / "none"), 4))
     assert isinstance(answer, protocol.Refused)
-    assert (answer.reason, answer.sentence) == ("device", f"{tmp_path / 'none'} cannot be opened: No such file or directory")
+    assert (answer.reason, answer.sentence) == ("device", f"cannot open {tmp_path / 'none'}: No such file or directory")
     report = running.ask(protocol.Status())
     assert isinstance(report, protocol.Report)
     assert report.device == answer.sentence

@@ -48,7 +48,7 @@ def test_half_a_renewal_changes_nothing(tmp_path: Path) -> None:
 
 
 def test_a_token_file_that_is_not_there_at_the_start_is_a_mistake(tmp_path: Path) -> None:
-    with pytest.raises(ConfigurationError, match=f"{tmp_path}/token: cannot be read"):
+    with pytest.raises(ConfigurationError, match=f"cannot read {tmp_path}/token"):
         Access(ConsulPlace(HTTP, token_file=tmp_path / "token"), read_secret)
 
 
@@ -103,5 +103,5 @@ AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
 
 def test_a_key_with_a_passphrase_is_a_mistake_and_asks_nobody(place: ConsulPlace, tmp_path: Path) -> None:
     write(tmp_path / "key.pem", ENCRYPTED)
-    with pytest.raises(ConfigurationError, match="the key asks for a passphrase"):
+    with pytest.raises(ConfigurationError, match="protected by a passphrase"):
         Access(place, read_secret)

@@ -127,7 +127,7 @@ async def test_a_question_that_closing_cuts_off_leaves_nobody_knocking(client_of
 async def test_where_all_are_silent_each_is_asked(client_of: MakeClient) -> None:
     async with rude(HANG) as one, rude(HANG, Said()) as other:
         client = client_of(one, other)
-        with pytest.raises(CoordinationError, match="no answer within"):
+        with pytest.raises(CoordinationError, match="no response within"):
             await client.ask(READ, 1.0)
         assert await client.ask(READ, 1.0)
         assert (len(one.asked), len(other.asked)) == (2, 2)
@@ -247,7 +247,7 @@ async def test_checks_alone_are_a_question_and_may_be_asked_again(client_of: Mak
 
 async def test_when_all_fail_the_last_reason_is_told(client_of: MakeClient) -> None:
     first, last = nobody(), nobody()
-    with pytest.raises(CoordinationError, match=f"^Consul at {last}: no connection: Connect"):
+    with pytest.raises(CoordinationError, match=rf"^Consul at {last}: cannot connect \(Connect"):
         await client_of(first, last).ask(READ, 1.0)
 
 
@@ -256,7 +256,7 @@ async def test_a_deadline_is_kept(client_of: MakeClient) -> None:
         client = client_of(hung)
         loop = asyncio.get_running_loop()
         began = loop.time()
-        with pytest.raises(CoordinationError, match=r"no answer within 0\.3 s"):
+        with pytest.raises(CoordinationError, match=r"no response within 0\.3 s"):
             await client.ask(WRITE, 0.3)
         assert 0.25 < loop.time() - began < PATIENCE_S
 
@@ -299,7 +299,7 @@ async def test_denied_operations_are_an_error_and_no_refusal_of_the_transaction(
 
 async def test_what_a_token_may_not_read_is_never_taken_for_absent(client_of: MakeClient) -> None:
     async with rude(Said(headers=("X-Consul-Index: 7", "X-Consul-Results-Filtered-By-Acls: true"))) as server:
-        with pytest.raises(CoordinationRefused, match="may not read all"):
+        with pytest.raises(CoordinationRefused, match="cannot read all"):
             await client_of(server).ask(READ, 1.0)
 
 
@@ -323,7 +323,7 @@ async def test_an_answer_of_something_else_is_no_answer(client_of: MakeClient, a
 async def test_an_answer_without_end_is_no_answer(client_of: MakeClient, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(consul_client, "MAX_ANSWER_BYTES", 1000)
     async with rude(Said(body="[" + " " * 2000 + "]")) as server:
-        with pytest.raises(CoordinationError, match="longer than 1000 bytes"):
+        with pytest.raises(CoordinationError, match="larger than 1000 B"):
             await client_of(server).ask(READ, 1.0)
 
 

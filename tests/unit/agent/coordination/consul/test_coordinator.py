@@ -175,9 +175,10 @@ async def test_an_empty_folder_is_asked_for_one_key_too(connect: Connect) -> Non
 
 async def test_it_is_made_without_consul_and_every_call_says_that_it_is_away(connect: Connect) -> None:
     coordinator = connect("http://127.0.0.1:1")
-    assert coordinator.description == "Consul at http://127.0.0.1:1, keys below quorate/: it survives the loss of a minority of its servers"
+    assert coordinator.description.startswith("Consul at http://127.0.0.1:1, key prefix quorate/ ")
+    assert coordinator.description.endswith("a minority of its servers)")
     for question in (coordinator.identity, lambda: coordinator.open_session("x"), lambda: coordinator.wait("pg/", 0, 0.1)):
-        with pytest.raises(CoordinationError, match=r"Consul at http://127\.0\.0\.1:1: no connection"):
+        with pytest.raises(CoordinationError, match=r"Consul at http://127\.0\.0\.1:1: cannot connect"):
             await question()
 
 
@@ -209,17 +210,19 @@ async def test_of_three_servers_two_are_enough_whichever_is_asked(connect: Conne
         await eventually_async(reads_on)
 
 
-SLOW = "when it loses its leader nothing can be written for about 15 s (raft_multiplier 5; with 1 about 3 s)"
-CLEANS_UP = "a server that was dead for some seconds has no vote until it is back for 10 s (cleanup_dead_servers; better false)"
+SLOW = "a Consul leader election blocks writes for about 15 s with raft_multiplier 5 (about 3 s with 1)"
+CLEANS_UP = (
+    "a Consul server that is down for a few seconds loses its vote until it has been back for 10 s (set cleanup_dead_servers to false)"
+)
 
 
 @pytest.mark.parametrize(
     ("election", "removes", "ending"),
     [
-        ("5s", "false", f"servers; {SLOW}"),
-        ("1s", "true", f"servers; {CLEANS_UP}"),
+        ("5s", "false", f"servers); {SLOW}"),
+        ("1s", "true", f"servers); {CLEANS_UP}"),
         ("5s", "true", f"{SLOW}; {CLEANS_UP}"),
-        ("1s", "false", "its servers"),
+        ("1s", "false", "its servers)"),
     ],
 )
 async def test_what_makes_consul_weaker_than_need_be_is_told(connect: Connect, election: str, removes: str, ending: str) -> None:
@@ -235,7 +238,7 @@ async def test_what_makes_consul_weaker_than_need_be_is_told(connect: Connect, e
 async def test_a_token_with_the_written_policy_learns_of_them_from_consul_itself(cluster: ConsulCluster, connect: Connect) -> None:
     coordinator = connect(*cluster.urls, token=await asyncio.to_thread(cluster.token_for, POLICY))
     await coordinator.identity()
-    assert coordinator.description.endswith(f"servers; {CLEANS_UP}"), "that is Consul's default"
+    assert coordinator.description.endswith(f"servers); {CLEANS_UP}"), "that is Consul's default"
 
 
 def certificates_of_consul(binary: Path, folder: Path) -> Tls:
@@ -250,7 +253,7 @@ async def test_certificates_that_consul_makes_itself_name_no_address(connect: Co
     tls, (address,) = certificates_of_consul(binary, tmp_path), free_loopback_addresses(1)
     with loopback_cluster(binary, servers=1, tls=tls, addresses=(address,)):
         url = f"https://{address}:{tls.port}"
-        with pytest.raises(CoordinationError, match="its certificate has another name: say which in tls_server_name"):
+        with pytest.raises(CoordinationError, match="set tls_server_name"):
             await connect(url, ca_file=tls.ca_file).read("pg/", TIMEOUT_S)
         named = connect(url, ca_file=tls.ca_file, tls_server_name="server.dc1.consul")
         assert isinstance(await named.transact((SET,), TIMEOUT_S), Committed)

@@ -63,10 +63,10 @@ async def test_the_identity_is_the_files_and_outlives_all_clients(coordinator: L
 
 
 async def test_a_path_that_cannot_be_used_is_refused_in_one_sentence(tmp_path: Path) -> None:
-    with pytest.raises(CoordinationRefused, match="cannot be made"):
+    with pytest.raises(CoordinationRefused, match="cannot create"):
         await LocalCoordinator.open(tmp_path / "absent" / "store.db", SystemClock())
     (tmp_path / "text").write_text("text", encoding="ascii")
-    with pytest.raises(CoordinationRefused, match="no quorate store"):
+    with pytest.raises(CoordinationRefused, match="not a quorate store"):
         await LocalCoordinator.open(tmp_path / "text", SystemClock())
 
 
@@ -188,7 +188,7 @@ async def test_closing_under_a_wait_ends_the_watching_thread(coordinator: LocalC
 
 async def test_a_disk_that_hangs_at_the_start_is_one_sentence(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local, "OWN_TIMEOUT_S", 0.0)
-    with pytest.raises(CoordinationError, match="could not be opened within 0 s"):
+    with pytest.raises(CoordinationError, match="timed out after 0 s opening"):
         await LocalCoordinator.open(path, SystemClock())
 
 

@@ -56,18 +56,18 @@ def test_wal_and_full_fsync_are_on(path: Path) -> None:
 
 
 def test_a_folder_that_is_not_there_is_one_sentence(tmp_path: Path) -> None:
-    with pytest.raises(CoordinationRefused, match=r"absent/store\.db cannot be made: No such file or directory"):
+    with pytest.raises(CoordinationRefused, match=r"cannot create .*absent/store\.db: No such file or directory"):
         make_if_absent(tmp_path / "absent" / "store.db", "identity", "draft")
 
 
 def test_a_folder_that_takes_no_files_is_one_sentence() -> None:
-    with pytest.raises(CoordinationRefused, match=r"cannot be made"):
+    with pytest.raises(CoordinationRefused, match=r"cannot create"):
         make_if_absent(Path("/proc/store.db"), "identity", "draft")
 
 
 def test_a_full_disk_is_one_sentence_and_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local_file, "SCHEMA", "PRAGMA max_page_count = 2;" + local_file.SCHEMA)
-    with pytest.raises(CoordinationRefused, match=r"the disk of .*store\.db is full"):
+    with pytest.raises(CoordinationRefused, match=r"the disk .*store\.db is full"):
         make_if_absent(tmp_path / "store.db", "identity", "draft")
     assert [file.name for file in tmp_path.iterdir()] == []
 
@@ -77,7 +77,7 @@ def test_a_file_that_is_no_store_is_refused_and_left_alone(tmp_path: Path, conte
     path = tmp_path / "store.db"
     path.write_bytes(content)
     make_if_absent(path, "identity", "draft")
-    with pytest.raises(CoordinationRefused, match="no quorate store"):
+    with pytest.raises(CoordinationRefused, match="not a quorate store"):
         connect(path, 5)
     assert path.read_bytes() == content
 
@@ -86,12 +86,12 @@ def test_the_database_of_another_program_is_refused_and_left_alone(tmp_path: Pat
     path = tmp_path / "other.db"
     with closing(sqlite3.connect(path)) as db:
         db.execute("CREATE TABLE theirs (one)")
-    with pytest.raises(CoordinationRefused, match="no quorate store"):
+    with pytest.raises(CoordinationRefused, match="not a quorate store"):
         connect(path, 5)
 
 
 def test_a_store_that_is_gone_is_not_made_by_connecting(tmp_path: Path) -> None:
-    with pytest.raises(CoordinationRefused, match="cannot be opened"):
+    with pytest.raises(CoordinationRefused, match="cannot open"):
         connect(tmp_path / "store.db", 5)
     assert [file.name for file in tmp_path.iterdir()] == []
 
@@ -99,11 +99,11 @@ def test_a_store_that_is_gone_is_not_made_by_connecting(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("code", "expected"),
     [
-        (sqlite3.SQLITE_BUSY_SNAPSHOT, "another process has locked"),
+        (sqlite3.SQLITE_BUSY_SNAPSHOT, "another process to unlock"),
         (sqlite3.SQLITE_FULL, "is full"),
-        (sqlite3.SQLITE_READONLY, "cannot be opened for writing by this user"),
-        (sqlite3.SQLITE_NOTADB, "is damaged or no quorate store"),
-        (sqlite3.SQLITE_IOERR_FSYNC, "the disk of /x failed"),
+        (sqlite3.SQLITE_READONLY, "cannot open /x for writing"),
+        (sqlite3.SQLITE_NOTADB, "is corrupt"),
+        (sqlite3.SQLITE_IOERR_FSYNC, "I/O error on /x"),
         (sqlite3.SQLITE_ERROR, "/x: boom"),
     ],
 )
@@ -126,7 +126,7 @@ def test_a_disk_of_this_host_is_accepted(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("magic", "name"), sorted(local_file.NETWORK_FILE_SYSTEMS.items()))
 def test_a_network_file_system_is_refused_by_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, magic: int, name: str) -> None:
     monkeypatch.setattr(local_file, "file_system", lambda _: magic)
-    with pytest.raises(CoordinationRefused, match=rf"lies on a network file system \({name}\)"):
+    with pytest.raises(CoordinationRefused, match=rf"network file system \({name}\)"):
         make_if_absent(tmp_path / "store.db", "identity", "draft")
     assert [file.name for file in tmp_path.iterdir()] == []
 

@@ -63,7 +63,7 @@ def test_a_change_that_nobody_waits_for_is_not_made(store: Store) -> None:
 def test_a_store_that_is_locked_for_too_long_changed_nothing(store: Store, path: Path) -> None:
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")
-        with pytest.raises(CoordinationError, match=r"another process has locked .* nothing was changed") as error:
+        with pytest.raises(CoordinationError, match=r"another process to unlock .* nothing was changed") as error:
             store.transact((Operation(Verb.SET, "pg/key", value=b"1"),), 0.05, claim)
         assert not isinstance(error.value, CoordinationRefused)
         assert store.read("pg/").entries == {}, "reading never waits for a writer"
@@ -72,7 +72,7 @@ def test_a_store_that_is_locked_for_too_long_changed_nothing(store: Store, path:
 
 def test_a_full_disk_changes_nothing_and_says_so(store: Store) -> None:
     store._db.execute("PRAGMA max_page_count = 12")
-    with pytest.raises(CoordinationRefused, match=r"the disk of .* is full; nothing was changed"):
+    with pytest.raises(CoordinationRefused, match=r"the disk .* is full; nothing was changed"):
         put(store, "pg/large", b"x" * 100_000)
     assert store.read("pg/").entries == {}
     put(store, "pg/small")
@@ -91,7 +91,7 @@ def test_a_damaged_file_is_one_sentence(path: Path) -> None:
     with path.open("r+b") as file:
         file.seek(4096)
         file.write(b"\xff" * 150_000)
-    with pytest.raises(CoordinationError, match="damaged"):
+    with pytest.raises(CoordinationError, match="corrupt"):
         read_all(path)
 
 
@@ -100,7 +100,7 @@ def test_a_disk_that_fails_at_commit_leaves_the_outcome_unknown(store: Store, pa
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (Path(f"{path}-wal").stat().st_size, hard))
     try:
-        with pytest.raises(CoordinationError, match=r"the disk of .* failed .*unknown") as error:
+        with pytest.raises(CoordinationError, match=r"I/O error .*unknown") as error:
             put(store, "pg/other")
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
@@ -154,7 +154,7 @@ def test_sessions_are_bounded(store: Store, monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(local_store, "MAX_SESSIONS", 2)
     store.open_session("1", "name", 5, claim)
     store.open_session("2", "name", 5, claim)
-    with pytest.raises(CoordinationRefused, match="has 2 sessions already"):
+    with pytest.raises(CoordinationRefused, match="has 2 sessions"):
         store.open_session("3", "name", 5, claim)
     store.close_session("1", 5, claim)
     store.open_session("3", "name", 5, claim)

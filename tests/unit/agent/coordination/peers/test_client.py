@@ -145,7 +145,7 @@ async def test_a_key_may_be_changed_on_one_host_after_the_other(tmp_path: Path, 
 async def test_another_key_is_refused_by_both_sides() -> None:
     desk = Desk()
     async with agent(desk, PeerKeys((b"x" * 32,))) as address, client(address) as line:
-        with pytest.raises(PeerError, match=r"\(401\) is not pg2's agent, or has another peer key"):
+        with pytest.raises(PeerError, match=r"HTTP 401.* pg2.*peer key"):
             await line.ask_promise("pg2", QUESTION, 5.0)
     assert desk.asked == []
 
@@ -153,7 +153,7 @@ async def test_another_key_is_refused_by_both_sides() -> None:
 async def test_an_address_that_is_another_nodes_today_is_not_believed() -> None:
     desk = Desk()
     async with agent(desk, node="pg3") as address, client(address) as line:
-        with pytest.raises(PeerError, match="is not pg2's agent"):
+        with pytest.raises(PeerError, match="not from the agent of pg2"):
             await line.ask_promise("pg2", QUESTION, 5.0)
     assert desk.asked == []
 
@@ -172,7 +172,7 @@ async def test_who_only_repeats_a_signed_answer_is_not_believed() -> None:
             return web.Response(status=status, body=answer, headers=headers)
 
         async with pretender(repeat) as middle, client(middle) as line:
-            with pytest.raises(PeerError, match="is not pg2's agent"):
+            with pytest.raises(PeerError, match="not from the agent of pg2"):
                 await line.ask_promise("pg2", QUESTION, 5.0)
     assert kept[0][0] == 409, "the first one was believed: it was the answer to that question"
 
@@ -184,9 +184,9 @@ def _signed(headers: Mapping[str, str]) -> dict[str, str]:
 @pytest.mark.parametrize(
     ("response", "complaint"),
     [
-        (web.Response(body=dumps(PROMISED)), "is not pg2's agent"),
-        (web.Response(status=302, headers={"Location": "http://192.0.2.1/"}), r"\(302\) is not"),
-        (web.Response(status=500), r"\(500\) is not"),
+        (web.Response(body=dumps(PROMISED)), "not from the agent of pg2"),
+        (web.Response(status=302, headers={"Location": "http://192.0.2.1/"}), r"HTTP 302\) is not"),
+        (web.Response(status=500), r"HTTP 500\) is not"),
         (web.Response(body=b"x" * 20_000), "too long"),
     ],
     ids=["unsigned", "redirect", "broken", "long"],
@@ -203,7 +203,7 @@ async def test_what_is_no_agent_is_not_believed(response: web.Response, complain
 async def test_a_voter_that_does_not_answer_costs_its_time_and_no_more() -> None:
     desk = Desk(wait=asyncio.Event())
     async with agent(desk) as address, client(address) as line:
-        with pytest.raises(PeerError, match=r"no answer within 0.3 s"):
+        with pytest.raises(PeerError, match=r"no response within 0.3 s"):
             await line.ask_promise("pg2", QUESTION, 0.3)
         assert desk.wait is not None
         desk.wait.set()
@@ -214,15 +214,15 @@ async def test_a_voter_that_is_gone_is_a_sentence() -> None:
     async with agent(Desk()) as address:
         pass
     async with client(address) as line:
-        with pytest.raises(PeerError, match="cannot be reached"):
+        with pytest.raises(PeerError, match="unreachable"):
             await line.ask_promise("pg2", QUESTION, 5.0)
-        with pytest.raises(PeerError, match="nobody knows"):
+        with pytest.raises(PeerError, match="not configured"):
             await line.ask_promise("pg9", QUESTION, 5.0)
 
 
 async def test_a_group_that_it_does_not_vote_in() -> None:
     async with agent(Desk()) as address, client(address) as line:
-        with pytest.raises(PeerError, match="answered 404"):
+        with pytest.raises(PeerError, match="HTTP 404"):
             await line.ask_promise("pg2", Question("other", 7, "round", "pg1", 2.0), 5.0)
 
 
@@ -254,11 +254,11 @@ async def test_a_certificate_of_another_authority_is_refused(tmp_path: Path) -> 
     theirs = certificate(trustme.CA(), tmp_path / "a", "pg2.example.test", client_ca=False)
     ours = certificate(trustme.CA(), tmp_path / "b", "pg1.example.test", client_ca=True)
     async with agent(Desk(), tls=theirs) as address, client(address, tls=ours) as line:
-        with pytest.raises(PeerError, match="cannot be reached"):
+        with pytest.raises(PeerError, match="unreachable"):
             await line.ask_promise("pg2", QUESTION, 5.0)
 
 
 def test_a_bad_certificate_is_one_line(tmp_path: Path) -> None:
     (tmp_path / "x").write_text("nothing")
-    with pytest.raises(ConfigurationError, match=r"^api\.tls: "):
+    with pytest.raises(ConfigurationError, match=r"api\.tls"):
         tls_to_peers(ApiTls(cert=tmp_path / "x", key=tmp_path / "x"))

@@ -28,12 +28,12 @@ def test_one_key_a_line_the_first_signs(file: Path) -> None:
 @pytest.mark.parametrize(
     ("content", "complaint"),
     [
-        (b"", "holds no key"),
-        (b"# nothing\n\n", "holds no key"),
+        (b"", "contains no key"),
+        (b"# nothing\n\n", "contains no key"),
         (b"secret\n", ":1: expected at least 32"),
         (A.encode() + b"\nsecret\n", ":2: expected at least 32"),
         (b"\xff" * 40, "UTF-8"),
-        (b"x" * 5000, "longer than"),
+        (b"x" * 5000, "larger than"),
     ],
 )
 def test_what_is_no_key_is_one_line_that_does_not_show_it(file: Path, content: bytes, complaint: str) -> None:
@@ -47,12 +47,12 @@ def test_what_is_no_key_is_one_line_that_does_not_show_it(file: Path, content: b
 def test_a_file_that_everybody_may_read_is_refused(file: Path) -> None:
     file.write_text(A)
     file.chmod(0o644)
-    with pytest.raises(ConfigurationError, match="every user of this host may read it"):
+    with pytest.raises(ConfigurationError, match="accessible to all users"):
         load_peer_keys(file)
 
 
 def test_a_file_that_is_not_there(tmp_path: Path) -> None:
-    with pytest.raises(ConfigurationError, match="cannot be read"):
+    with pytest.raises(ConfigurationError, match="cannot read"):
         load_peer_keys(tmp_path / "none")
 
 

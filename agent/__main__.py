@@ -1,7 +1,7 @@
-"""The way in: `quorate …` and `python -m agent …`.
+"""Entry point of `quorate …` and `python -m agent …`.
 
-`watchdog` is run without importing anything else of the agent: it is locked in memory and must stay small. The agent starts it as
-`python -I -S …/agent/__main__.py watchdog …` (no site-packages, nothing of the user's environment), hence the path below.
+`watchdog` runs without importing the rest of the agent, because it is locked in memory and must stay small. The agent starts it as `python
+-I -S …/agent/__main__.py watchdog …` (no site-packages, no user environment), hence the path setup below.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Builds the agent and keeps it running: the only file that knows everything. Nothing is decided here.
+"""Builds the agent and keeps it running. This is the only module that knows all components; it makes no failover decisions.
 
-Order of starting: configuration, state folder (one agent per node), coordinator, watchdog, groups, checks, HTTP. Order of stopping: the
-running command ends or is journaled, then HTTP, checks, groups, files; lease and session are kept, so that a restart within ttl goes on.
+Start order: configuration, state directory (one agent per node), coordinator, watchdog, groups, checks, HTTP. Stop order: the running
+command finishes or is journaled, then HTTP, checks, groups and files. The lease and the session are kept, so a restart within the ttl
+causes no failover.
 """
 
 from __future__ import annotations
@@ -103,7 +104,7 @@ SUPERVISION_S = 0.5
 
 @dataclass(slots=True)
 class Parts:
-    """What the agent is made of, once built."""
+    """The components of a running agent."""
 
     configuration: Configuration
     node: str
@@ -282,7 +283,7 @@ class App:
 
     async def _start(self, parts: Parts) -> None:
         """Everything begins to turn; the first renewal of an own lease comes first of all."""
-        parts.audit.note(EventKind.AGENT_STARTED, None, None, f"quorate {agent.__version__} on {parts.node}", pid=os.getpid())
+        parts.audit.note(EventKind.AGENT_STARTED, None, None, f"quorate {agent.__version__} started on {parts.node}", pid=os.getpid())
         cut_short = parts.journal.unfinished()
         if parts.watchdog is not None:
             parts.watchdog.on_death = lambda: self._watchdog_died(parts)
@@ -339,7 +340,10 @@ class App:
         """What an earlier life left in the journal is not resumed: the core decides anew from what it sees, which finishes or undoes it."""
         for entry in cut_short:
             begun, last = entry.begun, entry.steps[-1] if entry.steps else "begin"
-            sentence = f"{begun.command} of epoch {begun.epoch} was cut short at {last}; it is decided anew"
+            sentence = (
+                f"{begun.command} in epoch {begun.epoch} was interrupted at step {last} and is not resumed; the agent re-evaluates the "
+                "state"
+            )
             await parts.journal.end(begun.entry, JournalOutcome.DROPPED, sentence)
             parts.audit.note(EventKind.COMMAND_FAILED, begun.group, begun.epoch, sentence)
 
@@ -383,12 +387,14 @@ class App:
             log.warning("watchdog.missing", reason=str(error))
             await asyncio.sleep(WATCHDOG_RETRY_S)
             return
-        parts.audit.note(EventKind.WATCHDOG_FOUND, None, None, "a watchdog answers")
+        parts.audit.note(EventKind.WATCHDOG_FOUND, None, None, "connected to the watchdog")
         for loop in parts.groups.values():
             await loop.watchdog_came_back()
 
     def _watchdog_died(self, parts: Parts) -> None:
-        parts.audit.note(EventKind.WATCHDOG_LOST, None, None, "the watchdog is gone: without it nothing here may take writes")
+        parts.audit.note(
+            EventKind.WATCHDOG_LOST, None, None, "lost the connection to the watchdog; no service on this node may accept writes without it"
+        )
         for loop in parts.groups.values():
             loop.wake()
 
@@ -455,4 +461,4 @@ class App:
         for name, sentence in last_words.items():
             if sentence is not None:
                 parts.audit.note(EventKind.AGENT_STOPPED, name, None, sentence)
-        parts.audit.note(EventKind.AGENT_STOPPED, None, None, "stopped")
+        parts.audit.note(EventKind.AGENT_STOPPED, None, None, "the agent stopped")

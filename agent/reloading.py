@@ -1,4 +1,4 @@
-"""A changed file, read and judged beside the event loop: however long it is, and however slow its disk, no renewal waits for it."""
+"""Configuration reload. The file is read and validated in a thread, so a large file or a slow disk never delays a lease renewal."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ BACK_WITHIN_S = 4.0
 
 @dataclass(frozen=True, slots=True)
 class Fresh:
-    """What a running agent takes from a changed file."""
+    """The parts of a reloaded configuration that a running agent applies."""
 
     configuration: Configuration
     groups: Mapping[str, GroupSpec]
@@ -61,15 +61,15 @@ def begins_anew(error: ConfigurationError, groups: Mapping[str, GroupLoop], refu
     leases = {name: loop.tools.knowledge.tenure for name, loop in groups.items()}
     short = [name for name, tenure in leases.items() if tenure is not None and tenure.record.terms.ttl_s < BACK_WITHIN_S]
     if isinstance(error, RestartNeeded) and not error.is_a_move and not short:
-        log.info("configuration.restarts", sentence=f"{error.what} changed: the agent begins anew")
+        log.info("configuration.restarts", sentence=f"restarting the agent to apply changes to {error.what}")
         return True
     problems = list(error.problems)
     if isinstance(error, RestartNeeded) and short and not error.is_a_move:
-        why = f"this node leads {', '.join(short)} with so short a lease that it would be over first"
-        problems = [f"{why}: `quorate switchover`, then reload again", *problems]
+        why = f"this node is the leader of {', '.join(short)}, whose lease would expire during a restart of the agent"
+        problems = [f"{why}. Run `quorate switchover`, then reload again", *problems]
     for problem in problems:
         log.error("configuration.refused", problem=problem)
-    refused[:] = [f"the changed quorate.yaml was refused, and the old one counts: {problem}" for problem in problems[:TOLD]]
+    refused[:] = [f"reload failed, so the previous configuration remains in effect: {problem}" for problem in problems[:TOLD]]
     return False
 
 
@@ -80,7 +80,7 @@ def _needs_plugin_validation(running: Configuration, fresh: Configuration, node:
 
 
 class FileReader:
-    """Reads the agent's file again."""
+    """Rereads the agent's configuration file."""
 
     def __init__(self, path: Path, environment: Mapping[str, str], node: str, pool: WorkerPool | None = None) -> None:
         self._path = path
@@ -110,7 +110,7 @@ class FileReader:
         try:
             return await self._worker.run(fresh, READ_S)
         except LateAnswer:
-            raise ConfigurationError((f"{self._path}: was not read within {READ_S:g} s",)) from None
+            raise ConfigurationError((f"timed out after {READ_S:g} s reading {self._path}",)) from None
 
     def close(self) -> None:
         self._worker.stop()

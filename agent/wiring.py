@@ -1,4 +1,4 @@
-"""From the configuration to the parts that an agent is made of. Client libraries are imported only where they are configured."""
+"""Builds the agent's components from the configuration. Client libraries are imported only if they are needed."""
 
 from __future__ import annotations
 

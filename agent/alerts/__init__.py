@@ -1,1 +1,1 @@
-"""Hears alerts and does something about them, if the file says so and the checks agree."""
+"""Receives alerts and runs the configured remediations once checks confirm them."""

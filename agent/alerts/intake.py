@@ -1,9 +1,9 @@
-"""Takes Alertmanager's messages: records the runs that they call for, and answers before anything is done.
+"""Receives Alertmanager's webhooks, records the remediation runs that they trigger, and responds before any step runs.
 
-An answer of success means that nothing is lost when this agent dies now. Whether a run may do anything is judged later, and anew.
+A successful response means that the runs survive a crash of this agent. Whether a run may act is decided later.
 
-To find what alerts call for must not hold up whatever else the agent does: its lease has to be renewed meanwhile. Labels come from
-elsewhere, and a pattern may take for ever on the wrong one. So each alert has a limit, and others get their turn in between.
+Matching must not delay lease renewals. Labels are external input and a pattern can take very long on them, so each alert has a CPU time
+limit, and the event loop runs between alerts.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ MOST_TOLD = 10
 
 
 class AlertIntake:
-    """The ear of one agent. Any may hear; the coordinator makes one run of it."""
+    """Receives alerts on one agent. Any agent can receive an alert; the coordinator deduplicates it into one run."""
 
     def __init__(self, clock: Clock, coordinator: Coordinator, audit: EventLog) -> None:
         self._clock = clock
@@ -66,7 +66,7 @@ class AlertIntake:
                     while await self._record(calls.wanted):
                         pass
             except TimeoutError:
-                raise CoordinationError("the coordinator did not record it in time; send it again") from None
+                raise CoordinationError("timed out recording the alert in the coordinator; send it again") from None
         return calls
 
     async def _record(self, wanted: Mapping[tuple[str, str], str]) -> bool:
@@ -80,7 +80,7 @@ class AlertIntake:
         now = dict(islice(missing.items(), AT_ONCE))
         if now and isinstance(await self._coordinator.transact(tuple(now.values()), RECORD_S), Committed):
             for name, node in now:
-                sentence = f"{wanted[name, node]} calls for {name} on {node}"
+                sentence = f"alert {wanted[name, node]} triggered remediation {name} for {node}"
                 self._audit.note(EventKind.REMEDIATION_CALLED, None, None, sentence, remediation=name, node=node)
             return len(missing) > len(now)
         return bool(now)
@@ -93,7 +93,7 @@ TURN_S = 0.005
 
 
 class TookTooLong(Exception):
-    """The time is up."""
+    """Matching an alert exceeded its CPU time limit."""
 
 
 async def calls_in_turns(
@@ -108,7 +108,7 @@ async def calls_in_turns(
             with _at_most(MOST_S):
                 calls = calls_of(remediations, places, (labels,))
         except TookTooLong:
-            calls = Calls({}, (f"{shown(labels)}: a pattern of `matchers` takes too long on its labels: nothing is done",))
+            calls = Calls({}, (f"ignored alert {shown(labels)} because a pattern in `matchers` took too long on its labels",))
         wanted = {**calls.wanted, **wanted}
         lost |= dict.fromkeys(calls.lost)
         if has_passed(turn_ends, clock.now()):
@@ -140,7 +140,7 @@ Labels = Mapping[str, str]
 
 @dataclass(frozen=True, slots=True)
 class OpenAlerts:
-    """The labels of what is open. `suppressed`: silenced or inhibited."""
+    """The labels of the active alerts. `suppressed` are those that are silenced or inhibited."""
 
     firing: tuple[Labels, ...]
     suppressed: tuple[Labels, ...] = ()

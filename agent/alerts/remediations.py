@@ -1,4 +1,4 @@
-"""Everything about alerts in one place of the agent: an ear that always listens, and hands only where the file wants something done."""
+"""The agent's entry point for alerts. It always receives them, and loads the remediator only if remediations are configured."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 class Remediations:
-    """Those of one node. `loops` and `followed`: its groups, which may yet come."""
+    """Remediations on one node. `loops` and `followed` are its groups, which may be added later."""
 
     def __init__(
         self,
@@ -79,7 +79,7 @@ class Remediations:
                 raise CoordinationRefused("remediations are not paused")
             change = Operation(Verb.DELETE_CAS, PAUSE_KEY, index=entry.index)
         if isinstance(await self._coordinator.transact((change,), ASK_S), Refused):
-            raise CoordinationRefused("somebody else has just changed it: look again")
+            raise CoordinationRefused("the pause was changed concurrently; check its state and try again")
         kind = EventKind.REMEDIATION_PAUSED if is_on else EventKind.REMEDIATION_RESUMED
         self._audit.note(kind, None, None, f"{who}: {why or 'no reason given'}")
 
@@ -88,14 +88,14 @@ class Remediations:
         runs = runs_in(await self._coordinator.read(FOLDER, ASK_S))
         found = next(((where, kept) for where, kept in runs.items() if kept.run.identity == identity), None)
         if found is None:
-            raise CoordinationRefused(f"there is no run {identity} (any more)")
+            raise CoordinationRefused(f"run {identity} does not exist or has been replaced")
         where, kept = found
         if kept.run.end is not None or not kept.run.is_asking:
-            raise CoordinationRefused(f"the run asks nobody: {kept.run.sentence or 'it goes on by itself'}")
-        agreed = replace(kept.run, is_asking=False, approved_by=who, sentence=f"{who} agreed")
+            raise CoordinationRefused(f"the run is not waiting for approval ({kept.run.sentence or 'it continues automatically'})")
+        agreed = replace(kept.run, is_asking=False, approved_by=who, sentence=f"approved by {who}")
         if isinstance(await self._coordinator.transact((writing(*where, agreed, kept.index),), ASK_S), Refused):
-            raise CoordinationRefused("the run has just changed: look again")
-        self._audit.note(EventKind.REMEDIATION_APPROVED, None, None, f"{who} agreed to {where[0]} on {where[1]}", run=identity)
+            raise CoordinationRefused("the run was changed concurrently; check its state and try again")
+        self._audit.note(EventKind.REMEDIATION_APPROVED, None, None, f"{who} approved remediation {where[0]} for {where[1]}", run=identity)
 
     async def stop(self) -> None:
         """Begin nothing more."""

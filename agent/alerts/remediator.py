@@ -1,8 +1,8 @@
-"""Carries on the runs that alerts have called for. Every node looks at all of them; the one whose turn it is acts.
+"""Advances remediation runs. Every node evaluates all runs, and the node that is responsible for a step executes it.
 
-Right before each step everything is looked at anew: Alertmanagers are asked back, the checks of all nodes count as they are now. Whoever
-begins a step writes that down first, under a key that all share: so two nodes never begin at the same moment, and a step that was begun
-counts also when nobody knows how it ended. Without the coordinator nothing begins.
+Right before each step, the Alertmanagers are queried again and the current check results of all nodes are used. A node records a step under
+a shared key before it starts it. So two nodes never start steps at the same moment, and a started step counts even if its outcome is
+unknown. No step starts while the coordinator is unavailable.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from agent.coordination.remediation_runs import FOLDER, MAX_SENTENCE, KeptRun, S
 from agent.decision.alert_calls import Calls
 from agent.decision.event_kind import EventKind
 from agent.decision.remediation import Evidence, Limits, PastRun, RemediationSpec, Run, Situation, Verdict, judge
-from agent.decision.remediation_turn import Way, turn_of
+from agent.decision.remediation_turn import turn_of
 from agent.decision.transaction import Operation, Verb
 from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
@@ -55,7 +55,7 @@ Where = tuple[str, str]
 
 
 class Remediator:
-    """One node's part in it."""
+    """This node's share of the remediation runs."""
 
     def __init__(self, node: str, clock: Clock, coordinator: Coordinator, gates: GateKeeper, audit: EventLog, groups: Groups) -> None:
         self._node = node
@@ -164,7 +164,7 @@ class Remediator:
         by = kept.run.taken_by
         is_lost = (by == self._node and where not in self._steps) or (by not in living and self._node == min(living))
         if is_lost:
-            await self._write(where, _after_step(kept.run, f"nobody knows how the step ended that {by} began"), kept.index)
+            await self._write(where, _after_step(kept.run, f"the outcome of the step that {by} started is unknown"), kept.index)
 
     async def _carry_on(
         self,
@@ -177,23 +177,25 @@ class Remediator:
     ) -> None:
         name, node = where
         run, steps = kept.run, self._given[name].steps
-        way = way_of(steps[run.next_step]) if run.next_step < len(steps) else None
+        step = steps[run.next_step] if run.next_step < len(steps) else None
+        way = None if step is None else way_of(step)
         group = None if way is None else steps[run.next_step].switchover
         turn = turn_of(way, node, living if group is None else living & self._able.get(group, frozenset()))
         if turn.node != self._node:
             return
         if turn.is_passed_over:
-            self._tell(EventKind.REMEDIATION_STEP, where, f"{run.alert}: {node} is silent, so {_words(way)} is passed over", run)
-            await self._write(where, _after_step(run, f"{node} was silent"), kept.index)
+            self._tell(EventKind.REMEDIATION_STEP, where, f"did not {_action(step)} because {node} is unreachable (alert {run.alert})", run)
+            await self._write(where, _after_step(run, f"step skipped because {node} was unreachable"), kept.index)
             return
         verdict, why = judge(self._situation(where, kept, runs, living, calls))
         if verdict is Verdict.BEGIN:
-            await self._begin(where, kept, snapshot, f"{why}; {run.approved_by} agreed" if run.approved_by else why)
+            await self._begin(where, kept, snapshot, f"{why}; approved by {run.approved_by}" if run.approved_by else why)
         elif verdict is Verdict.ASK:
             if not run.is_asking and await self._write(where, replace(run, is_asking=True, sentence=why), kept.index):
-                self._tell(EventKind.REMEDIATION_ASKS, where, f"{run.alert}: {name} would take {_words(way)} for {node}; {why}", run)
+                sentence = f"approval needed to {_action(step)} for {node} (remediation {name}, alert {run.alert})"
+                self._tell(EventKind.REMEDIATION_ASKS, where, sentence, run)
         elif verdict is not Verdict.WAIT:
-            sentence = f"it would take {_words(way)} now (mode: dry_run)" if verdict is Verdict.TELL else why
+            sentence = f"would {_action(step)} now, but the mode is dry_run" if verdict is Verdict.TELL else why
             await self._end(where, kept, verdict, sentence)
 
     def _situation(
@@ -252,9 +254,9 @@ class Remediator:
         try:
             said = await take_step(step, where[1], self._groups.switch_over)
         except (ActionError, QuorateError) as error:
-            said = f"failed: {error}"
+            said = f"the step failed: {error}"
         took_s = round(observer_elapsed_s(began, self._clock.now()), 1)
-        self._tell(EventKind.REMEDIATION_STEP, where, f"{run.alert}: {said}", run, step=run.next_step + 1, why=why, took_s=took_s)
+        self._tell(EventKind.REMEDIATION_STEP, where, f"{said} (alert {run.alert})", run, step=run.next_step + 1, why=why, took_s=took_s)
         for _ in range(TRIES):
             with contextlib.suppress(CoordinationError):
                 await self._write(where, _after_step(run, said), kept.index)
@@ -265,7 +267,13 @@ class Remediator:
         run = kept.run
         past = tuple(replace(each, helped=HELPED.get(verdict)) if each.identity == run.identity else each for each in run.past)
         if await self._write(where, replace(run, end=verdict, sentence=sentence[:MAX_SENTENCE], past=past), kept.index):
-            self._tell(EventKind.REMEDIATION_ENDED, where, f"{run.alert}: {where[0]} on {where[1]}: {sentence}", run, outcome=verdict.value)
+            self._tell(
+                EventKind.REMEDIATION_ENDED,
+                where,
+                f"remediation {where[0]} for {where[1]} (alert {run.alert}) ended: {sentence}",
+                run,
+                outcome=verdict.value,
+            )
 
     async def _write(self, where: Where, run: StoredRun, index: int) -> bool:
         """Whether it was written; if not, somebody else was quicker, and the next look sees what."""
@@ -288,5 +296,14 @@ def _after_step(run: StoredRun, sentence: str) -> StoredRun:
     return replace(run, next_step=run.next_step + 1, taken_by="", sentence=sentence[:MAX_SENTENCE])
 
 
-def _words(way: Way | None) -> str:
-    return "no step" if way is None else f"the step {way.value}"
+def _action(step: Step | None) -> str:
+    """The step as a verb phrase for messages. It omits arguments and URLs, which may contain secrets."""
+    if step is None:
+        return "run a step"
+    if step.restart is not None:
+        return f"restart {step.restart.unit or f'container {step.restart.container}'}"
+    if step.command is not None:
+        return f"run {step.command.run[0]}"
+    if step.switchover is not None:
+        return "switch over all groups" if step.switchover == ALL else f"switch over group {step.switchover}"
+    return "call the webhook"

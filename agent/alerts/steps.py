@@ -1,6 +1,6 @@
-"""Takes one step of a remediation: the edge that touches the host, or asks somebody else to. It decides nothing.
+"""Executes one remediation step, on this host or through a webhook. It makes no decisions.
 
-Only what the file names is ever touched, and no word of an alert comes near a command or an address.
+Only targets named in the configuration are touched. Alert labels are never passed to a command or a URL.
 """
 
 from __future__ import annotations
@@ -30,25 +30,25 @@ async def take_step(step: Step, node: str, switch_over: SwitchOver) -> str:
     if step.command is not None:
         words = step.command.run
         said = await run_well(words[0], words, kept_environment(), step.command.timeout)
-        return f"{words[0]} ended well{f': {said}' if said else ''}"
+        return f"{words[0]} succeeded{f': {said}' if said else ''}"
     if step.switchover is not None:
         return await switch_over(step.switchover, node)
     if step.webhook is not None:
         return await _call(step.webhook, node)
-    raise ActionError("this version does not know such a step")
+    raise ActionError("this version of quorate does not support the step")
 
 
 async def _restart(given: Restart) -> str:
     if given.container is None:
         assert given.unit is not None
         await run_well("systemctl", ("systemctl", "restart", "--", given.unit), kept_environment(), RESTART_S)
-        return f"{given.unit} was started anew"
+        return f"restarted {given.unit}"
     engine = DockerEngine(given.host, ASK_S)
     state = (await engine.look(given.container)).state
     if state in LEFT_ALONE:
-        raise ActionError(f"container {given.container} is {state.value}: it is left alone")
+        raise ActionError(f"container {given.container} was not restarted because it is {state.value}")
     await engine.restart(given.container, STOP_GRACE_S)
-    return f"container {given.container} was started anew"
+    return f"restarted container {given.container}"
 
 
 async def _call(given: Call, node: str) -> str:

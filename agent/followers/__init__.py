@@ -1,1 +1,1 @@
-"""Keeps what follows the leader on the leader: VIPs, signposts."""
+"""Client routing: keeps VIPs, DNS records and proxies pointed at the leader."""

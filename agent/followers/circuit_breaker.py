@@ -1,6 +1,6 @@
-"""How often a provider that fails is asked again: soon at first, then seldom. A circuit breaker with its pauses; it reads no clock.
+"""Circuit breaker with backoff for a failing DNS or proxy provider. It reads no clock.
 
-Own lines, because the libraries for it count by the wall clock, which may be set back, and sleep where nobody can wake them.
+It is written here because the libraries use the wall clock, which can be set back, and their sleeps cannot be interrupted.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ REST_S = 10.0
 
 @dataclass(slots=True)
 class Circuit:
-    """Of one provider. Closed: asked at the pace of `pause_s`. Open: left alone. Half open: one question decides."""
+    """The circuit of one provider. Closed: retried after `pause_s`. Open: not contacted. Half open: one request decides."""
 
     state: CircuitState = CircuitState.CLOSED
     failures: int = 0

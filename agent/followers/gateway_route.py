@@ -1,7 +1,7 @@
-"""The routes that come and go with a VIP that the agent itself holds, by netlink.
+"""Routes that are added and removed with a netlink VIP.
 
-Imported only where one is configured: pyroute2 comes with it. Of several addresses each is a thing of its own: all are raised and dropped
-by one command, and one that another host still answers for holds up none of the others.
+Imported only if one is configured, because it needs pyroute2. Each address is handled separately: one command assigns or removes all of
+them, and an address conflict on one does not delay the others.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ _DEFAULT_METRIC = {4: 0, 6: 1024}
 
 
 class GatewayRoute:
-    """A route whose source is a VIP.
+    """A route whose source address is a VIP.
 
-    The kernel alone does not remove it everywhere (actions/vip/netlink.py): so it is looked at, mended and dropped as the address is.
+    The kernel does not always remove it with the address (actions/vip/netlink.py), so it is checked, repaired and removed like the address.
     """
 
     address = None
@@ -40,7 +40,7 @@ class GatewayRoute:
         async with conversation() as kernel:
             held = await self._held(kernel)
         if held is not None and held.source != self._source:
-            raise ActionError(f"{self.name} stands, but {self._source} is its source no more")
+            raise ActionError(f"{self.name} exists, but its source is no longer {self._source}")
         return held is not None
 
     async def rival(self) -> str | None:
@@ -52,7 +52,7 @@ class GatewayRoute:
         async with conversation() as kernel:
             index = next((standing.index for standing in await kernel.standings() if standing.interface.ip == self._source), None)
             if index is None:
-                raise ActionError(f"{self.name} waits for {self._source}, which does not stand here")
+                raise ActionError(f"cannot add {self.name} until {self._source} is assigned to this host")
             anew = await self._held(kernel) is None
             wanted = Route(index, self._to, self._via, self._source, self._table, self._metric)
             await self._put(kernel, wanted, lifetime, anew=anew)

@@ -1,4 +1,4 @@
-"""The operator's commands that a node runs when it became leader, or is it no more."""
+"""Hooks: the operator's commands that run when a node gains or loses the lease."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from agent.decision.view import Told
 
 @dataclass(frozen=True, slots=True)
 class HookSpec:
-    """A fixed command of the operator's, and when it is run."""
+    """One hook command and the event that triggers it."""
 
     role: HookRole
     command: tuple[str, ...]
@@ -19,13 +19,13 @@ class HookSpec:
 
 
 class HookMemory(Protocol):
-    """What is remembered, across restarts, of what the hooks were told."""
+    """Persistent record of the last event for which the hooks ran."""
 
     @property
     def told(self) -> Told | None:
-        """What they were told last."""
+        """The last event for which the hooks ran."""
         ...
 
     async def note_told(self, epoch: int, role: HookRole) -> None:
-        """They were told, and ended well."""
+        """Record that the hooks ran successfully."""
         ...

@@ -1,8 +1,8 @@
-"""What sends clients to the leader from elsewhere (DNS): turned to this node while it leads, looked at again and again, mended.
+"""Keeps DNS records and proxies (signposts) pointed at this node while it is the leader, and repairs any drift.
 
-Each signpost has a task of its own, so that a provider which hangs holds up nobody: neither the others nor the failover. The core says when
-(decision/signposts), the lease's guard says whether, right before each write. A task looks, turns what does not point here, and looks
-again; every call has a deadline. What happens is told as it happens, and how each stands is kept for whoever shows it.
+Each has its own task, so a provider that hangs delays neither the others nor the failover. The decision core says when to update
+(decision/signposts), and the lease guard is consulted right before each write. A task reads the target, updates it if necessary, and reads
+it again; every call has a timeout. Changes are reported as events, and the current state is kept for the status.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ PERMISSION_AGAIN_S = 1.0
 LOOK_WITHIN_S = 5.0
 TURN_WITHIN_S = 10.0
 CLOSE_WITHIN_S = 1.0
-FORMED_ANEW = " (if the group was formed anew, delete the old mark: alerts/README.md, QuorateSignpostElsewhere)"
+FORMED_ANEW = " (if the group was bootstrapped again, delete the old epoch marker; see QuorateSignpostElsewhere in alerts/README.md)"
 LONGEST_WAIT_S = 300.0
 """A provider that asks for more is asked again after this long all the same."""
 
@@ -38,7 +38,7 @@ Tell = Callable[[SignpostNews], None]
 
 
 class Signposts:
-    """All of one group's, on this node. `leader`: how clients reach it here. `changed` is told how they stand whenever that is new."""
+    """The DNS records and proxies of one group. `leader` is this node's client address; `changed` is called when a state changes."""
 
     def __init__(
         self,
@@ -119,7 +119,9 @@ class _Keeper:
         try:
             direction = await self._look_in_time(leader)
             if direction is not None and direction.epoch is not None and direction.epoch > leader.epoch:
-                raise Overtaken(f"epoch {direction.epoch} has turned it already; this is epoch {leader.epoch}{FORMED_ANEW}")
+                raise Overtaken(
+                    f"already updated in epoch {direction.epoch}, which is newer than this node's epoch {leader.epoch}{FORMED_ANEW}"
+                )
             if direction is None or not direction.here:
                 if direction is not None:
                     self._tell_drift(direction)
@@ -131,10 +133,10 @@ class _Keeper:
         except AskedToWait as error:
             return min(LONGEST_WAIT_S, max(error.wait_s, self._fail(str(error))))
         except (ActionError, TimeoutError) as error:
-            return self._fail(str(error) or "its provider gave no answer in time")
+            return self._fail(str(error) or "the request to the provider timed out")
         except Exception as error:
             log.exception("signpost.broke", signpost=self.view.name)
-            return self._fail(f"the agent made a mistake ({type(error).__name__}); its log says which")
+            return self._fail(f"internal error in the agent ({type(error).__name__}); see the agent's log")
         return self._take(leader, direction)
 
     async def _look_in_time(self, leader: Leader) -> Direction | None:
@@ -153,7 +155,7 @@ class _Keeper:
         self._circuit.succeed()
         if direction.here and not self.view.here:
             took_s = holder_elapsed_s(self._began, self._clock.now())
-            self._say(Happening.TURNED, f"points to {leader.node}; that took {took_s:.2f} s")
+            self._say(Happening.TURNED, f"now points to {leader.node} (updated in {took_s:.2f} s)")
         self._note(here=direction.here, sentence="" if direction.here else direction.sentence)
         self._tries = 0 if direction.here else self._tries + 1
         return LOOK_EVERY_S if direction.here else pause_s(self._tries)
@@ -161,7 +163,7 @@ class _Keeper:
     def _tell_drift(self, direction: Direction) -> None:
         if self.view.here:
             self._began = self._clock.now()
-            self._say(Happening.DRIFTED, f"somebody else turned it; it is turned back: {direction.sentence}")
+            self._say(Happening.DRIFTED, f"changed externally ({direction.sentence}); restoring it")
             self._note(here=False, sentence=direction.sentence)
 
     def _stand_back(self, error: Exception) -> float:
@@ -183,7 +185,7 @@ class _Keeper:
     def _note(self, *, here: bool | None, sentence: str) -> None:
         before, self.view = self.view, replace(self.view, here=here, sentence=sentence, circuit=self._circuit.state)
         if (self.view.circuit is CircuitState.CLOSED) != (before.circuit is CircuitState.CLOSED):  # each try in between is no news
-            self._say(Happening.CIRCUIT, f"its provider's circuit: {before.circuit.value} -> {self.view.circuit.value}")
+            self._say(Happening.CIRCUIT, f"the provider's circuit breaker changed from {before.circuit.value} to {self.view.circuit.value}")
         if self.view != before:
             self._changed()
 

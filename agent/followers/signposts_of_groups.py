@@ -1,4 +1,4 @@
-"""From the configuration to the signposts of a group. Their clients are imported only where one is configured."""
+"""Builds a group's DNS and proxy updaters from the configuration. Client libraries are imported only if they are needed."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ def _signpost(place: str, key: str, kind: type[AnySignpost], options: BaseModel)
     except ImportError as error:
         package = (error.name or "").partition(".")[0]
         needed = f"pip install 'quorate[{EXTRAS.get(package, package)}]'"
-        return Lacking(options, f"{key} of {place}", f"{place} needs the Python package {package}: {needed}")
+        return Lacking(options, f"{key} of {place}", f"{place} requires the Python package {package}. Install it with {needed}")
 
 
 class Lacking(Signpost[BaseModel]):
-    """A signpost without the package that it needs. It is no reason to end an agent that keeps a healthy leader alive."""
+    """Placeholder for an updater whose package is missing. It reports the error instead of stopping the agent of a healthy leader."""
 
     def __init__(self, options: BaseModel, name: str, sentence: str) -> None:
         super().__init__(options)

@@ -1,9 +1,9 @@
-"""What follows the leader on this node: kept as it is known here, and changed only when told. decision/vips.py says when.
+"""Manages a group's VIPs and their routes on this node. decision/vips.py decides when they change.
 
-Each thing is a Follower (a VIP: actions/vip/address.py). `Vips` looks, asks, raises, renews and drops all of a group's, remembers how
-each stands, and announces again and again what stands. It decides nothing: the core says when, the lease's guard says whether, and the
-lifetime of what is raised is what is left of the lease. One lock keeps a renewal from bringing back what a drop has just taken off; no
-question to the link is asked under it, because that takes longer than a renewal may wait.
+Each is a Follower (for a VIP, actions/vip/address.py). `Vips` checks, probes, assigns, renews and removes them, tracks their state, and
+repeats the announcements. The lease guard permits each change, and an address's lifetime is the remaining lease time. One lock keeps a
+renewal from restoring an address that was just removed. Conflict probes run outside the lock, because they take longer than a renewal may
+wait.
 """
 
 from __future__ import annotations
@@ -33,45 +33,45 @@ RIVAL_KEPT_S = 2 * PROBE_HELD_S
 
 
 class Follower(Protocol):
-    """One thing that can point to this host. All raise ActionError, and end within their own deadline."""
+    """A VIP or route that can point to this host. All methods raise ActionError and have their own timeout."""
 
     @property
     def name(self) -> str:
-        """As people and metrics know it: a kind and what is unique, `vip 192.0.2.100`."""
+        """Name in messages and metrics: the type and an identifier, such as `vip 192.0.2.100`."""
         ...
 
     @property
     def address(self) -> str | None:
-        """`192.0.2.100/24` when it is an address that the watchdog can take off by itself."""
+        """The address, such as `192.0.2.100/24`, if the watchdog can remove it on its own."""
         ...
 
     async def points_here(self) -> bool:
-        """Whether it does, wholly or in part. Reads only."""
+        """Return whether it is fully or partly assigned to this host. Read-only."""
         ...
 
     async def rival(self) -> str | None:
-        """Who else answers for it; None: nobody, or nobody else can."""
+        """Probe for an address conflict. Returns the other host, or None if there is none or none is possible."""
         ...
 
     async def raise_here(self, guard: Guard, lifetime: Lifetime) -> None:
-        """Have it point here. Nobody else answers for it: that was just asked."""
+        """Assign it to this host. The caller has just probed for conflicts."""
         ...
 
     async def renew(self, lifetime: Lifetime) -> bool:
-        """Let what points here go on for so long; False: it does not point here (any more), and nothing was done."""
+        """Extend its lifetime. Returns False and changes nothing if it is not assigned to this host."""
         ...
 
     async def drop(self) -> None:
-        """Have it point here no more."""
+        """Remove it from this host."""
         ...
 
     async def announce(self) -> None:
-        """Tell again whoever has to know."""
+        """Announce it to the network again."""
         ...
 
 
 class Vips:
-    """All that follows the leader of one group, on this node. `changed` is told what is known whenever that is something else."""
+    """The VIPs and routes of one group on this node. `changed` is called whenever their known state changes."""
 
     def __init__(self, followers: tuple[Follower, ...], clock: Clock, changed: Callable[[tuple[VipView, ...]], None]) -> None:
         self._followers = followers
@@ -112,7 +112,7 @@ class Vips:
     async def _ask(self, follower: Follower) -> str:
         rival = await follower.rival() or ""
         before = self._known[follower.name]
-        sentence = f"{follower.name} answers elsewhere, from {rival}" if rival else ""
+        sentence = f"{follower.name} is in use by another host ({rival})" if rival else ""
         self._set(replace(before, rival=rival, asked=self._clock.now(), sentence=sentence))
         return rival
 

@@ -1,6 +1,6 @@
-"""From the configuration to what follows the leader on this host: its VIPs, by mode, and what comes with them.
+"""Builds a group's VIPs and their routes from the configuration.
 
-pyroute2, which all of them need, is imported only where there is one.
+All modes need pyroute2, which is imported only if a VIP is configured.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ def routes_of(name: str, group: Group, node: str) -> tuple[Follower, ...]:
     try:
         return tuple(route for options in entries for route in _made(options, name, node))
     except ImportError as error:
-        missing = f"groups.{name}.follows_leader: a vip needs the Python package {error.name or 'pyroute2'}: pip install 'quorate[net]'"
+        missing = (
+            f"groups.{name}.follows_leader: a vip requires the Python package {error.name or 'pyroute2'}. Install it with pip install "
+            "'quorate[net]'"
+        )
         raise ConfigurationError((missing,)) from None
 
 

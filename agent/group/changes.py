@@ -1,7 +1,7 @@
-"""What is worth a turn, or a word to the others: the difference between going on as before and something that may change a decision. Pure.
+"""Change detection: tells routine progress from changes that require a new decision or an immediate heartbeat. Pure.
 
-The core looks at least once a second whatever happens. So heartbeats, renewals and positions that only move on wake nobody: they alone
-would make three of four turns.
+The decision core runs at least once a second anyway, so heartbeats, renewals and advancing positions do not wake it. They would otherwise
+cause three out of four runs.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Where a test may have an agent die: at a named step of a command, once, by SIGKILL, as a power cut would have it.
+"""Crash injection for tests: the agent kills itself once with SIGKILL at a named step of a command, like a power failure.
 
-Only an agent that was started with QUORATE_CRASH_POINT has such a point; it dies when the step has been noted in the journal and before it
-is done. `COMMAND/STEP`: there; a marker in the state folder makes it die once, so that its successor gets on. `@FILE`: where that file says
-at the moment, if there is one; it is removed first, so that it names one death. Without the variable no file is ever looked at.
+Only an agent started with QUORATE_CRASH_POINT does this. It dies after the step is journaled and before the step runs. With `COMMAND/STEP`,
+a marker in the state directory limits it to one crash, so the restarted agent proceeds. With `@FILE`, the point is read from that file if
+it exists, and the file is removed first. Without the variable no file is read.
 """
 
 from __future__ import annotations

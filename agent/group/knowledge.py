@@ -1,6 +1,6 @@
-"""What the agent knows of one group right now: the only mutable state between turns, and how it becomes a View.
+"""The agent's current knowledge of one group: the only mutable state between decisions, from which each View is built.
 
-Readings, facts and outcomes come in from several tasks of one event loop; `view()` freezes them. No decision is made here.
+Several tasks of one event loop add coordinator reads, service facts and command outcomes. `view()` freezes them. No decision is made here.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class LeaderWord:
-    """What the holder of an epoch said of itself, and when that was heard."""
+    """The write position that the leader of an epoch reported, and when the report arrived."""
 
     epoch: int
     wrote_to: Position
@@ -301,7 +301,7 @@ class Knowledge:
     def _unfit(self) -> str:
         """Why this node could not lead whatever its service is like; empty: it could."""
         missing = sorted(layer.value for layer in self.group.required_fences - self.fences.standing if layer is not FenceLayer.SEAL)
-        return f"fences are missing there: {', '.join(missing)}" if missing and self.node in self.group.members else ""
+        return f"required fencing is unavailable ({', '.join(missing)})" if missing and self.node in self.group.members else ""
 
     @property
     def ran_before(self) -> bool:

@@ -1,7 +1,7 @@
-"""One group on one node: gather the view -> decide -> execute -> publish, again and again. The agent's only caller of the core.
+"""The control loop of one group on one node: build the view, decide, execute, publish. The agent's only caller of the decision core.
 
-Four small loops feed it (the coordinator's changes, the local service's facts, the look at the leader's service, the core's own
-wake-up); each ends in `_wake`. A turn itself never waits for the outside: commands run as tasks and come back as knowledge.
+Four sources wake it: changes in the coordinator, polls of the local service, probes of the leader's service, and the core's own timer. An
+iteration never waits for I/O. Commands run as tasks, and their outcomes return through Knowledge.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ SETTLE_S = 0.002
 
 @dataclass(slots=True)
 class Reports:
-    """Where a group's loop tells what happened. None of them may block."""
+    """Callbacks for a group's decisions and finished commands. They must not block."""
 
     decided: tuple[Callable[[View, Decision, Instant], None], ...]
     finished: tuple[Callable[[Finished], None], ...]
@@ -215,7 +215,7 @@ class GroupLoop:
                 trouble.over()
                 self._knowledge.note_request("session")
             except (QuorateError, TimeoutError) as error:
-                trouble.tell(str(error) or "it did not say in time whether the session lives")
+                trouble.tell(str(error) or "timed out checking the coordinator session")
                 self._knowledge.note_request("session", str(error))
                 self._doubts_session.set()
             await asyncio.sleep(min(0.2, self._knowledge.group.renew_s))

@@ -1,10 +1,9 @@
-"""The voter's side of failsafe: what this node promises to a holder that asks it directly, kept before it is answered.
+"""Failsafe mode, voter side: promises the leader not to replace it, and persists the promise before replying.
 
-A vote and a promise exclude each other, and so do a takeover and a promise, in EVERY interleaving. How: one event loop runs all of this,
-and each side makes its mark in memory and looks for the other's mark in one go, without an `await` between the two, and BEFORE its own
-write to disk begins. The vote writer marks `Knowledge.own_vote`, the lease writer `undecided_takeover_index`, the desk here `promise`.
-So whoever marks second sees the first one's mark and refuses, however long any disk takes. What a mark says is dropped only when it is
-known for certain to be over: by a reading, by a commit, by time.
+A promise excludes both a vote and a takeover, in EVERY interleaving. All three run on one event loop. Each sets its own mark in memory and
+checks the other's with no `await` in between, and BEFORE its disk write begins. A vote marks `Knowledge.own_vote`, a takeover
+`undecided_takeover_index`, and this module `promise`. The second one therefore sees the first one's mark and refuses, however slow the disk
+is. A mark is cleared only when a read, a commit or elapsed time proves it obsolete.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
 class PromiseGiver:
-    """Answers the questions that come to this node for one group."""
+    """Handles the failsafe requests that this node receives for one group."""
 
     def __init__(self, knowledge: Knowledge, remembered: Remembered, clock: Clock) -> None:
         self._knowledge = knowledge
@@ -55,7 +54,7 @@ class PromiseGiver:
         """The disk has it: it counts from now, the moment of the answer. A sentence when it was overtaken meanwhile."""
         current = self._knowledge.promise
         if current is None or current.epoch != promise.epoch:
-            return "the epoch ended while the promise was written"
+            return "the epoch ended while the acknowledgement was being saved"
         self._knowledge.promise = replace(current, wait_s=max(current.wait_s, promise.wait_s), since=self._clock.now())
         return ""
 

@@ -1,4 +1,4 @@
-"""Which fences stand on this host now, as the core wants to know it, and whether they have to. It only looks."""
+"""Reports which fencing layers are active on this host, and whether the watchdog must stay armed. Read-only."""
 
 from __future__ import annotations
 

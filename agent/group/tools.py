@@ -1,4 +1,4 @@
-"""What executors work with: handed to each of them, so that none builds or finds anything itself."""
+"""The dependencies of the command executors, which are passed in so that no executor constructs any itself."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ async def _no_step(_: str) -> None:
 
 
 class Book(Protocol):
-    """Where a command's steps are noted before they are done (journal.py)."""
+    """The journal in which a command's steps are recorded before they run (disk/journal.py)."""
 
     async def begin(self, command: str, epoch: int, group: str) -> str: ...
     async def step(self, entry: str, name: str) -> None: ...
@@ -46,13 +46,16 @@ class Book(Protocol):
 
 
 class Steps(Protocol):
-    """Who is told that a step of a command is about to be done (crash_points.py)."""
+    """Observer that is called before each step of a command (crash_points.py)."""
 
     def passing(self, command: str, step: str) -> None: ...
 
 
 class Watchdog(Protocol):
-    """The process that fences without this agent (watchdog_client.py). All raise `WatchdogError`: refused, or nobody knows."""
+    """The process that fences independently of the agent (fences/watchdog_client.py).
+
+    All methods raise `WatchdogError` if the request is rejected or its outcome is unknown.
+    """
 
     @property
     def alive(self) -> bool: ...
@@ -73,16 +76,16 @@ class Watchdog(Protocol):
 
 
 class PeerLine(Protocol):
-    """A way to the other agents."""
+    """Direct connection to the other agents."""
 
     async def ask_promise(self, node: str, question: Question, timeout_s: float) -> Answer: ...
 
 
 class RemoteFence(Protocol):
-    """The operator's means to end a service on another host."""
+    """The configured method of fencing a service on another host."""
 
     async def fence(self, node: str, epoch: int) -> str:
-        """End it, or raise `ActionError`; within a deadline of its own. A sentence on how."""
+        """Fence the node within the method's own timeout and return a description, or raise `ActionError`."""
 
 
 def disk_errors(command: Command) -> tuple[type[StorageError], ...]:
@@ -92,7 +95,7 @@ def disk_errors(command: Command) -> tuple[type[StorageError], ...]:
 
 @dataclass(slots=True)
 class GroupTools:
-    """The tools of one group's executors. `service` is None on a witness. `refresh` reads the service's facts anew."""
+    """The dependencies of one group's executors. `service` is None on a witness, and `refresh` polls the service again."""
 
     clock: Clock
     coordinator: Coordinator
@@ -146,7 +149,9 @@ class GroupTools:
         promise, reading = self.knowledge.promise, self.knowledge.reading
         record, terms = None if reading is None else reading.lease.record, self.knowledge.group.terms
         if promise is not None and speaks_of(promise, epoch) and is_in_force(promise, terms, record, self.clock.now()):
-            raise CoordinationRefused(f"this node has promised the holder of epoch {epoch} to let nobody take over")
+            raise CoordinationRefused(
+                f"this node has acknowledged the leader of epoch {epoch} in failsafe mode and must not replace it yet"
+            )
 
     async def guarded(self) -> Armed | None:
         """Have the watchdog guard the service here; what it holds already. Raises `WatchdogError`.
@@ -168,7 +173,7 @@ class GroupTools:
         if FenceLayer.WATCHDOG not in self.knowledge.group.required_fences:
             return
         if self.watchdog is None or self.service is None:
-            raise WatchdogError("there is no watchdog")
+            raise WatchdogError("no watchdog is available")
         await self._register(self.watchdog, self.service, first)
         self.knowledge.fences = replace(self.knowledge.fences, armed_epoch=first.epoch, armed_deadline=first.deadline)
 
@@ -200,12 +205,12 @@ class GroupTools:
         def permit() -> None:
             tenure = self.knowledge.tenure
             if tenure is None or tenure.epoch != command.epoch:
-                raise ActionTooLate(f"the lease of epoch {command.epoch} is this node's no more")
+                raise ActionTooLate(f"this node no longer holds the lease of epoch {command.epoch}")
             if self.knowledge.high.epoch > command.epoch:
-                raise ActionTooLate(f"epoch {self.knowledge.high.epoch} has begun")
+                raise ActionTooLate(f"a newer epoch ({self.knowledge.high.epoch}) has begun")
             deadline = self.owned_deadline
             if deadline is None or has_passed(deadline, self.clock.now()):
-                raise ActionTooLate(f"the lease of epoch {command.epoch} ran out")
+                raise ActionTooLate(f"the lease of epoch {command.epoch} has expired")
 
         return permit
 

@@ -1,1 +1,1 @@
-"""One runner for each kind of command."""
+"""The executors of the decision core's commands."""

@@ -1,8 +1,8 @@
-"""Runs commands: one at a time per resource, each under a deadline, each outcome brought back as knowledge.
+"""Runs commands, one at a time per resource and each with a deadline, and records their outcomes in Knowledge.
 
-EXECUTORS is the one table from command to executor (tests/tidy: every command has one). A fence goes before everything else on its
-resource: whatever runs there is cancelled. A FollowLeader gives way to any other command, too, but is never cut short in a change: it
-leaves off waiting for the stream. A command that was decided in an older epoch than the highest seen is refused.
+EXECUTORS maps each command to its executor (tests/tidy checks that it is complete). Fencing cancels whatever runs on its resource. A
+FollowLeader yields to any other command, but is never interrupted during a change: it only stops waiting for streaming to begin. A command
+that was decided in an epoch older than the highest seen is rejected.
 """
 
 from __future__ import annotations
@@ -18,13 +18,7 @@ from actions.base import ActionError, ActionLeft, Patience
 from agent.decision import command as kinds
 from agent.decision.command import Command, DropVips, FenceService, Finished, FollowLeader, Resource
 from agent.decision.view import InFlight
-from agent.group.commands import failsafe as promise_asker
-from agent.group.commands import followers as route_runner
-from agent.group.commands import lease as lease_writer
-from agent.group.commands import receipts as receipt_writer
-from agent.group.commands import remote_fence as remote_fencer
-from agent.group.commands import service as service_runner
-from agent.group.commands import votes as vote_writer
+from agent.group.commands import failsafe, followers, lease, receipts, remote_fence, service, votes
 from agent.group.tools import GroupTools
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
@@ -36,33 +30,33 @@ Run = Callable[[GroupTools, Any], Awaitable[str]]
 """Each takes the kind of command that stands before it in the table."""
 
 EXECUTORS: Mapping[type[Command], Run] = {
-    kinds.FormGroup: lease_writer.form_group,
-    kinds.RenewLease: lease_writer.renew_lease,
-    kinds.VacateLease: lease_writer.vacate_lease,
-    kinds.TakeLease: lease_writer.take_lease,
-    kinds.AskPromises: promise_asker.ask_promises,
-    kinds.CastVote: vote_writer.cast_vote,
-    kinds.AgreeToForm: vote_writer.give_word,
-    kinds.FinishIntent: vote_writer.finish_intent,
-    kinds.WriteReceipt: receipt_writer.write_receipt,
-    kinds.FenceRemotely: remote_fencer.fence_remotely,
-    kinds.FenceService: service_runner.fence,
-    kinds.StopService: service_runner.stop,
-    kinds.StartService: service_runner.start,
-    kinds.StopReceiving: service_runner.stop_receiving,
-    kinds.FollowLeader: service_runner.follow,
-    kinds.RejoinService: service_runner.rejoin,
-    kinds.PromoteService: service_runner.promote,
-    kinds.SealService: service_runner.seal,
-    kinds.UnsealService: service_runner.unseal,
-    kinds.SetSyncNames: service_runner.set_sync_names,
-    kinds.DisconnectClients: service_runner.disconnect_clients,
-    kinds.RaiseVips: route_runner.raise_vips,
-    kinds.DropVips: route_runner.drop_vips,
-    kinds.ProbeVips: route_runner.probe_vips,
-    kinds.PointSignposts: route_runner.point_signposts,
-    kinds.RestSignposts: route_runner.rest_signposts,
-    kinds.RunHooks: route_runner.run_hooks,
+    kinds.FormGroup: lease.form_group,
+    kinds.RenewLease: lease.renew_lease,
+    kinds.VacateLease: lease.vacate_lease,
+    kinds.TakeLease: lease.take_lease,
+    kinds.AskPromises: failsafe.ask_promises,
+    kinds.CastVote: votes.cast_vote,
+    kinds.AgreeToForm: votes.give_word,
+    kinds.FinishIntent: votes.finish_intent,
+    kinds.WriteReceipt: receipts.write_receipt,
+    kinds.FenceRemotely: remote_fence.fence_remotely,
+    kinds.FenceService: service.fence,
+    kinds.StopService: service.stop,
+    kinds.StartService: service.start,
+    kinds.StopReceiving: service.stop_receiving,
+    kinds.FollowLeader: service.follow,
+    kinds.RejoinService: service.rejoin,
+    kinds.PromoteService: service.promote,
+    kinds.SealService: service.seal,
+    kinds.UnsealService: service.unseal,
+    kinds.SetSyncNames: service.set_sync_names,
+    kinds.DisconnectClients: service.disconnect_clients,
+    kinds.RaiseVips: followers.raise_vips,
+    kinds.DropVips: followers.drop_vips,
+    kinds.ProbeVips: followers.probe_vips,
+    kinds.PointSignposts: followers.point_signposts,
+    kinds.RestSignposts: followers.rest_signposts,
+    kinds.RunHooks: followers.run_hooks,
 }
 
 
@@ -78,7 +72,7 @@ class _Running:
 
 
 class Executor:
-    """Runs the commands of one group. `on_finished` is told of every end; it must not block."""
+    """Runs the commands of one group. `on_finished` is called when a command ends, and must not block."""
 
     def __init__(self, tools: GroupTools, clock: Clock, on_finished: Callable[[Finished], None]) -> None:
         self._tools = tools
@@ -97,7 +91,7 @@ class Executor:
             last = running[-1]
             if not isinstance(last.command, FollowLeader):
                 return False
-            last.patience.end(f"{last.command.leader} is not to be followed any more")
+            last.patience.end(f"stopped following {last.command.leader} because a newer command took over")
         self._next += 1
         self._tools.knowledge.in_flight[self._next] = InFlight(command, self._clock.now())
         before, patience = {one.task for one in running}, Patience()
@@ -109,7 +103,7 @@ class Executor:
         """One command from begin to end. Never raises but for its own cancellation, which is also an end."""
         began = self._clock.now()
         error: Exception | None = None
-        ok, sentence = False, "it was cancelled: a fence or a drop goes first, or the agent stops"
+        ok, sentence = False, "cancelled by fencing, VIP removal or agent shutdown"
         try:
             if before:
                 async with patience.lasts():
@@ -122,7 +116,7 @@ class Executor:
         except (QuorateError, ActionError) as failure:
             error, sentence = failure, str(failure)
         except Exception as failure:
-            error, sentence = failure, f"the agent made a mistake ({type(failure).__name__}); its log says which"
+            error, sentence = failure, f"internal error in the agent ({type(failure).__name__}); see the agent's log"
             log.exception("command.broke", command=command.stored_as)
         finally:
             ended = self._clock.now()
@@ -136,7 +130,7 @@ class Executor:
         """A command of an older epoch is dropped, not resumed; a fence or a drop is never stale."""
         newest, guarded = self._tools.knowledge.high.epoch, (Resource.SERVICE, Resource.ROUTES)
         if command.epoch < newest and command.resource in guarded and not isinstance(command, GOES_FIRST):
-            raise ActionError(f"it was decided in epoch {command.epoch}; epoch {newest} has begun")
+            raise ActionError(f"the command from epoch {command.epoch} is obsolete because epoch {newest} has begun")
 
     @property
     def tasks(self) -> list[asyncio.Task[None]]:

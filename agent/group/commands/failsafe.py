@@ -1,8 +1,8 @@
-"""The executor that asks the voters for promises, so that the lease goes on while the coordinator commits nothing. It decides nothing.
+"""Failsafe mode, leader side: collects the voters' acknowledgements (promises), which extend the lease without the coordinator.
 
-A round asks every voter at once, each with a short deadline, under one nonce. The deadline moves as soon as enough have promised, not at
-the end of the round: a dead voter must not cost a living one's promise. Each promise is dated by its own question. What comes after the
-deadline has passed, or for a tenure that is over, counts for nothing.
+Each round queries all voters in parallel, with one nonce and a short timeout. The deadline moves as soon as enough have acknowledged, not
+at the end of the round, so a dead voter does not devalue the others' replies. Each acknowledgement is dated by its request. One that
+arrives after the deadline, or for a tenure that has ended, is ignored. This module makes no decisions.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ async def ask_promises(tools: GroupTools, command: AskPromises) -> str:
     """Ask once around. Raises `CoordinationRefused` when the promises do not suffice, or there is no lease to ask for any more."""
     tenure, asked = _alive(tools, command.epoch), tools.clock.now()
     if tenure is None:
-        raise CoordinationRefused(f"the lease of epoch {command.epoch} is this node's no more, or it ran out")
+        raise CoordinationRefused(f"this node no longer holds a valid lease for epoch {command.epoch}")
     question = failsafe.question_of(tenure, tools.clock.nonce(), command.wrote_to, command.awaits)
     tools.knowledge.tenure = failsafe.with_round(tenure, asked)
     _refuse_when_forgotten(tools, tenure)
@@ -33,15 +33,15 @@ async def ask_promises(tools: GroupTools, command: AskPromises) -> str:
     refusals = await _ask_all(tools, question, failsafe.voters_asked(tenure), asked)
     after = tools.knowledge.tenure
     if after is None or after.epoch != tenure.epoch or after.promised is None or after.promised == tenure.promised:
-        raise CoordinationRefused(f"too few promises: {'; '.join(refusals) or 'the lease ended meanwhile'}")
+        raise CoordinationRefused(f"too few failsafe acknowledgements ({'; '.join(refusals) or 'the lease ended in the meantime'})")
     counted, needed = failsafe.count_of(after)
-    return f"promised by {counted}; {needed} are needed"
+    return f"failsafe acknowledgements: {counted} received, {needed} required"
 
 
 def _refuse_when_forgotten(tools: GroupTools, tenure: Tenure) -> None:
     """A renewal with other voters may have been sent before the state folder was lost, and may yet commit."""
     if tenure.dated is None and tools.remembered.state.lost:
-        raise CoordinationRefused("the state folder was lost: who votes may be another by now, until a renewal has committed")
+        raise CoordinationRefused("the state directory was lost, so the current voters are unknown until a lease renewal commits")
 
 
 async def _ask_all(tools: GroupTools, question: Question, voters: tuple[str, ...], asked: Instant) -> list[str]:
@@ -65,14 +65,14 @@ async def _ask_all(tools: GroupTools, question: Question, voters: tuple[str, ...
 async def _ask(tools: GroupTools, voter: str, question: Question, timeout_s: float) -> tuple[str, str]:
     """The voter, and why it did not promise; empty: it did."""
     if tools.peers is None:
-        return voter, "the agents have no key to know each other by"
+        return voter, "no peer key is configured (api.peer_key_file)"
     try:
         answer: Answer = await tools.peers.ask_promise(voter, question, timeout_s)
     except PeerError as error:
         return voter, str(error)
     if not answer.fits(question, voter):
-        return voter, "it answered another question, or under another name"
-    return voter, "" if answer.promised else answer.reason or "it does not say why"
+        return voter, "the reply does not match the request or comes from another node"
+    return voter, "" if answer.promised else answer.reason or "refused without a reason"
 
 
 async def _count(tools: GroupTools, epoch: int, voter: str, asked: Instant) -> None:

@@ -1,7 +1,7 @@
-"""Executors of the commands about what follows the leader, and of hooks; and how long what is raised may stand.
+"""Executors for client routing and hooks, and the lifetime of assigned VIPs.
 
-Not journaled: a route is wanted as a state and looked at again and again, so nothing has to be resumed, and no disk stands between a
-promotion and its address. What hooks were told is on disk once they have run: after a crash before that they run again.
+These commands are not journaled. Routing is reconciled continuously, so nothing needs resuming, and no disk write delays the VIP after a
+promotion. Hooks are recorded on disk after they have run, so they run again after a crash before that.
 """
 
 from __future__ import annotations
@@ -23,32 +23,32 @@ async def raise_vips(tools: GroupTools, command: Command) -> str:
     """Under the lease's guard, which is asked again right before and right after each change."""
     assert tools.routes is not None
     blocked = await tools.routes.raise_all(tools.vips_guard(command), lambda: lifetime_s(tools))
-    return f"not raised, because it answers elsewhere: {', '.join(blocked)}" if blocked else "everything points here"
+    return f"did not assign {', '.join(blocked)} (in use by another host)" if blocked else "all VIPs are assigned to this node"
 
 
 async def drop_vips(tools: GroupTools, _: Command) -> str:
     assert tools.routes is not None
     await tools.routes.drop_all()
-    return "nothing points here"
+    return "removed all VIPs from this node"
 
 
 async def probe_vips(tools: GroupTools, _: Command) -> str:
     assert tools.routes is not None
     await tools.routes.ask()
-    return "asked"
+    return "probed the VIPs for address conflicts"
 
 
 async def point_signposts(tools: GroupTools, command: Command) -> str:
     """Under the lease's guard, which is asked again right before each write. Waits for none of them."""
     assert tools.signposts is not None
     tools.signposts.point(command.epoch, tools.vips_guard(command))
-    return "they are being turned to this node"
+    return "updating DNS records and proxies to point to this node"
 
 
 async def rest_signposts(tools: GroupTools, _: Command) -> str:
     assert tools.signposts is not None
     tools.signposts.rest()
-    return "they are left to the next leader"
+    return "stopped managing DNS records and proxies"
 
 
 async def run_hooks(tools: GroupTools, command: RunHooks) -> str:
@@ -59,7 +59,7 @@ async def run_hooks(tools: GroupTools, command: RunHooks) -> str:
     said = [await run_hook(hook.command, hook.timeout_s, occasion, guard) for hook in tools.hooks if hook.role is command.role]
     await tools.remembered.note_told(command.epoch, command.role)
     knowledge.told = Told(command.epoch, command.role)
-    return f"hooks were told: {command.role.value}" + "".join(f"; {words}" for words in said if words)
+    return f"ran the on_{command.role.value} hooks" + "".join(f"; {words}" for words in said if words)
 
 
 async def renew_vips(tools: GroupTools) -> None:
@@ -72,11 +72,11 @@ def lifetime_s(tools: GroupTools) -> float | None:
     """What is left of the own lease for what points here; None while a pause has stopped its clock. Raises ActionTooLate."""
     knowledge, tenure = tools.knowledge, tools.knowledge.tenure
     if tenure is None or knowledge.high.epoch > tenure.epoch:
-        raise ActionTooLate("the lease is this node's no more")
+        raise ActionTooLate("this node no longer holds the lease")
     stands_still = tenure.record.paused and all(attempt.record.paused for attempt in tenure.attempts)
     if stands_still and (knowledge.fences.suspended or FenceLayer.WATCHDOG not in knowledge.group.required_fences):
         return None
     deadline, now = tools.owned_deadline, tools.clock.now()
     if deadline is None or has_passed(deadline, now):
-        raise ActionTooLate("the lease ran out")
+        raise ActionTooLate("the lease has expired")
     return remaining_s(deadline, now)

@@ -1,8 +1,10 @@
-"""Executors of the commands that write the lease. The only code that sends a lease transaction.
+"""Executors of the commands that write the lease. No other code sends a lease transaction.
 
-Order of things, or there could be two holders: the attempt is remembered BEFORE it leaves (its SENT time dates the lease); an intent to
-take over is on disk before it is sent; an error or a timeout means unknown, the next reading judges; after a commit the deadline is
-handed to the watchdog, and the agent believes the earlier of its own and the acknowledged one.
+This order prevents two holders:
+- An attempt is recorded BEFORE it is sent, and its send time dates the lease.
+- A takeover is on disk before it is sent.
+- After an error or a timeout the outcome is unknown until the next read.
+- After a commit the deadline goes to the watchdog, and the agent uses the earlier of its own and the acknowledged deadline.
 """
 
 from __future__ import annotations
@@ -55,7 +57,7 @@ async def form_group(tools: GroupTools, command: FormGroup) -> str:
         # whatever was said before spoke of epochs of a lease that is gone; a holder never votes, so nothing else would ever settle it
         await tools.remembered.loss_is_over()
         tools.knowledge.lost_since = None
-    return f"epoch {record.epoch} formed" if command.is_first else "the lost key was made anew"
+    return f"bootstrapped the group in epoch {record.epoch}" if command.is_first else "recreated the missing lease key"
 
 
 async def _index_of_what_arrived(tools: GroupTools, record: LeaseRecord, error: CoordinationError) -> int:
@@ -103,7 +105,7 @@ async def renew_lease(tools: GroupTools, command: RenewLease) -> str:
     await _hold(tools, record, index, attempt.sent)
     if refused is not None:
         raise refused
-    return f"renewed to sequence {record.sequence}"
+    return f"renewed the lease (sequence {record.sequence})"
 
 
 async def vacate_lease(tools: GroupTools, command: VacateLease) -> str:
@@ -112,12 +114,12 @@ async def vacate_lease(tools: GroupTools, command: VacateLease) -> str:
     attempt = _remember(tools, command.record)
     record = attempt.record
     if record.state is not LeaseState.VACATED:
-        raise CoordinationRefused("too many lease writes are undecided: nothing is given up before one is read back")
+        raise CoordinationRefused("cannot release the lease until one of the many unconfirmed lease writes is read back")
     index = await _send(tools, lease.vacating(record, _session(tools), tenure.index), attempt)
     tools.knowledge.committed_index = max(tools.knowledge.committed_index, index)
     if tools.knowledge.tenure is not None and tools.knowledge.tenure.epoch == record.epoch:
         tools.knowledge.tenure = None
-    return f"epoch {record.epoch} was given up: {record.cause}"
+    return f"released the lease of epoch {record.epoch}: {record.cause}"
 
 
 async def take_lease(tools: GroupTools, command: TakeLease) -> str:
@@ -135,7 +137,7 @@ async def take_lease(tools: GroupTools, command: TakeLease) -> str:
         raise
     await _hold(tools, record, index, attempt.sent)
     knowledge.undecided_takeover_index = None
-    return f"elected for epoch {record.epoch}: {record.cause}"
+    return f"acquired the lease for epoch {record.epoch}: {record.cause}"
 
 
 def _refuse_when_promised(tools: GroupTools, command: TakeLease) -> None:
@@ -149,7 +151,7 @@ def _tenure(tools: GroupTools, command: Command) -> Tenure:
     """The own lease of the command's epoch. Raises when it went away since the decision."""
     tenure = tools.knowledge.tenure
     if tenure is None or tenure.epoch != command.epoch:
-        raise CoordinationRefused(f"the lease of epoch {command.epoch} is this node's no more")
+        raise CoordinationRefused(f"this node no longer holds the lease of epoch {command.epoch}")
     return tenure
 
 
@@ -158,12 +160,12 @@ def _refuse_without_time(tools: GroupTools, command: Command) -> None:
     _tenure(tools, command)
     deadline = tools.owned_deadline
     if deadline is None or has_passed(deadline, tools.clock.now()):
-        raise CoordinationRefused(f"the lease of epoch {command.epoch} ran out: its key is not made anew")
+        raise CoordinationRefused(f"cannot recreate the lease key because the lease of epoch {command.epoch} has expired")
 
 
 def _session(tools: GroupTools) -> str:
     if tools.knowledge.session is None:
-        raise CoordinationRefused("this node has no session yet")
+        raise CoordinationRefused("this node has no coordinator session yet")
     return tools.knowledge.session
 
 
@@ -182,7 +184,7 @@ def _remember(tools: GroupTools, wanted: LeaseRecord) -> Attempt:
     assert tenure is not None
     if len(tenure.attempts) >= lease.MAX_ATTEMPTS:
         if tenure.attempts[-1].record.state is not LeaseState.HELD:
-            raise CoordinationRefused("too many lease writes are undecided: nothing new is sent before one is read back")
+            raise CoordinationRefused("cannot write the lease until one of the many unconfirmed lease writes is read back")
         return tenure.attempts[-1]
     attempt = Attempt(_named(tools, wanted), tools.clock.now())
     tools.knowledge.tenure = lease.with_attempt(tenure, attempt)
@@ -206,7 +208,7 @@ async def _send(tools: GroupTools, transaction: Transaction, attempt: Attempt) -
     await tools.refresh_reading()
     if tools.knowledge.tenure is not None and len(tools.knowledge.tenure.attempts) < lease.MAX_ATTEMPTS:
         tools.knowledge.tenure = lease.without_attempt(tools.knowledge.tenure, attempt.record.nonce)
-    raise CoordinationRefused(f"refused at operation {result.operation}: {result.reason}")
+    raise CoordinationRefused(f"the coordinator rejected the transaction at operation {result.operation} ({result.reason})")
 
 
 async def _hold(tools: GroupTools, record: LeaseRecord, index: int, sent: Instant) -> None:
@@ -214,7 +216,7 @@ async def _hold(tools: GroupTools, record: LeaseRecord, index: int, sent: Instan
     knowledge = tools.knowledge
     knowledge.committed_index = max(knowledge.committed_index, index)
     if knowledge.high > HighWaterMark(record.epoch, record.sequence):
-        raise CoordinationRefused("the answer came late: the lease has moved on since, as a reading has shown")
+        raise CoordinationRefused("ignored a late reply because the lease has changed since")
     now = tools.clock.now()
     tenure = knowledge.tenure
     if tenure is not None and tenure.epoch == record.epoch:
@@ -313,6 +315,9 @@ def farewell(tools: GroupTools) -> str | None:
     if tenure is None:
         return None
     if tenure.record.paused and knowledge.fences.suspended:
-        return f"this node leads {knowledge.group.name}, which is paused: nobody takes over and no fence falls before it is resumed"
+        return f"this node is the leader of {knowledge.group.name}, which is paused; no failover or fencing happens until it is resumed"
     left_s = time_left_s(tools) or 0.0
-    return f"this node leads {knowledge.group.name}: its fences fall in {left_s:.1f} s, and it fails over unless an agent is back by then"
+    return (
+        f"this node is the leader of {knowledge.group.name}; it will be fenced in {left_s:.1f} s and the group will fail over unless the "
+        "agent restarts before then"
+    )

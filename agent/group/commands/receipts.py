@@ -1,8 +1,8 @@
-"""Executor of the `fenced` receipt: this node's word that its service is proven over in an epoch that was taken over its head.
+"""Executor of the fencing confirmation (receipt), which states that this node's service is fenced in an epoch that was taken over.
 
-Whoever reads it need not wait for any clock, so it must never be wrong: the proof is looked at anew right before it is sent, and the
-disk knows by then that a higher epoch has begun, so that no later life of this agent takes the old lease up again. Once true it stays
-true: a receipt that arrives late does no harm. It is written over the index last read, so an older one never replaces a newer one.
+The new leader skips its wait on reading it, so it must never be wrong. The proof is checked again right before sending. The higher epoch is
+on disk by then, so a restarted agent never resumes the old lease. A confirmation stays true, so late delivery is harmless. It is written
+with compare-and-set, so an older one never replaces a newer one.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ async def write_receipt(tools: GroupTools, command: WriteReceipt) -> str:
     receipt = Receipt(epoch, knowledge.incarnation, tuple(debt.nonce for debt in command.debts))
     key = receipt_key(knowledge.group.name, knowledge.node)
     await commit(tools, (Operation(Verb.CAS, key, index=command.over_index, value=encode(receipt)),))
-    return f"said that its service is over in epoch {epoch}"
+    return f"confirmed that the local service is fenced for epoch {epoch}"
 
 
 def _refuse_unless_over(tools: GroupTools, epoch: int) -> None:
@@ -36,4 +36,4 @@ def _refuse_unless_over(tools: GroupTools, epoch: int) -> None:
     proven = knowledge.service.state in (ServiceState.DOWN, ServiceState.STANDBY)
     busy = any(flight.command.resource is Resource.SERVICE for flight in knowledge.in_flight.values())
     if knowledge.tenure is not None or busy or not proven or knowledge.high.epoch <= epoch:
-        raise CoordinationRefused(f"the service here is not proven over in epoch {epoch} any more")
+        raise CoordinationRefused(f"can no longer confirm that the local service is fenced for epoch {epoch}")

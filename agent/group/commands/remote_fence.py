@@ -1,6 +1,6 @@
-"""Executor of the fence from afar: the operator's own means to end an old primary that nobody could stop on its own host.
+"""Executor of remote fencing, which stops an old primary that could not be fenced on its own host.
 
-Its success is an event and nothing more: what lifts the veto is that nobody sees that primary take writes any more.
+Success only produces an event. The veto on promotion is lifted when no node sees that primary accept writes any more.
 """
 
 from __future__ import annotations
@@ -18,6 +18,6 @@ async def fence_remotely(tools: GroupTools, command: FenceRemotely) -> str:
     if tools.remote_fence is None:
         raise ActionError("no remote fence is configured")
     if record is not None and record.holder == command.node and record.epoch != command.led_epoch:
-        raise CoordinationRefused(f"{command.node} leads again, in epoch {record.epoch}")
+        raise CoordinationRefused(f"{command.node} is the leader again in epoch {record.epoch}")
     said = await tools.remote_fence.fence(command.node, command.led_epoch)
-    return f"ended {command.node} of epoch {command.led_epoch} from here: {said}"
+    return f"remotely fenced {command.node}, the leader of epoch {command.led_epoch}: {said}"

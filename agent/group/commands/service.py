@@ -1,4 +1,4 @@
-"""Executors of the commands that change the local service. Each is journaled from begin to end; afterwards the facts are read anew."""
+"""Executors of the commands that change the local service. Each is journaled, and the service is polled again afterwards."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from agent.decision.command import (
     FenceService,
     FollowLeader,
     PromoteService,
+    RejoinMode,
     RejoinService,
     SetSyncNames,
     StopReceiving,
@@ -69,7 +70,7 @@ async def fence(tools: GroupTools, command: FenceService) -> str:
     except StorageError as error:
         log.warning("journal.failed", group=tools.knowledge.group.name, reason=str(error))
         await tools.refresh()
-    return f"fenced: {command.cause}; no process of it is left"
+    return f"fenced the service and verified that no process remains ({command.cause})"
 
 
 async def stop(tools: GroupTools, command: StopService) -> str:
@@ -83,27 +84,27 @@ async def stop(tools: GroupTools, command: StopService) -> str:
         position = await service.stop(tools.open_guard(command, entry))
         await tools.release_watchdog()
     if position is None:
-        return "stopped by force"
+        return "stopped the service by force"
     tools.knowledge.service = replace(tools.knowledge.service, position=position)
-    return f"stopped cleanly{_where(position, ' at')}"
+    return f"stopped the service cleanly{_where(position)}"
 
 
-def _where(position: Position, word: str) -> str:
-    """Only a service that has data is somewhere."""
-    return f"{word} timeline {position.timeline}, LSN {position.lsn:X}" if position.lsn else ""
+def _where(position: Position) -> str:
+    """The position as a suffix for a message; empty for a service without data."""
+    return f" at LSN {position.lsn >> 32:X}/{position.lsn & 0xFFFFFFFF:X} on timeline {position.timeline}" if position.lsn else ""
 
 
 async def start(tools: GroupTools, command: Command) -> str:
     async with _journaled(tools, command) as entry:
         await tools.the_service().start(tools.open_guard(command, entry))
-    return "started read-only"
+    return "started the service read-only"
 
 
 async def stop_receiving(tools: GroupTools, command: StopReceiving) -> str:
     async with _journaled(tools, command) as entry:
         position = await tools.the_service().stop_receiving(tools.open_guard(command, entry))
         tools.knowledge.stopped_for_epoch, tools.knowledge.stopped_at = command.epoch, position
-    return f"receives no more; final position for epoch {command.epoch}{_where(position, ':')}"
+    return f"stopped replication{_where(position)} for the election in epoch {command.epoch}"
 
 
 async def follow(tools: GroupTools, command: FollowLeader) -> str:
@@ -115,7 +116,7 @@ async def follow(tools: GroupTools, command: FollowLeader) -> str:
         except ActionStranded:
             tools.knowledge.is_stranded = True
             raise
-    return f"follows {command.leader}"
+    return f"now following {command.leader}"
 
 
 async def rejoin(tools: GroupTools, command: RejoinService) -> str:
@@ -123,7 +124,8 @@ async def rejoin(tools: GroupTools, command: RejoinService) -> str:
         tools.knowledge.stopped_for_epoch = None
         await tools.the_service().rejoin(command.leader, command.mode, tools.open_guard(command, entry))
         tools.knowledge.is_stranded = False
-    return f"rejoined {command.leader} by {command.mode.value}"
+    how = "a rewind" if command.mode is RejoinMode.REWIND else "reinitialising the data"
+    return f"rejoined {command.leader} after {how}"
 
 
 async def promote(tools: GroupTools, command: PromoteService) -> str:
@@ -146,22 +148,22 @@ async def promote(tools: GroupTools, command: PromoteService) -> str:
 async def seal(tools: GroupTools, command: Command) -> str:
     async with _journaled(tools, command) as entry:
         await tools.the_service().seal(tools.open_guard(command, entry))
-    return "sealed: any restart comes up read-only"
+    return "sealed the service, so it starts read-only after any restart"
 
 
 async def unseal(tools: GroupTools, command: Command) -> str:
     async with _journaled(tools, command) as entry:
         tenure = tools.knowledge.tenure
         if tenure is None or not tenure.stays_paused:
-            raise ActionError("the pause is not this node's, or is over")
+            raise ActionError("the group is no longer paused, or this node is not its leader")
         await tools.the_service().unseal(tools.open_guard(command, entry))
-    return "unsealed for the pause: after a restart by anybody it takes writes again"
+    return "unsealed the service for the pause, so it accepts writes after a restart"
 
 
 async def set_sync_names(tools: GroupTools, command: SetSyncNames) -> str:
     async with _journaled(tools, command) as entry:
         await tools.the_service().set_sync_names(command.names, tools.lease_guard(command, entry))
-    return f"commits wait for {', '.join(command.names)}" if command.names else "commits wait for nobody"
+    return f"commits now wait for {', '.join(command.names)}" if command.names else "commits no longer wait for any standby"
 
 
 async def disconnect_clients(tools: GroupTools, command: DisconnectClients) -> str:

@@ -1,4 +1,7 @@
-"""Executors of votes, words and the ends of intents. A vote is on disk before it is sent, and sent only after a fresh read."""
+"""Executors for votes, bootstrap confirmations and the outcomes of operator requests.
+
+A vote is on disk before it is sent, and is sent only after a fresh read of the lease.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,8 @@ async def cast_vote(tools: GroupTools, command: CastVote) -> str:
         if knowledge.own_vote == vote:
             knowledge.own_vote = settled
         await tools.remembered.vote_committed(settled)
-    return f"voted {'down' if command.down else 'up'} in epoch {command.epoch}: {command.evidence}"
+    action = "voted for a failover" if command.down else "withdrew the failover vote"
+    return f"{action} in epoch {command.epoch}" + (f" (last probe: {command.evidence})" if command.evidence else "")
 
 
 async def _lease_as_decided(tools: GroupTools, epoch: int) -> Operation:
@@ -54,7 +58,7 @@ async def _lease_as_decided(tools: GroupTools, epoch: int) -> Operation:
         record = None
     seen = None if reading is None else reading.lease.record
     if entry is None or record is None or seen is None or record.epoch != epoch or _height(record) != _height(seen):
-        raise CoordinationRefused("the lease has moved since the vote was decided")
+        raise CoordinationRefused("the lease changed before the vote was sent")
     return Operation(Verb.CHECK_INDEX, lease_key(group.name), index=entry.index)
 
 
@@ -67,7 +71,7 @@ async def give_word(tools: GroupTools, _: Command) -> str:
     knowledge = tools.knowledge
     service = knowledge.service
     if service.state not in (ServiceState.STANDBY, ServiceState.DOWN):
-        raise CoordinationRefused("the service may take writes by now: no word is given for it")
+        raise CoordinationRefused("cannot confirm the bootstrap because the local service may accept writes")
     word = ConsentValue(
         knowledge.incarnation,
         service.position,
@@ -77,7 +81,7 @@ async def give_word(tools: GroupTools, _: Command) -> str:
         service.took_writes,
     )
     await commit(tools, (Operation(Verb.SET, formation_key(knowledge.group.name, knowledge.node), value=encode(word)),))
-    return "gave its word: not writable without a lease"
+    return "confirmed for the bootstrap that the local service stays read-only without a lease"
 
 
 async def finish_intent(tools: GroupTools, command: FinishIntent) -> str:
@@ -87,7 +91,7 @@ async def finish_intent(tools: GroupTools, command: FinishIntent) -> str:
     snapshot = await tools.coordinator.read(key, group.renew_s * 2)
     stored = None if key not in snapshot.entries else decode(StoredIntent, snapshot.entries[key].value)
     if stored is None:
-        raise CoordinationRefused("the intent is gone")
+        raise CoordinationRefused("the request no longer exists")
     await commit(tools, finishing(group.name, command.identity, command.index, stored, command.outcome, command.sentence))
     return f"{command.outcome.value}: {command.sentence}"
 
@@ -100,4 +104,4 @@ async def commit(tools: GroupTools, transaction: Transaction) -> None:
         tools.knowledge.committed_index = max(tools.knowledge.committed_index, result.index)
         return
     await tools.refresh_reading()
-    raise CoordinationRefused(f"refused at operation {result.operation}: {result.reason}")
+    raise CoordinationRefused(f"the coordinator rejected the transaction at operation {result.operation} ({result.reason})")

@@ -1,1 +1,1 @@
-"""What this node remembers of its groups."""
+"""The node's persistent state for its groups."""

@@ -1,7 +1,7 @@
-"""The decision records: what one turn knew, what it decided and why, in a file that `quorate replay` and a scenario test read back.
+"""Decision records: the input and output of one decision, in a file that `quorate replay` and scenario tests read.
 
-A record is written only when the decision became another one, into a bounded ring of files. Records are for people after the fact:
-losing one never stops a turn, so nothing here raises for a full disk.
+A record is written only when the decision changes, into a bounded ring of files. Records are for later analysis and losing one must not
+stop the agent, so nothing here raises on a full disk.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from agent.toolkit.errors import UsageError
 from agent.toolkit.files import StorageError, private_folder, replace_file
 from agent.toolkit.instant import Instant
 from agent.toolkit.threads import LateAnswer, Ticket, Worker
+from agent.toolkit.words import size_text
 
 MAX_FILES = 500
 MAX_BYTES = 1 << 20
@@ -31,10 +32,10 @@ _NAME = re.compile(r"(\d{8})-[a-z0-9_-]+\.json")
 
 @dataclass(frozen=True, slots=True)
 class DecisionRecord:
-    """One turn: its input (`view`, `memory`, `now`) and its output. `wall_s`: seconds since 1970, for people only.
+    """One decision: its input (`view`, `memory`, `now`) and its output. `wall_s` is Unix time, for display only.
 
-    `rules`: the names of all rows that held; `rule`: the one whose sentence is told. `situation` is empty in older records, which have
-    no `rules` either. Names, not the values: a record outlives the rule that it names.
+    `rules` names all rules that matched, and `rule` the one whose description is reported. Older records have neither `situation` nor
+    `rules`. Rules are stored by name, because a record outlives the rule.
     """
 
     wall_s: float
@@ -61,13 +62,13 @@ def load_record(path: Path) -> DecisionRecord:
         with path.open("rb") as file:
             content = file.read(MAX_BYTES + 1)
         if len(content) > MAX_BYTES:
-            raise CodecError(f"it is larger than {MAX_BYTES} bytes")
+            raise CodecError(f"the file is larger than {size_text(MAX_BYTES)}")
         return loads(DecisionRecord, content)
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror or error}") from error
     except CodecError as error:
         reason = " ".join(str(error).split())
-        raise UsageError(f"{path} is no decision record{_other_version(content)}: {reason}") from error
+        raise UsageError(f"{path} is not a decision record{_other_version(content)}: {reason}") from error
 
 
 def _other_version(content: bytes) -> str:
@@ -81,7 +82,7 @@ def _other_version(content: bytes) -> str:
 
 
 class RecordRing:
-    """The last records of one node. Made by `open`."""
+    """The most recent decision records of one node. Create it with `open`."""
 
     def __init__(self, folder: Path, files: list[Path]) -> None:
         self._folder = folder

@@ -1,4 +1,4 @@
-"""Keeps the input of each decision that was no routine, for `quorate replay` and for bug reports. Never holds up a turn."""
+"""Records the input of each non-routine decision for `quorate replay` and bug reports, without delaying the control loop."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""The journal of commands: what was begun, which steps were about to be done, how it ended. Each line is on the disk before the deed.
+"""The command journal: each command's start, steps and outcome. A line is on disk before the action that it describes.
 
-An agent that starts reads which commands a crash left unfinished; the executor then finishes or undoes them, and never resumes a step
-blindly. A line that a crash tore is dropped; a line that a full disk would not take is removed again, so that the next one is whole.
-Bounded: at 1 MiB the file becomes `journal.old` (one is kept) and what is unfinished is carried over.
+At startup the agent reads which commands a crash interrupted. They are finished or undone by new decisions; a step is never resumed
+blindly. A line torn by a crash is dropped, and one that a full disk truncated is removed so that the next is intact. At 1 MiB the file is
+rotated to `journal.old` (one is kept), and unfinished entries are carried over.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class JournalOutcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class JournalLine:
-    """Base of the lines. `entry`: the id of the command's entry; `wall_s`: seconds since 1970, for people only."""
+    """Base class of journal lines. `entry` identifies the command; `wall_s` is Unix time, for display only."""
 
     entry: str
     wall_s: float
@@ -53,14 +53,14 @@ class Begun(JournalLine):
 
 @dataclass(frozen=True, slots=True)
 class Stepping(JournalLine):
-    """A step of it is about to be done."""
+    """A step of the command is about to run."""
 
     step: str
 
 
 @dataclass(frozen=True, slots=True)
 class Ended(JournalLine):
-    """It ended."""
+    """The command ended."""
 
     outcome: JournalOutcome
     sentence: str
@@ -75,7 +75,7 @@ class JournalEntry:
 
 
 class Journal:
-    """The journal of one agent. Made by `open`. A line that cannot be made durable raises `StorageError`: then do not do the deed."""
+    """The journal of one agent. Create it with `open`. If a write raises `StorageError`, the action must not be performed."""
 
     def __init__(self, path: Path, incarnation: str, clock: Clock) -> None:
         self._path = path
@@ -133,7 +133,7 @@ class Journal:
             try:
                 await self._worker.run(lambda ticket: self._append(line, ticket), WRITE_TIMEOUT_S)
             except LateAnswer:
-                raise StorageError(f"{self._path} was not written within {WRITE_TIMEOUT_S:g} s") from None
+                raise StorageError(f"timed out after {WRITE_TIMEOUT_S:g} s writing {self._path}") from None
             except OSError as error:
                 raise failed(self._path, error) from error
             _apply(self._open, line)

@@ -1,4 +1,4 @@
-"""What this node remembers of one group on disk, in the words of the executors. Durable BEFORE it is sent; the mere height is not."""
+"""The executors' interface to a group's persistent state. All but the high-water mark is durable BEFORE anything is sent."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from agent.toolkit.files import PerhapsWritten, StorageError
 
 
 class Folder(Protocol):
-    """What keeps the groups' states (node_state.StateFolder)."""
+    """Storage for the groups' states (state_folder.StateFolder)."""
 
     @property
     def writer(self) -> Writer: ...
@@ -28,7 +28,7 @@ class Folder(Protocol):
 
 
 class Remembered:
-    """One group's memory, over the node's state folder. What the disk refused is not remembered either: it is tried again."""
+    """One group's state in the node's state directory. A change that could not be written is not applied in memory either."""
 
     _is_in_doubt = False
     """Whether the disk may hold something else than `state`."""

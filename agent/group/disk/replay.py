@@ -1,6 +1,6 @@
-"""Decide again upon what a record kept, and say where the core of this version decides otherwise. Reads nothing but the record.
+"""Replays a decision record and reports where this version of the decision core decides differently. Reads only the record.
 
-The core is pure, so a difference has two causes only: the core was changed, or the record did not hold all that the core looked at.
+The core is pure, so a difference means either that the core has changed or that the record lacks some of its input.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ MAX_SHOWN = 120
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """One place in which the two decisions are not the same: its path, what was decided then and what is decided now."""
+    """One difference between two decisions: its path, the recorded value and the replayed value."""
 
     place: str
     recorded: str
@@ -36,7 +36,7 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Replayed:
-    """A record and what the core decides upon its input today. No `differences`: the same."""
+    """A record and the decision that the current core makes on its input. `differences` is empty if they agree."""
 
     record: DecisionRecord
     decision: Decision
@@ -47,7 +47,7 @@ def replay(record: DecisionRecord) -> Replayed:
     """Decide again. Raises `UsageError` for the engine of another version."""
     engine = record.view.group.engine
     if engine not in ENGINES:
-        raise UsageError(f"the record is about a service of kind {engine}, of which this version knows nothing")
+        raise UsageError(f"the record uses engine {engine}, which this version does not support")
     decision = decide(record.memory, record.view, record.now)
     return Replayed(record, decision, tuple(islice(_differences(record, decision), MAX_DIFFERENCES)))
 

@@ -1,9 +1,10 @@
-"""What one node must remember across restarts, in its state folder: two files a group, and a lock that makes this agent the only one.
+"""The node's state directory: two files per group, and a lock that admits only one agent.
 
-What the safety of others rests on (a vote, a takeover, an own promotion) is saved durably BEFORE it is sent. The mere height of
-(epoch, sequence) goes without fsync into a file of its own: a power cut may cost the last of it, and nothing else.
-A file that is absent or damaged gives a state that says `lost`: then a vote counts as out until a withdrawal has committed, and the
-caller, who alone knows that, clears it. Never a crash, never a guess. Which boot, machine and incarnation wrote a state is kept with it.
+State on which other nodes' safety depends (a vote, a takeover, a promotion) is durable BEFORE it is sent. The high-water mark (epoch,
+sequence) has its own file, written without fsync, so a power failure can lose only its latest value.
+
+A missing or corrupt file yields a state marked `lost`, never a crash or a guess. A vote then counts as outstanding until a withdrawal has
+committed, and the caller clears the mark. Each state records the boot, machine and incarnation that wrote it.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ class OwnPromotion:
 
 @dataclass(frozen=True, slots=True)
 class Writer:
-    """Who wrote a state: another boot voids every moment in it, another machine means that the folder was copied."""
+    """The writer of a state. A different boot invalidates all its timestamps; a different machine means that it was copied."""
 
     boot: str
     machine: str
@@ -71,7 +72,7 @@ class Writer:
 
 @dataclass(frozen=True, slots=True)
 class GroupState:
-    """What a node remembers of one group."""
+    """A node's persistent state for one group."""
 
     highest: HighWaterMark = NOWHERE
     coordinator: str | None = None
@@ -99,7 +100,7 @@ class GroupState:
 
 
 class StateFolder:
-    """The state folder of one node, held by this process alone. Made by `open`."""
+    """One node's state directory, locked by this process. Create it with `open`."""
 
     def __init__(self, path: Path, writer: Writer, lock: int) -> None:
         self.path = path
@@ -135,11 +136,11 @@ class StateFolder:
         except FileNotFoundError:
             return GroupState(highest=height, lost=True)
         except (OSError, CodecError):
-            self._begin_anew(group, "is damaged")
+            self._begin_anew(group, "is corrupt")
             return GroupState(highest=height, lost=True)
         state = replace(state, highest=max(state.highest, height))
         if state.writer is None or state.writer.machine != self.writer.machine:
-            self._begin_anew(group, "is another machine's")
+            self._begin_anew(group, "was written on another machine")
             return replace(state, lost=True, session=None)
         return state
 
@@ -150,7 +151,7 @@ class StateFolder:
         return None
 
     def _begin_anew(self, group: str, cause: str) -> None:
-        self._begun_anew[group] = f"what was remembered of {group} {cause}; begun anew"
+        self._begun_anew[group] = f"the saved state of group {group} {cause} and was reset"
         log.warning("state.lost", group=group, reason=self._begun_anew[group])
 
     async def save(self, group: str, state: GroupState, durable: bool) -> bool:
@@ -175,9 +176,9 @@ class StateFolder:
         try:
             await self._worker.run(write, timeout_s)
         except LateAnswer as late:
-            sentence = f"{file} was not written within {timeout_s:g} s"
+            sentence = f"timed out after {timeout_s:g} s writing {file}"
             if durable:  # the mere height has no time for a disk that is only busy
-                self._note_refusal(f"no answer within {timeout_s:g} s")
+                self._note_refusal(f"timed out after {timeout_s:g} s")
             raise (StorageError(sentence) if late.undone else PerhapsWritten(sentence)) from None
         except StorageError as error:
             self._note_refusal(reason_of(error))
@@ -186,7 +187,7 @@ class StateFolder:
 
     def _note_refusal(self, reason: str) -> None:
         """Say once that the disk takes nothing, and that it does again: each renewal tries."""
-        refusal = f"the state folder cannot be written ({reason})" if reason else ""
+        refusal = f"cannot write to the state directory ({reason})" if reason else ""
         if refusal and refusal != self._refusal:
             log.error("state.refused", path=str(self.path), reason=refusal)
         elif self._refusal and not refusal:
@@ -225,8 +226,8 @@ def _take_lock(path: Path) -> int:
     except BlockingIOError:
         holder = os.pread(lock, 32, 0).decode("ascii", "replace").strip()
         os.close(lock)
-        who = f"pid {holder}" if holder else "its pid is not known yet"
-        raise AlreadyRunning(f"another agent ({who}) uses the state folder {path.parent}") from None
+        who = f"pid {holder}" if holder else "pid unknown"
+        raise AlreadyRunning(f"another agent ({who}) is using the state directory {path.parent}") from None
     except OSError as error:
         os.close(lock)
         raise failed(path, error) from error

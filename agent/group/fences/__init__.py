@@ -1,1 +1,1 @@
-"""What keeps a service from taking writes without a lease: watchdog, port, another host."""
+"""Fencing, which keeps a service from accepting writes without a lease: watchdog, packet filter and remote fence."""

@@ -1,13 +1,13 @@
-"""The kernel's lease of one group's port on this node: the fence that falls with agent and watchdog dead, frozen or swapped out.
+"""The kernel fence: a lease on a group's client port that expires even if the agent and the watchdog are dead, frozen or swapped out.
 
-The door (actions/port.py) is open for exactly as long as the deadline that the watchdog acknowledged, and is armed anew with each renewal.
-Before the service is promoted the lease of that very epoch is armed and read back. For a proven standby, and while a pause has stopped the
-clocks, the door stands open without an end: nothing writable is behind it, or nothing is to be fenced.
+The port (actions/port.py) is open exactly until the deadline that the watchdog acknowledged, and is re-armed at each renewal. Before a
+promotion, the lease of that epoch is armed and read back. For a proven standby, and during a pause, the port stays open indefinitely,
+because nothing writable is behind it or nothing is to be fenced.
 
-This module must never decide who leads, and never raises: a door that does not obey is `problem`, and the core draws its conclusions. The
-calls take some 70 us, but they wait when somebody else rewrites a large packet filter: so a thread of their own makes them.
+This module never decides who leads and never raises. A failure is reported in `problem` for the decision core. The calls take about 70 us
+but block while another program rewrites a large packet filter, so they run in their own thread.
 
-A machine that sleeps stops the kernel's timers: after it wakes, the watchdog, whose clock went on, is the one that fences.
+Kernel timers stop while the machine is suspended. After it resumes the watchdog, whose clock kept running, does the fencing.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def _nothing() -> None:
 
 
 class PortControl(Protocol):
-    """The door as it is needed here (actions/port.py). All raise ActionError."""
+    """Control of the client port in the packet filter (actions/port.py). All methods raise ActionError."""
 
     def read(self) -> Door: ...
     def close(self) -> None: ...
@@ -57,14 +57,14 @@ class PortControl(Protocol):
 
 
 class Runner(Protocol):
-    """A thread of its own (toolkit/threads.py)."""
+    """A dedicated worker thread (toolkit/threads.py)."""
 
     async def run(self, work: Callable[[Ticket], T], timeout_s: float) -> T: ...
     def stop(self) -> None: ...
 
 
 class KernelLease:
-    """Owns the door. `required`: without it this node takes no lease; otherwise a door that does not obey is taken away."""
+    """Manages the port's lease. If `required`, the node takes no lease without it; otherwise rules that fail are removed."""
 
     def __init__(
         self,
@@ -133,7 +133,11 @@ class KernelLease:
             self.epoch = epoch
             self._note("")
         if was_cut and before is not None:
-            log.warning("port.cut", group=self._group, reason="the kernel's lease expired before it was renewed or closed")
+            log.warning(
+                "port.cut",
+                group=self._group,
+                reason="the kernel fence closed the client port because its lease expired before it was renewed",
+            )
             self._on_cut()
 
     @staticmethod
@@ -144,7 +148,7 @@ class KernelLease:
     async def _not_done(self, error: ActionError | LateAnswer) -> None:
         """A door that does not obey shuts out clients of a healthy primary: unless it must stand, the watchdog guards alone."""
         if isinstance(error, LateAnswer):
-            self._note(f"the packet filter did not answer within {TIMEOUT_S:g} s", keeps_standing=not self.problem)
+            self._note(f"the packet filter did not respond within {TIMEOUT_S:g} s", keeps_standing=not self.problem)
         elif isinstance(error, ActionTooLate):
             log.warning("port.closed", group=self._group, reason=str(error))
             self._note("")
@@ -206,7 +210,7 @@ class KernelLease:
                 return was_cut
             self._port.open_for(self._left_ms(deadline))
         if not self._closes_in_time(deadline):
-            raise ActionTooLate("the port could not be leased to the kernel in time: it is closed")
+            raise ActionTooLate("could not arm the kernel fence in time, so the client port is closed")
         return was_cut
 
     def _closes_in_time(self, deadline: Instant) -> bool:
@@ -236,9 +240,9 @@ def kernel_lease_of(
     try:
         door = port_of(configuration, spec, node)
     except ValueError as error:
-        return None, f"the packet filter takes numbers, no names: {error}"
+        return None, f"the packet filter needs IP addresses, not host names ({error})"
     if door is None:
-        return None, "the service has no port that could be shut"
+        return None, "the service has no port that can be blocked"
     return KernelLease(spec.name, door, clock, required=wanted != "auto", on_cut=on_cut), ""
 
 

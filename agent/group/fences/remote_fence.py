@@ -1,8 +1,7 @@
-"""The operator's means to end a service on another host, as the executor asks for them. Imported only where one is configured.
+"""Remote fencing: stops a service on another host with the configured method. Imported only if one is configured.
 
-The last resort: it is called when an old primary goes on taking writes although its lease is over. So it must end in time whatever the
-other side does, and it must not be called done when it is not. What it proves is little: whoever called it looks whether writes are still
-taken.
+It is the last resort, used when an old primary still accepts writes after its lease has expired. It must finish in time whatever the other
+side does, and never report success falsely. Success proves little, so the caller checks whether writes are still accepted.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from agent.configuration.remote_fence import filled
 
 
 class RemoteMeans:
-    """One group's way. `addresses`: of each node, as the configuration gives them."""
+    """One group's remote fence. `addresses` has the configured address of each node."""
 
     def __init__(self, fence: RemoteFence, addresses: Mapping[str, str]) -> None:
         self._fence = fence
@@ -28,7 +27,7 @@ class RemoteMeans:
         """End the service of `node`, or raise `ActionError`; a sentence on how."""
         address = self._addresses.get(node)
         if address is None:
-            raise ActionError(f"{node} is no node of the configuration")
+            raise ActionError(f"node {node} is not in the configuration")
 
         def fill(text: str) -> str:
             return filled(text, node, address, epoch)
@@ -37,11 +36,11 @@ class RemoteMeans:
         if given.docker is not None:
             container = given.docker.containers.get(node)
             if container is None:
-                raise ActionError(f"the configuration names no container of {node}")
+                raise ActionError(f"remote_fence has no container for {node}")
             return await DockerEngine(fill(given.docker.engine), timeout_s).kill(container)
         if given.exec is not None:
             return await run_program(tuple(fill(word) for word in given.exec), timeout_s)
         if given.http is None:
-            raise ActionError("the configuration says no way to fence from afar")
+            raise ActionError("remote_fence has no fencing method")
         request = Request(given.http.method, fill(given.http.url), fill(given.http.body), given.http.headers_file)
         return await send("the remote fence", request, timeout_s)

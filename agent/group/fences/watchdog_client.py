@@ -1,9 +1,9 @@
-"""The agent's side of the watchdog: find it or start it, and speak with it.
+"""The agent's client for the watchdog: finds or starts it, and sends it requests.
 
-One request at a time; each has a deadline. An answer that does not come leaves it UNKNOWN whether the request was taken: WatchdogError is
-raised, and the connection is given up, so that a late answer is never taken for another one. The death of the watchdog is noticed as soon
-as its socket closes. One that only did not answer in time is greeted once more before it counts as dead: a busy disk or a swapped page must
-not stop a healthy service. This never ends the watchdog: it has to outlive the agent.
+Requests go one at a time, each with a timeout. Without a reply the outcome is UNKNOWN: WatchdogError is raised and the connection is
+dropped, so that a late reply is never mistaken for the next one. The watchdog's death is noticed as soon as its socket closes. After a mere
+timeout it is contacted once more before it counts as dead, so a busy disk or a swapped page does not stop a healthy service. The client
+never stops the watchdog, which must outlive the agent.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ _Answer = TypeVar("_Answer", bound=Answer)
 
 @dataclass(frozen=True, slots=True)
 class Armed:
-    """What the watchdog holds for a group. `paused`: suspended in this epoch; the deadline does not pass until it is handed over anew."""
+    """The watchdog's deadline for a group. If `paused`, it is suspended in this epoch until the next hand-over."""
 
     epoch: int
     deadline: Instant
@@ -54,7 +54,7 @@ class Armed:
 
 
 class WatchdogClient:
-    """A connection to the watchdog of one state folder. `on_death` is called once for each connection that is lost, from the loop."""
+    """A connection to the watchdog of one state directory. `on_death` is called from the event loop once per lost connection."""
 
     def __init__(self, state_dir: Path, clock: Clock, device: protocol.UseDevice = NO_DEVICE) -> None:
         self._state_dir = state_dir
@@ -95,7 +95,7 @@ class WatchdogClient:
                 await asyncio.sleep(POLL_S)
                 connection = self._try_connect()
         if connection is None:
-            raise WatchdogError(f"no watchdog answers in {self._state_dir}{self._last_words() if spawn else ''}")
+            raise WatchdogError(f"cannot connect to a watchdog in {self._state_dir}{self._last_words() if spawn else ''}")
         self._use(connection)
         await self._greet()
 
@@ -144,11 +144,15 @@ class WatchdogClient:
     def _check(greeting: protocol.Greeting) -> None:
         """Two processes mean the same moment only in one boot and one time namespace."""
         if greeting.protocol != protocol.VERSION:
-            raise WatchdogError(f"the watchdog (pid {greeting.pid}) speaks protocol {greeting.protocol}, this agent {protocol.VERSION}")
+            raise WatchdogError(
+                f"the watchdog (pid {greeting.pid}) uses protocol version {greeting.protocol}, but this agent uses {protocol.VERSION}"
+            )
         if greeting.boot_id != boot_id():
-            raise WatchdogError(f"the watchdog (pid {greeting.pid}) counts from another boot")
+            raise WatchdogError(f"the watchdog (pid {greeting.pid}) reports a different boot ID")
         if greeting.time_namespace != _time_namespace():
-            raise WatchdogError(f"the watchdog (pid {greeting.pid}) lives in another time namespace: its clocks are not ours")
+            raise WatchdogError(
+                f"the watchdog (pid {greeting.pid}) runs in a different time namespace, so its clocks differ from the agent's"
+            )
 
     def _start(self) -> None:
         """Start it in a session of its own, with nothing of ours but a log file."""
@@ -172,12 +176,12 @@ class WatchdogClient:
                     ],
                 )
         except OSError as error:
-            raise WatchdogError(f"the watchdog cannot be started: {error.strerror} ({error.filename or self._state_dir})") from error
+            raise WatchdogError(f"cannot start the watchdog: {error.strerror} ({error.filename or self._state_dir})") from error
 
     def _last_words(self) -> str:
         with contextlib.suppress(OSError):
             lines = (self._state_dir / protocol.LOG).read_bytes()[-1000:].decode("utf-8", "replace").splitlines()
-            return f"; its last words: {lines[-1]}" if lines else ""
+            return f"; its last log line is: {lines[-1]}" if lines else ""
         return ""
 
     def _reap(self) -> bool:
@@ -219,7 +223,7 @@ class WatchdogClient:
         answer = await self._ask(request, protocol.Acknowledged, timeout_s)
         if (answer.epoch, answer.boot_ns, answer.raw_ns, answer.nonce) != (epoch, deadline.boot_ns, deadline.raw_ns, nonce):
             self._lose()
-            raise WatchdogError("the watchdog acknowledged another deadline than it was given")
+            raise WatchdogError("the watchdog acknowledged a different deadline than the one that was sent")
         return Armed(epoch, deadline, nonce)
 
     async def adopt(self, group: str) -> Armed | None:
@@ -250,7 +254,7 @@ class WatchdogClient:
         try:
             await asyncio.wait_for(self._turn.acquire(), timeout_s)
         except TimeoutError:
-            raise WatchdogError("the watchdog is still busy with another request: this one was not sent") from None
+            raise WatchdogError("the request was not sent because the watchdog is still busy with another one") from None
         try:
             data = await self._exchange(protocol.encode(request), timeout_s)
         finally:
@@ -275,7 +279,7 @@ class WatchdogClient:
                 self._doubt(self._greeting)
             else:
                 self._lose()
-            raise WatchdogError("the watchdog did not answer: whether it took the request is unknown") from error
+            raise WatchdogError("the watchdog did not respond, so the outcome of the request is unknown") from error
         finally:
             self._pending = None
 
@@ -290,11 +294,11 @@ class WatchdogClient:
         try:
             connection = self._try_connect()
             if connection is None:
-                raise WatchdogError("its door is shut")
+                raise WatchdogError("the watchdog's socket refuses connections")
             self._use(connection)
             greeting = await self._ask(protocol.Hello(), protocol.Greeting, AGAIN_S)
             if (greeting.pid, greeting.start_ticks) != (known.pid, known.start_ticks):
-                raise WatchdogError("another one answers")
+                raise WatchdogError("a different watchdog process responded")
             self._greeting = known
         except WatchdogError:
             self._lose()
@@ -316,12 +320,12 @@ class WatchdogClient:
             answer = protocol.decode_answer(data)
         except protocol.Malformed as error:
             self._lose()
-            raise WatchdogError(f"the watchdog answered nonsense: {error}") from None
+            raise WatchdogError(f"invalid reply from the watchdog: {error}") from None
         if isinstance(answer, protocol.Refused):
-            raise WatchdogError(f"the watchdog refused: {answer.sentence}")
+            raise WatchdogError(f"the watchdog rejected the request: {answer.sentence}")
         if not isinstance(answer, kind):
             self._lose()
-            raise WatchdogError(f"the watchdog answered {type(answer).__name__} where {kind.__name__} belongs")
+            raise WatchdogError(f"the watchdog replied with {type(answer).__name__} instead of {kind.__name__}")
         return answer
 
     def _readable(self) -> None:

@@ -68,9 +68,9 @@ def test_what_is_taken_without_a_restart(before: str, after: str) -> None:
             "engine: postgres\n    remote_fence: {exec: [/usr/local/bin/power-off, '{node}']}",
             "remote_fence of a group",
         ),
-        ("port: 5434", "port: 5435", "where a group's instances are"),
-        ("/run/postgresql", "/tmp/postgresql", "where a group's instances are"),
-        ("socket_dir:", "monitor: {user: other}, socket_dir:", "where a group's instances are"),
+        ("port: 5434", "port: 5435", "the instance settings of a group"),
+        ("/run/postgresql", "/tmp/postgresql", "the instance settings of a group"),
+        ("socket_dir:", "monitor: {user: other}, socket_dir:", "the instance settings of a group"),
     ],
 )
 def test_what_takes_a_restart_is_named_and_changes_nothing(before: str, after: str, named: str) -> None:
@@ -79,7 +79,7 @@ def test_what_takes_a_restart_is_named_and_changes_nothing(before: str, after: s
         text = text.replace("nodes:\n", "nodes:\n  pg3: {api: 127.0.0.1:8483}\n")
     with pytest.raises(ConfigurationError) as caught:
         refuse_restart_only(configured(), configured(text))
-    assert caught.value.problems == (f"{named} changed: that takes a restart of the agent; nothing was changed",)
+    assert [problem.startswith(f"changing {named} requires a restart") for problem in caught.value.problems] == [True]
 
 
 # ---------------------------------------------------------------------------------------------------- the last line
@@ -106,21 +106,21 @@ def test_a_leader_that_leaves_says_when_its_fences_fall(stage: Stage) -> None:
     stage.clock.shift_s += 0.5
     said = farewell(stage.tools)
     assert said is not None
-    assert said.startswith("this node leads pg-main: its fences fall in ")
-    assert said.endswith(" s, and it fails over unless an agent is back by then")
-    assert 0.5 < float(said.split(" fall in ")[1].split(" s,")[0]) <= 1.0
+    assert said.startswith("this node is the leader of pg-main")
+    assert "will fail over" in said
+    assert 0.5 < float(said.split(" fenced in ")[1].split(" s ")[0]) <= 1.0
 
 
 def test_in_a_pause_nothing_falls(stage: Stage) -> None:
     lead(stage, paused=True)
     stage.clock.shift_s += 600
-    assert farewell(stage.tools) == "this node leads pg-main, which is paused: nobody takes over and no fence falls before it is resumed"
+    assert "pg-main, which is paused" in (farewell(stage.tools) or "")
 
 
 def test_a_lease_that_no_watchdog_acknowledged_is_over_at_once(stage: Stage) -> None:
     lead(stage)
     stage.knowledge.fences = replace(stage.knowledge.fences, armed_epoch=None)
-    assert "fall in 0.0 s" in (farewell(stage.tools) or "")
+    assert "fenced in 0.0 s" in (farewell(stage.tools) or "")
 
 
 # ---------------------------------------------------------------------------------------------------- the real program
@@ -205,7 +205,7 @@ async def test_an_agent_takes_good_files_refuses_bad_ones_and_ends_when_told(con
             config.write_text(bad)
             agent.process.send_signal(signal.SIGHUP)
             await eventually_async(lambda n=refused: len([x for x in agent.lines() if "configuration.refused" in x]) > n, 10)  # type: ignore[misc]
-            assert "quorate.yaml was refused, and the old one counts" in await status_page(text)
+            assert "reload failed" in await status_page(text)
         assert not any("configuration.reloaded" in line for line in agent.lines())
         config.write_text(text + '  door: {type: tcp, address: "127.0.0.1:1", every: 1s, fall: 1}\n')
         agent.process.send_signal(signal.SIGHUP)
@@ -214,7 +214,9 @@ async def test_an_agent_takes_good_files_refuses_bad_ones_and_ends_when_told(con
         assert "refused" not in await status_page(text)
         async with running(config, "--node", "pg1", name="second") as second:
             assert await second.ends() == 1
-            assert second.lines() == [f"quorate: another agent (pid {agent.process.pid}) uses the state folder {config.parent}/state/pg1"]
+            assert second.lines() == [
+                f"quorate: another agent (pid {agent.process.pid}) is using the state directory {config.parent}/state/pg1"
+            ]
         agent.process.terminate()
         assert await agent.ends() == 0
         assert json.loads(agent.lines()[-1])["event"] == "agent.stopped"
@@ -246,7 +248,7 @@ async def test_a_token_that_goes_out_of_its_file_is_good_no_more(config: Path) -
         assert await status() == 401
         file.write_text("tokens: [")
         assert await status() == 401
-        await agent.says("what was read before stays in force")
+        await agent.says("previous contents remain in use")
 
 
 async def test_what_this_host_lacks_is_said_before_anything_turns(config: Path) -> None:
@@ -257,8 +259,8 @@ async def test_what_this_host_lacks_is_said_before_anything_turns(config: Path) 
     tokens.write_text(text + "api: {tokens_file: /none/tokens.yaml}\n")
     async with running(strange, "--node", "pg1", name="a") as one, running(tokens, "--node", "pg1", name="b") as other:
         assert (await one.ends(), await other.ends()) == (78, 78)
-        assert one.lines() == ["groups.g.postgres.os_user: there is no system user postgrs on this host"]
-        assert other.lines() == ["/none/tokens.yaml: cannot be read: No such file or directory"]
+        assert one.lines() == ["groups.g.postgres.os_user: system user postgrs does not exist on this host"]
+        assert other.lines() == ["cannot read /none/tokens.yaml: No such file or directory"]
 
 
 async def test_what_a_person_has_to_mend_is_one_line_and_an_exit_code(config: Path) -> None:
@@ -277,8 +279,8 @@ async def test_what_a_person_has_to_mend_is_one_line_and_an_exit_code(config: Pa
             assert await bad.ends() == 78
             assert [line.partition(": ")[0] for line in bad.lines()][:1] == [f"{broken}:3"]
             assert (await unknown.ends(), await unnamed.ends()) == (64, 78)
-            assert [line.startswith("quorate: --node pg9: no such node") for line in unknown.lines()] == [True]
-            assert [line.startswith("QUORATE_NODE=pg8: no such node") for line in unnamed.lines()] == [True]
+            assert [line.startswith("quorate: unknown node pg9 in --node") for line in unknown.lines()] == [True]
+            assert [line.startswith("unknown node pg8 in QUORATE_NODE") for line in unnamed.lines()] == [True]
             assert await second.ends() == 1
             said = [line for line in second.lines() if line.startswith("quorate: ")]
             assert said == [f"quorate: cannot listen on 127.0.0.1 port {port}: another program (another agent?) has this port"]

@@ -38,7 +38,7 @@ async def test_what_is_taken_from_a_changed_file(file: Path) -> None:
 
 async def test_a_bad_file_and_one_that_needs_a_restart_are_refused(file: Path) -> None:
     running, reader = load(file, {}), FileReader(file, {}, "pg1")
-    for text, said in ((BASE + "nonsense: 1\n", "unknown key"), (BASE.replace("8482", "8483"), "takes a restart")):
+    for text, said in ((BASE + "nonsense: 1\n", "unknown key"), (BASE.replace("8482", "8483"), "requires a restart")):
         file.write_text(text, encoding="utf-8")
         with pytest.raises(ConfigurationError, match=said):
             await reader.read(running)
@@ -85,7 +85,7 @@ async def test_a_disk_that_hangs_is_given_up(file: Path, monkeypatch: pytest.Mon
     monkeypatch.setattr(reloading, "READ_S", 0.05)
     running, reader, ended = load(file, {}), FileReader(file, {}, "pg1"), threading.Event()
     monkeypatch.setattr(reloading, "load", lambda *_, **__: ended.wait(10))
-    with pytest.raises(ConfigurationError, match=f"{os.fspath(file)}: was not read within 0.05 s"):
+    with pytest.raises(ConfigurationError, match=f"timed out after 0.05 s reading {os.fspath(file)}"):
         await reader.read(running)
     ended.set()
     reader.close()

@@ -31,11 +31,11 @@ async def test_consul_is_not_asked_before_it_is_needed_but_its_files_are_read(tm
     token = tmp_path / "token"
     consul = f"consul: {{url: 'http://127.0.0.1:1', prefix: here, token_file: {token}}}"
     text = BASE.replace("local: {path: /var/lib/quorate/coordination.sqlite}", consul)
-    with pytest.raises(ConfigurationError, match=f"{token}: cannot be read"):
+    with pytest.raises(ConfigurationError, match=f"cannot read {token}"):
         await open_coordinator(configured(text), ShiftedClock())
     token.write_text("secret\n", encoding="utf-8")
     coordinator = await open_coordinator(configured(text), ShiftedClock())
-    assert coordinator.description.startswith("Consul at http://127.0.0.1:1, keys below here/")
+    assert coordinator.description.startswith("Consul at http://127.0.0.1:1, key prefix here/")
     with pytest.raises(CoordinationError):
         await coordinator.identity()
     await coordinator.close()

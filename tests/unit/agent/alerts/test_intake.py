@@ -61,7 +61,9 @@ async def test_an_alert_twice_and_by_two_agents_is_one_run(wires: Wires) -> None
     assert list(before) == [("shop-hangs", "edge1")]
     await one.intake.hear(message(SHOP))
     assert await runs(wires) == before
-    assert one.told(EventKind.REMEDIATION_CALLED) + other.told(EventKind.REMEDIATION_CALLED) == ["ShopDown calls for shop-hangs on edge1"]
+    assert one.told(EventKind.REMEDIATION_CALLED) + other.told(EventKind.REMEDIATION_CALLED) == [
+        "alert ShopDown triggered remediation shop-hangs for edge1"
+    ]
 
 
 async def test_a_whole_fleet_is_recorded_and_what_is_resolved_is_not(wires: Wires) -> None:

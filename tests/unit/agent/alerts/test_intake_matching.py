@@ -21,7 +21,9 @@ async def test_a_label_on_which_a_pattern_takes_for_ever_costs_its_own_alert_alo
     alerts = [{"alertname": "ShopDown", "pod": "a" * 1000}, {"alertname": "ShopDown", "pod": "aab"}, {"alertname": "DiskFull"}]
     calls = await calls_in_turns(ShiftedClock(), (SLOW, PLAIN), {}, alerts)
     assert calls.wanted == {("shop-hangs", "edge1"): "ShopDown", ("disk-full", "edge1"): "DiskFull"}
-    assert calls.lost == ("ShopDown: a pattern of `matchers` takes too long on its labels: nothing is done",)
+    (ignored,) = calls.lost
+    assert "ShopDown" in ignored
+    assert "`matchers` took too long" in ignored
 
 
 @pytest.mark.parametrize(("each_s", "expected"), [(0.02, 100), (0.0001, 2)], ids=["slow alerts", "quick alerts"])

@@ -118,7 +118,7 @@ async def test_a_person_is_asked_once_and_may_agree(tmp_path: Path) -> None:
         kept = runs_in(await one.store.read(FOLDER, 5))["one", "n1"]
         await one.store.transact((writing("one", "n1", replace(kept.run, approved_by="anna"), kept.index),), 5)
         await one.clock.advance_until((tmp_path / "done").exists)
-        assert one.told(EventKind.REMEDIATION_ASKS) == ["Down: one would take the step command for n1; a person has to agree"]
+        assert one.told(EventKind.REMEDIATION_ASKS) == ["approval needed to run /bin/sh for n1 (remediation one, alert Down)"]
 
 
 async def test_nothing_begins_while_a_person_has_paused_them(tmp_path: Path) -> None:

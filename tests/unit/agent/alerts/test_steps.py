@@ -22,7 +22,7 @@ def command(*words: str) -> Step:
 async def test_a_command_gets_its_words_as_they_are_and_nothing_of_the_agent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORATE_SECRET", "x")
     program = "import os, sys; print(sys.argv[1], os.environ.get('QUORATE_SECRET'))"
-    assert await take_step(command(sys.executable, "-c", program, "$(id)"), "n1", switch) == f"{sys.executable} ended well: $(id) None"
+    assert await take_step(command(sys.executable, "-c", program, "$(id)"), "n1", switch) == f"{sys.executable} succeeded: $(id) None"
 
 
 async def test_a_command_that_fails_says_how() -> None:

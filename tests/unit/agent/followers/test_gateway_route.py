@@ -51,7 +51,7 @@ async def test_the_address_has_its_label() -> None:
 @pytest.mark.parametrize("vip", [FOUR, SIX], ids=["ipv4", "ipv6"])
 async def test_a_route_comes_and_goes_with_its_source(vip: Vip, table: str) -> None:
     carrier, gateway = beside(vip, **({"table": 100} if table == "100" else {}))
-    with pytest.raises(ActionError, match=f"waits for {vip.text}, which does not stand here"):
+    with pytest.raises(ActionError, match=f"until {vip.text} is assigned"):
         await gateway.raise_here(GUARD, lambda: 5.0)
     await carrier.raise_here(GUARD, lambda: 5.0)
     await gateway.raise_here(GUARD, lambda: 5.0)
@@ -72,7 +72,7 @@ async def test_a_route_of_ipv6_that_lost_its_source_is_told_and_mended() -> None
     assert await gateway.renew(lambda: None)
     assert "expires" not in shown(SIX)
     await carrier.drop()
-    with pytest.raises(ActionError, match="2001:db8::64 is its source no more"):
+    with pytest.raises(ActionError, match="no longer 2001:db8::64"):
         await gateway.points_here()
     assert not await gateway.renew(lambda: 5.0)
     await carrier.raise_here(GUARD, lambda: 5.0)

@@ -72,7 +72,7 @@ def test_it_turns_at_once_then_looks_now_and_then() -> None:
     world.point()
     assert (one.turned, one.turns, one.looks) == (7, 1, 2)
     assert world.views == (SignpostView("dns db", epoch=7, here=True),)
-    assert world.news[0].sentence == "dns db: points to pg1; that took 0.00 s"
+    assert world.news[0].sentence == "dns db: now points to pg1 (updated in 0.00 s)"
     world.go_on(10 * LOOK_EVERY_S)
     assert (one.turns, one.looks) == (1, 12)
     assert world.happened() == [Happening.TURNED]
@@ -105,7 +105,7 @@ def test_one_that_hangs_holds_up_nobody() -> None:
     world.point()
     assert [view.here for view in world.views] == [None, True]
     world.go_on(LOOK_WITHIN_S + TURN_WITHIN_S)
-    assert world.views[0].sentence == "its provider gave no answer in time"
+    assert "timed out" in world.views[0].sentence
     hung.hangs = False
     world.go_on(1.0)
     assert [view.here for view in world.views] == [True, True]
@@ -166,7 +166,7 @@ def test_a_successor_is_no_drift() -> None:
     one.turned = 8
     world.go_on(LOOK_EVERY_S)
     assert (one.turned, one.turns) == (8, 1)
-    assert world.views[0].sentence == f"epoch 8 has turned it already; this is epoch 7{FORMED_ANEW}"
+    assert world.views[0].sentence == f"already updated in epoch 8, which is newer than this node's epoch 7{FORMED_ANEW}"
     assert world.happened() == [Happening.TURNED, Happening.OVERTAKEN]
 
 
@@ -190,7 +190,7 @@ def test_a_mistake_of_ours_ends_nothing() -> None:
     one = StandIn(errors={"look": KeyError("result")})
     world = World(one)
     world.point()
-    assert "the agent made a mistake (KeyError)" in world.views[0].sentence
+    assert "internal error in the agent (KeyError)" in world.views[0].sentence
     one.errors.clear()
     world.go_on(1)
     assert world.views[0].here

@@ -59,7 +59,7 @@ async def test_a_missing_package_is_told_and_ends_nothing(
     made = signposts_of("pg-main", configuration.groups["pg-main"])
     assert len(made) == 5
     lacking = next(signpost for signpost in made if isinstance(signpost, Lacking))
-    with pytest.raises(ActionError, match=rf"follows_leader\[\d\] needs the Python package {package}: pip install 'quorate\[{extra}\]'$"):
+    with pytest.raises(ActionError, match=rf"follows_leader\[\d\] .* {package}\..* pip install 'quorate\[{extra}\]'$"):
         await lacking.look(leader_here(configuration, "pg-main", "pg1"))
 
 

@@ -74,7 +74,7 @@ async def test_what_answers_elsewhere_is_not_raised_and_asked_again(kept: Kept) 
     kept.one.other = "02:00:00:00:00:02"
     assert await kept.raise_all() == ("vip 192.0.2.100",)
     assert kept.states() == [VipState.CONFLICT, VipState.PRESENT]
-    assert kept.said[-1][0].sentence == "vip 192.0.2.100 answers elsewhere, from 02:00:00:00:00:02"
+    assert kept.said[-1][0].sentence == "vip 192.0.2.100 is in use by another host (02:00:00:00:00:02)"
     kept.one.other = None
     assert await kept.raise_all() == ()
     assert kept.states() == [VipState.PRESENT] * 2

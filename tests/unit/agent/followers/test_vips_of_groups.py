@@ -44,5 +44,5 @@ def test_a_vip_without_its_package_is_one_line(monkeypatch: pytest.MonkeyPatch) 
         monkeypatch.delitem(sys.modules, module, raising=False)
     with pytest.raises(ConfigurationError) as caught:
         names({"address": "192.0.2.100/24"})
-    needed = "groups.pg-main.follows_leader: a vip needs the Python package pyroute2: pip install 'quorate[net]'"
+    needed = "groups.pg-main.follows_leader: a vip requires the Python package pyroute2. Install it with pip install 'quorate[net]'"
     assert caught.value.problems == (needed,)

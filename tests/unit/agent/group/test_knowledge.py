@@ -253,7 +253,7 @@ def test_a_service_without_data_that_ran_before_is_no_less_its_operators() -> No
 def test_a_member_whose_fences_are_missing_says_that_it_had_better_not_be_chosen() -> None:
     fenced = replace(SPEC, required_fences=frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG}))
     knowledge = knowing(group=fenced)
-    assert knowledge.member_value(NOW).problem == "fences are missing there: watchdog"
+    assert knowledge.member_value(NOW).problem == "required fencing is unavailable (watchdog)"
     knowledge.fences = FenceView(frozenset({FenceLayer.WATCHDOG}))
     assert knowledge.member_value(NOW).problem == ""
 

@@ -114,7 +114,7 @@ async def test_what_the_disk_did_not_keep_is_not_promised_and_binds_all_the_same
     monkeypatch.setattr(node_state, "replace_file", refuse)
     answer = await desk.answer(question())
     assert (answer.promised, answer.reason) == (False, "the disk is full")
-    with pytest.raises(CoordinationRefused, match="promised"):
+    with pytest.raises(CoordinationRefused, match="has acknowledged"):
         await vote_writer.cast_vote(stage.tools, DOWN)
 
 
@@ -234,7 +234,7 @@ async def test_a_question_before_the_vote_is_marked_gets_its_promise_and_there_i
     """Between the fresh look of the vote writer and its mark."""
     await led(stage)
     came = await meanwhile(stage, monkeypatch, "after the fresh look", lambda: desk.answer(question()))
-    with pytest.raises(CoordinationRefused, match="promised"):
+    with pytest.raises(CoordinationRefused, match="has acknowledged"):
         await vote_writer.cast_vote(stage.tools, DOWN)
     assert isinstance(came[0], Answer)
     assert came[0].promised
@@ -292,7 +292,7 @@ async def test_a_promise_that_is_over_forbids_nothing_more(stage: Stage, desk: P
     await led(stage)
     await desk.answer(question())
     stage.clock.shift_s += WAIT_S - 0.5
-    with pytest.raises(CoordinationRefused, match="promised"):
+    with pytest.raises(CoordinationRefused, match="has acknowledged"):
         await vote_writer.cast_vote(stage.tools, DOWN)
     stage.clock.shift_s += 0.6
     await vote_writer.cast_vote(stage.tools, DOWN)
@@ -429,9 +429,9 @@ async def test_after_a_lost_state_folder_nothing_is_promised_voted_or_taken_befo
         await forget_loss(knowledge, stage.tools.remembered, stage.clock.now())
         return knowledge.lost_since is None
 
-    with pytest.raises(CoordinationRefused, match="promised"):
+    with pytest.raises(CoordinationRefused, match="has acknowledged"):
         await vote_writer.cast_vote(stage.tools, DOWN)
-    with pytest.raises(CoordinationRefused, match="promised"):
+    with pytest.raises(CoordinationRefused, match="has acknowledged"):
         await lease_writer.take_lease(stage.tools, await order(stage))
     assert knowledge.view(stage.clock.now()).vote_is_uncertain, "so that the core takes it back"
     assert "lost" in (await desk.answer(question())).reason

@@ -57,28 +57,28 @@ def test_the_lease_permits_while_it_lasts(leading: Stage) -> None:
     guard = leading.tools.lease_guard(PROMOTE, "")
     guard.permit()
     leading.clock.shift_s += 1.5
-    with pytest.raises(ActionTooLate, match="the lease of epoch 1 ran out"):
+    with pytest.raises(ActionTooLate, match="epoch 1 has expired"):
         guard.permit()
 
 
 def test_permission_is_asked_anew_each_time(leading: Stage) -> None:
     guard = leading.tools.lease_guard(PROMOTE, "")
     leading.knowledge.high = max(leading.knowledge.high, HighWaterMark(2, 1))
-    with pytest.raises(ActionTooLate, match="epoch 2 has begun"):
+    with pytest.raises(ActionTooLate, match=r"newer epoch \(2\)"):
         guard.permit()
     leading.knowledge.tenure = None
-    with pytest.raises(ActionTooLate, match="this node's no more"):
+    with pytest.raises(ActionTooLate, match="no longer holds"):
         guard.permit()
 
 
 def test_the_lease_of_another_epoch_permits_nothing(leading: Stage) -> None:
-    with pytest.raises(ActionTooLate, match="the lease of epoch 2 is this node's no more"):
+    with pytest.raises(ActionTooLate, match="no longer holds the lease of epoch 2"):
         leading.tools.lease_guard(replace(PROMOTE, epoch=2), "").permit()
 
 
 def test_without_an_acknowledged_deadline_nothing_is_permitted(leading: Stage) -> None:
     leading.knowledge.fences = replace(leading.knowledge.fences, armed_deadline=None)
-    with pytest.raises(ActionTooLate, match="ran out"):
+    with pytest.raises(ActionTooLate, match="expired"):
         leading.tools.lease_guard(PROMOTE, "").permit()
 
 

@@ -107,7 +107,7 @@ async def test_how_long_it_took(ran: Ran) -> None:
     held.set()
     (finished,) = await ran.until(1)
     assert 7 <= finished.duration_s < 12
-    assert finished.sentence == "started read-only"
+    assert "read-only" in finished.sentence
 
 
 async def test_failures_are_outcomes_with_their_sentence_and_count(ran: Ran) -> None:
@@ -129,7 +129,7 @@ async def test_a_mistake_of_ours_is_told_as_one_and_the_next_command_runs(ran: R
     ran.stage.service.errors["start"] = KeyError("secret")
     ran.begin(StartService(0))
     (finished,) = await ran.until(1)
-    assert (finished.ok, finished.sentence) == (False, "the agent made a mistake (KeyError); its log says which")
+    assert (finished.ok, "internal error in the agent (KeyError)" in finished.sentence) == (False, True)
     assert isinstance(finished.error, KeyError)
     assert ran.running() == []
     assert ran.begin(SealService(0)) == [True]
@@ -143,7 +143,7 @@ async def test_a_fence_cancels_what_runs_and_waits_until_it_is_over(ran: Ran) ->
     assert ran.begin(FenceService(0, "it hangs")) == [True]
     first, second = await ran.until(2)
     assert (type(first.command), first.ok, first.error) == (FollowLeader, False, None)
-    assert first.sentence.startswith("it was cancelled")
+    assert first.sentence.startswith("cancelled")
     assert (type(second.command), second.ok) == (FenceService, True)
     assert ran.stage.service.calls == ["follow pg2", "fence"]
 
@@ -210,10 +210,10 @@ async def test_whoever_waits_for_a_leader_that_is_no_more_gives_way(ran: Ran) ->
     await holds_async(lambda: steps == ["change pg2"] and not ran.finished, 0.05)
     assert ran.begin(StartService(0)) == [True]
     (second,) = await ran.until(1)
-    assert (second.ok, second.sentence) == (False, "pg3 is not to be followed any more"), "it had not begun and never will"
+    assert (second.ok, "stopped following pg3" in second.sentence) == (False, True), "it had not begun and never will"
     changed.set()
     _, first, third = await ran.until(3)
-    assert (first.ok, first.sentence) == (False, "pg2 is not to be followed any more")
+    assert (first.ok, "stopped following pg2" in first.sentence) == (False, True)
     assert (type(third.command), third.ok) == (StartService, True)
     assert steps == ["change pg2", "wait pg2"]
     assert "FollowLeader" not in ran.stage.knowledge.outcomes
@@ -234,7 +234,7 @@ async def test_a_command_of_an_older_epoch_is_refused(ran: Ran) -> None:
     ran.stage.knowledge.high = max(ran.stage.knowledge.high, HighWaterMark(4, 1))
     ran.begin(StopReceiving(3))
     (finished,) = await ran.until(1)
-    assert (finished.ok, finished.sentence) == (False, "it was decided in epoch 3; epoch 4 has begun")
+    assert (finished.ok, "epoch 3 is obsolete because epoch 4" in finished.sentence) == (False, True)
     assert isinstance(finished.error, ActionError)
     assert ran.stage.service.calls == []
     ran.begin(StopReceiving(4))
@@ -263,7 +263,7 @@ def vip(ran: Ran) -> StandInFollower:
 async def test_what_follows_the_leader_is_not_touched_for_an_older_epoch(ran: Ran, vip: StandInFollower, order: Command) -> None:
     ran.begin(order)
     (finished,) = await ran.until(1)
-    assert (finished.ok, finished.sentence) == (False, "it was decided in epoch 3; epoch 4 has begun")
+    assert (finished.ok, "epoch 3 is obsolete because epoch 4" in finished.sentence) == (False, True)
     assert vip.calls == []
 
 
@@ -273,7 +273,7 @@ async def test_a_drop_of_an_older_epoch_goes_before_a_raise_under_way(ran: Ran, 
     await eventually_async(lambda: "raise" in vip.calls, 5)
     assert ran.begin(ProbeVips(4), DropVips(3)) == [False, True]
     first, second = await ran.until(2)
-    assert (type(first.command), first.ok, first.sentence.startswith("it was cancelled")) == (RaiseVips, False, True)
+    assert (type(first.command), first.ok, first.sentence.startswith("cancelled")) == (RaiseVips, False, True)
     assert (type(second.command), second.ok, vip.here) == (DropVips, True, False)
 
 
@@ -292,7 +292,7 @@ async def test_stopping_cancels_what_does_not_end_in_time(ran: Ran) -> None:
     ran.begin(StartService(0))
     await ran.until_called("start")
     await ran.executor.finish(0.01)
-    assert [(f.ok, f.sentence.startswith("it was cancelled")) for f in ran.finished] == [(False, True)]
+    assert [(f.ok, f.sentence.startswith("cancelled")) for f in ran.finished] == [(False, True)]
     assert [entry.begun.command for entry in ran.stage.tools.journal.unfinished()] == ["StartService"]
 
 

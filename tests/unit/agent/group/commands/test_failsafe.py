@@ -59,7 +59,7 @@ async def test_who_has_forgotten_what_it_sent_asks_nobody_until_a_renewal_has_co
     renewed = tenure(stage)
     stage.tools.remembered.state = replace(stage.tools.remembered.state, lost=True)
     stage.knowledge.tenure = replace(renewed, dated=None, adopted_deadline=stage.clock.now().after(3.0))
-    with pytest.raises(CoordinationRefused, match="state folder was lost"):
+    with pytest.raises(CoordinationRefused, match="state directory was lost"):
         await ask_promises(stage.tools, COMMAND)
     assert not peers.asked
     assert tenure(stage).asked is not None, "the next try waits for its turn"
@@ -70,7 +70,7 @@ async def test_who_has_forgotten_what_it_sent_asks_nobody_until_a_renewal_has_co
 @pytest.mark.usefixtures("peers")
 async def test_enough_promises_move_the_deadline_dated_by_the_question(stage: Stage) -> None:
     before = stage.clock.now()
-    assert await ask_promises(stage.tools, COMMAND) == "promised by 3; 2 are needed"
+    assert "3 received, 2 required" in await ask_promises(stage.tools, COMMAND)
     after = stage.clock.now()
     deadline = tenure(stage).deadline
     assert deadline is not None
@@ -103,7 +103,7 @@ async def test_the_deadline_moves_before_a_silent_voter_has_run_out_of_time(stag
 async def test_too_few_leave_the_deadline_where_it_is(stage: Stage, peers: StandInPeers, says: dict[str, str | None]) -> None:
     peers.says.update(says)
     deadline = tenure(stage).deadline
-    with pytest.raises(CoordinationRefused, match=r"too few promises: .*pg2: no answer"):
+    with pytest.raises(CoordinationRefused, match=r"too few .*pg2: no answer"):
         await ask_promises(stage.tools, COMMAND)
     assert (tenure(stage).deadline, stage.watchdog.handed) == (deadline, [])
     assert tenure(stage).asked is not None
@@ -112,14 +112,14 @@ async def test_too_few_leave_the_deadline_where_it_is(stage: Stage, peers: Stand
 @pytest.mark.parametrize("change", [{"member": "pg3"}, {"group": "x"}, {"epoch": 2}, {"nonce": "old"}])
 async def test_an_answer_to_another_question_counts_for_nothing(stage: Stage, peers: StandInPeers, change: dict[str, object]) -> None:
     peers.changes = change
-    with pytest.raises(CoordinationRefused, match="another question, or under another name"):
+    with pytest.raises(CoordinationRefused, match="does not match the request"):
         await ask_promises(stage.tools, COMMAND)
 
 
 @pytest.mark.usefixtures("peers")
 async def test_without_a_key_nobody_is_asked(stage: Stage) -> None:
     stage.tools.peers = None
-    with pytest.raises(CoordinationRefused, match="no key"):
+    with pytest.raises(CoordinationRefused, match="peer_key_file"):
         await ask_promises(stage.tools, COMMAND)
 
 
@@ -128,7 +128,7 @@ async def test_a_lone_voter_goes_on_by_itself(stage: Stage) -> None:
     alone = first_record(nonce="r1", voters=(NODE,), votes_needed=1)
     stage.knowledge.tenure = replace(tenure(stage), record=alone)
     stage.tools.peers = None
-    assert await ask_promises(stage.tools, COMMAND) == "promised by 1; 1 are needed"
+    assert "1 received, 1 required" in await ask_promises(stage.tools, COMMAND)
     assert len(stage.watchdog.handed) == 1
 
 
@@ -163,7 +163,7 @@ async def test_what_comes_after_the_deadline_counts_for_nothing(stage: Stage, pe
     for event in peers.says.values():
         assert isinstance(event, asyncio.Event)
         event.set()
-    with pytest.raises(CoordinationRefused, match="ended meanwhile"):
+    with pytest.raises(CoordinationRefused, match="lease ended"):
         await asking
     assert stage.watchdog.handed == []
 
@@ -184,7 +184,7 @@ async def test_what_comes_after_a_give_up_was_sent_counts_for_nothing(stage: Sta
 async def test_without_a_live_lease_of_the_epoch_nobody_is_asked(stage: Stage, peers: StandInPeers, epoch: int) -> None:
     if epoch == 1:
         stage.clock.shift_s += 2.0
-    with pytest.raises(CoordinationRefused, match="no more, or it ran out"):
+    with pytest.raises(CoordinationRefused, match="no longer holds"):
         await ask_promises(stage.tools, AskPromises(epoch))
     assert peers.asked == []
 

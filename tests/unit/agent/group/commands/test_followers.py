@@ -44,15 +44,15 @@ def vip(stage: Stage) -> StandInFollower:
 
 
 async def test_it_is_raised_for_what_is_left_of_the_acknowledged_deadline(stage: Stage, vip: StandInFollower) -> None:
-    assert await route_runner.raise_vips(stage.tools, RaiseVips(1)) == "everything points here"
+    assert await route_runner.raise_vips(stage.tools, RaiseVips(1)) == "all VIPs are assigned to this node"
     assert vip.lifetimes_s[0] is not None
     assert 0.5 < vip.lifetimes_s[0] <= 1.5
     assert [route.state for route in stage.knowledge.routes] == [VipState.PRESENT]
-    assert await route_runner.drop_vips(stage.tools, DropVips(1)) == "nothing points here"
+    assert await route_runner.drop_vips(stage.tools, DropVips(1)) == "removed all VIPs from this node"
     vip.other = "02:00:00:00:00:02"
-    assert await route_runner.probe_vips(stage.tools, ProbeVips(1)) == "asked"
+    assert "probed" in await route_runner.probe_vips(stage.tools, ProbeVips(1))
     said = await route_runner.raise_vips(stage.tools, RaiseVips(1))
-    assert said == "not raised, because it answers elsewhere: vip 192.0.2.100"
+    assert said.startswith("did not assign vip 192.0.2.100 ")
     assert stage.tools.routes is not None
     await stage.tools.routes.close()
 
@@ -173,7 +173,7 @@ async def test_without_the_lease_no_signpost_is_turned(stage: Stage) -> None:
     name = StandInSignpost()
     stage.tools.signposts = Signposts((name,), LEADER, stage.clock, stage.knowledge.take_signposts, lambda _: None)
     await route_runner.point_signposts(stage.tools, PointSignposts(1))
-    await eventually_async(lambda: stage.knowledge.signposts[0].sentence == "the lease of epoch 1 is this node's no more")
+    await eventually_async(lambda: "no longer holds the lease of epoch 1" in stage.knowledge.signposts[0].sentence)
     assert name.turned is None
     await stage.tools.signposts.close()
 
@@ -195,12 +195,12 @@ async def test_hooks_are_run_and_remembered(stage: Stage, tmp_path: Path) -> Non
         saying(HookRole.DEFEATED, tmp_path / "b"),
         saying(HookRole.ELECTED, tmp_path / "c"),
     )
-    assert await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.ELECTED)) == "hooks were told: elected; ok; ok"
+    assert await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.ELECTED)) == "ran the on_elected hooks; ok; ok"
     assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"a": "elected1", "c": "elected1"}
     assert stage.knowledge.told == stage.tools.remembered.state.told == Told(1, HookRole.ELECTED)
     assert stage.folder.load("pg-main").told == Told(1, HookRole.ELECTED)
     stage.knowledge.tenure = None
-    assert await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.DEFEATED)) == "hooks were told: defeated; ok"
+    assert await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.DEFEATED)) == "ran the on_defeated hooks; ok"
 
 
 @pytest.mark.usefixtures("vip")

@@ -108,7 +108,7 @@ async def test_the_first_record_makes_this_node_the_holder(stage: Stage) -> None
 async def test_a_word_that_changed_meanwhile_stops_the_formation(stage: Stage) -> None:
     index = await put(stage, formation_key(SPEC.name, "pg2"), encode(ConsentValue("x", None, None)))
     await put(stage, formation_key(SPEC.name, "pg2"), encode(ConsentValue("y", None, None)))
-    with pytest.raises(CoordinationRefused, match=r"^refused at operation 1: "):
+    with pytest.raises(CoordinationRefused, match="at operation 1 "):
         await lease_writer.form_group(stage.tools, FormGroup(0, first_record(), (CountedVote("pg2", index),)))
     assert (stage.knowledge.tenure, await stage.stored(KEY)) == (None, None)
 
@@ -127,7 +127,7 @@ async def test_a_renewal_is_remembered_before_it_leaves_and_dated_by_its_sending
 
     on_send(stage, look)
     before = stage.clock.now()
-    assert await lease_writer.renew_lease(stage.tools, renewal(stage)) == "renewed to sequence 2"
+    assert "(sequence 2)" in await lease_writer.renew_lease(stage.tools, renewal(stage))
     (attempts,) = remembered
     tenure = stage.knowledge.tenure
     assert tenure is not None
@@ -151,7 +151,7 @@ async def test_a_refused_renewal_is_forgotten_and_read_back(stage: Stage) -> Non
     await form(stage)
     before = stage.knowledge.tenure
     await put(stage, KEY, encode_record(replace(first_record(), nonce="somebody")))
-    with pytest.raises(CoordinationRefused, match=r"^refused at operation 1: .* has index "):
+    with pytest.raises(CoordinationRefused, match=r"at operation 1 .* has index "):
         await lease_writer.renew_lease(stage.tools, renewal(stage))
     assert before is not None
     assert stage.knowledge.tenure is None, "the reading after it shows a record that this node never wrote"
@@ -235,7 +235,7 @@ async def test_one_that_is_refused_because_it_was_done_before_is_not_forgotten(s
 async def test_a_give_up_is_not_sent_once_more_as_a_renewal(stage: Stage) -> None:
     await full_of_attempts(stage, state=LeaseState.VACATED)
     sent = on_send(stage, lambda: None)
-    with pytest.raises(CoordinationRefused, match="undecided"):
+    with pytest.raises(CoordinationRefused, match="unconfirmed"):
         await lease_writer.renew_lease(stage.tools, renewal(stage))
     assert sent == []
 
@@ -244,10 +244,10 @@ async def test_a_lease_that_went_away_since_the_decision_is_not_renewed(stage: S
     await form(stage)
     order = renewal(stage)
     sent = on_send(stage, lambda: None)
-    with pytest.raises(CoordinationRefused, match="epoch 2 is this node's no more"):
+    with pytest.raises(CoordinationRefused, match="no longer holds the lease of epoch 2"):
         await lease_writer.renew_lease(stage.tools, replace(order, epoch=2))
     stage.knowledge.tenure = None
-    with pytest.raises(CoordinationRefused, match="epoch 1 is this node's no more"):
+    with pytest.raises(CoordinationRefused, match="no longer holds the lease of epoch 1"):
         await lease_writer.renew_lease(stage.tools, order)
     assert sent == []
 
@@ -256,7 +256,7 @@ async def test_without_a_session_nothing_is_sent(stage: Stage) -> None:
     await form(stage)
     sent = on_send(stage, lambda: None)
     stage.knowledge.session = None
-    with pytest.raises(CoordinationRefused, match="no session"):
+    with pytest.raises(CoordinationRefused, match="no coordinator session"):
         await lease_writer.renew_lease(stage.tools, renewal(stage))
     assert sent == []
 
@@ -296,7 +296,7 @@ async def test_an_answer_that_comes_after_the_next_epoch_brings_nothing_back(sta
         await stage.read()
 
     stage.wires.after_transact = meanwhile
-    with pytest.raises(CoordinationRefused, match="came late"):
+    with pytest.raises(CoordinationRefused, match="late reply"):
         await lease_writer.renew_lease(stage.tools, renewal(stage))
     assert stage.knowledge.tenure is None
     assert (stage.knowledge.high.epoch, stage.folder.load(SPEC.name).highest.epoch) == (2, 1)
@@ -309,7 +309,7 @@ async def test_an_answer_that_comes_after_the_next_epoch_brings_nothing_back(sta
 async def test_giving_up_ends_the_tenure_and_outdates_older_readings(stage: Stage) -> None:
     await form(stage)
     old = await stage.wires.read(f"{SPEC.name}/", TIMEOUT_S)
-    assert await lease_writer.vacate_lease(stage.tools, vacating(stage)) == "epoch 1 was given up: it crashed"
+    assert (await lease_writer.vacate_lease(stage.tools, vacating(stage))).endswith("epoch 1: it crashed")
     entry = await lease_entry(stage)
     assert (stage.knowledge.tenure, entry.session) == (None, None)
     assert decode_record(entry.value).is_vacant
@@ -347,7 +347,7 @@ async def test_a_takeover_is_on_the_disk_before_it_is_sent(stage: Stage) -> None
     intents: list[TakeoverIntent | None] = []
     on_send(stage, lambda: intents.append(stage.folder.load(SPEC.name).takeover))
     order = TakeLease(1, first_record(epoch=2, cause="they vote"), entry, (CountedVote(NODE, vote),))
-    assert await lease_writer.take_lease(stage.tools, order) == "elected for epoch 2: they vote"
+    assert (await lease_writer.take_lease(stage.tools, order)).endswith("epoch 2: they vote")
     assert intents == [TakeoverIntent(2, entry.index)]
     tenure = stage.knowledge.tenure
     assert tenure is not None

@@ -26,7 +26,7 @@ async def test_a_lost_key_is_made_anew_under_the_live_deadline(stage: Stage) -> 
     await form(stage)
     await lose_key(stage)
     said = await lease_writer.form_group(stage.tools, FormGroup(1, next_record(stage), ()))
-    assert said == "the lost key was made anew"
+    assert said.startswith("recreated")
     assert stage.knowledge.tenure is not None
     assert decode_record((await lease_entry(stage)).value).sequence == 2 == stage.knowledge.tenure.record.sequence
 
@@ -45,7 +45,7 @@ async def test_who_was_restarted_numbers_what_it_makes_anew_above_all_that_its_e
 
 
 async def test_a_lost_key_is_made_anew_by_nobody_who_is_not_its_holder(stage: Stage) -> None:
-    with pytest.raises(CoordinationRefused, match="this node's no more"):
+    with pytest.raises(CoordinationRefused, match="no longer holds"):
         await lease_writer.form_group(stage.tools, FormGroup(1, first_record(sequence=7), ()))
     assert await stage.stored(KEY) is None
 
@@ -54,7 +54,7 @@ async def test_a_lost_key_is_not_made_anew_after_the_deadline(stage: Stage) -> N
     await form(stage)
     await lose_key(stage)
     stage.clock.shift_s += SPEC.terms.ttl_s
-    with pytest.raises(CoordinationRefused, match="ran out"):
+    with pytest.raises(CoordinationRefused, match="expired"):
         await lease_writer.form_group(stage.tools, FormGroup(1, next_record(stage), ()))
     assert await stage.stored(KEY) is None
 

@@ -34,7 +34,7 @@ async def stored(stage: Stage) -> tuple[int, Receipt | None]:
 
 async def test_it_says_which_epoch_is_over_and_who_says_so(fenced: Stage) -> None:
     said = await write_receipt(fenced.tools, ORDER)
-    assert said == "said that its service is over in epoch 6"
+    assert said.endswith("fenced for epoch 6")
     _, receipt = await stored(fenced)
     assert receipt == Receipt(6, fenced.knowledge.incarnation, ("n39",))
     assert fenced.tools.remembered.state.highest.epoch == 7, "no later life takes epoch 6 up again"
@@ -61,28 +61,28 @@ async def test_an_older_one_never_replaces_a_newer_one(fenced: Stage) -> None:
 @pytest.mark.parametrize("state", [s for s in ServiceState if s not in (ServiceState.DOWN, ServiceState.STANDBY)])
 async def test_a_service_that_may_be_writable_is_not_over(fenced: Stage, state: ServiceState) -> None:
     fenced.knowledge.service = ServiceView(state)
-    with pytest.raises(CoordinationRefused, match="not proven over"):
+    with pytest.raises(CoordinationRefused, match="no longer confirm"):
         await write_receipt(fenced.tools, ORDER)
     assert (await stored(fenced))[1] is None
 
 
 async def test_nothing_may_be_under_way_at_the_service(fenced: Stage) -> None:
     fenced.knowledge.in_flight[1] = InFlight(StartService(7), fenced.clock.now())
-    with pytest.raises(CoordinationRefused, match="not proven over"):
+    with pytest.raises(CoordinationRefused, match="no longer confirm"):
         await write_receipt(fenced.tools, ORDER)
     fenced.knowledge.in_flight[1] = InFlight(FenceService(7, "x"), fenced.clock.now())
-    with pytest.raises(CoordinationRefused, match="not proven over"):
+    with pytest.raises(CoordinationRefused, match="no longer confirm"):
         await write_receipt(fenced.tools, ORDER)
 
 
 async def test_who_holds_a_lease_again_says_nothing(fenced: Stage) -> None:
     record = replace(first_record(epoch=8), holder=NODE, state=LeaseState.HELD)
     fenced.knowledge.tenure = Tenure(record, 3, "s", fenced.clock.now())
-    with pytest.raises(CoordinationRefused, match="not proven over"):
+    with pytest.raises(CoordinationRefused, match="no longer confirm"):
         await write_receipt(fenced.tools, ORDER)
 
 
 async def test_nothing_is_said_before_a_higher_epoch_was_seen(fenced: Stage) -> None:
     fenced.knowledge.high = HighWaterMark(6, fenced.knowledge.high.sequence)
-    with pytest.raises(CoordinationRefused, match="not proven over"):
+    with pytest.raises(CoordinationRefused, match="no longer confirm"):
         await write_receipt(fenced.tools, ORDER)

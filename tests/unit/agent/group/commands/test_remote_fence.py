@@ -34,7 +34,7 @@ class Means:
 async def test_it_ends_the_named_one(stage: Stage) -> None:
     means = Means()
     stage.tools.remote_fence = means
-    assert await fence_remotely(stage.tools, ORDER) == "ended pg2 of epoch 6 from here: killed"
+    assert await fence_remotely(stage.tools, ORDER) == "remotely fenced pg2, the leader of epoch 6: killed"
     assert means.ended == [("pg2", 6)]
 
 
@@ -55,6 +55,6 @@ async def test_never_one_that_leads_again(stage: Stage) -> None:
     record = first_record(epoch=8, holder="pg2")
     await stage.wires.transact((Operation(Verb.SET, lease_key(SPEC.name), value=encode_record(record)),), 5.0)
     await stage.read()
-    with pytest.raises(CoordinationRefused, match="leads again, in epoch 8"):
+    with pytest.raises(CoordinationRefused, match="leader again in epoch 8"):
         await fence_remotely(stage.tools, ORDER)
     assert means.ended == []

@@ -59,18 +59,18 @@ def full_disk(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> Stage:
 @pytest.mark.parametrize(
     ("run", "command", "call", "said"),
     [
-        (service_runner.start, StartService(1), "start", "started read-only"),
-        (service_runner.stop, StopService(1, "x"), "stop", "stopped cleanly at timeline 1, LSN 78"),
-        (service_runner.follow, FollowLeader(1, "pg2"), "follow pg2", "follows pg2"),
-        (service_runner.rejoin, RejoinService(1, "pg2", RejoinMode.COPY), "rejoin pg2 copy", "rejoined pg2 by copy"),
-        (service_runner.seal, SealService(1), "seal", "sealed: any restart comes up read-only"),
-        (service_runner.set_sync_names, SetSyncNames(1, ("a", "b")), "set_sync_names ('a', 'b')", "commits wait for a, b"),
-        (service_runner.set_sync_names, SetSyncNames(1, ()), "set_sync_names ()", "commits wait for nobody"),
+        (service_runner.start, StartService(1), "start", "started the service read-only"),
+        (service_runner.stop, StopService(1, "x"), "stop", "stopped the service cleanly at LSN 0/78 on timeline 1"),
+        (service_runner.follow, FollowLeader(1, "pg2"), "follow pg2", "now following pg2"),
+        (service_runner.rejoin, RejoinService(1, "pg2", RejoinMode.COPY), "rejoin pg2 copy", "rejoined pg2 after reinitialising the data"),
+        (service_runner.seal, SealService(1), "seal", "sealed the service, so it starts read-only after any restart"),
+        (service_runner.set_sync_names, SetSyncNames(1, ("a", "b")), "set_sync_names ('a', 'b')", "commits now wait for a, b"),
+        (service_runner.set_sync_names, SetSyncNames(1, ()), "set_sync_names ()", "commits no longer wait for any standby"),
         (
             service_runner.stop_receiving,
             StopReceiving(1),
             "stop_receiving",
-            "receives no more; final position for epoch 1: timeline 1, LSN 100",
+            "stopped replication at LSN 0/100 on timeline 1 for the election in epoch 1",
         ),
     ],
 )
@@ -114,7 +114,7 @@ async def test_a_fence_kills_before_anything_is_written(leading: Stage) -> None:
         await real(guard)
 
     leading.service.fence = fence  # type: ignore[method-assign]
-    assert await service_runner.fence(leading.tools, FenceService(1, "it hangs")) == "fenced: it hangs; no process of it is left"
+    assert "no process remains (it hangs)" in await service_runner.fence(leading.tools, FenceService(1, "it hangs"))
     assert seen == [""]
     assert '"command":"FenceService"' in journal_text(leading)
     assert leading.refreshed == ["service"]
@@ -148,7 +148,8 @@ async def test_a_fence_closes_the_port_after_the_kill_whether_it_killed_or_not(l
 async def test_a_full_disk_does_not_undo_a_fence(full_disk: Stage) -> None:
     """Postgres may have died of the very same full disk: the proof that it is dead lets another member lead."""
     said = await service_runner.fence(full_disk.tools, FenceService(1, "it crashed"))
-    assert said.startswith("fenced: it crashed")
+    assert said.startswith("fenced")
+    assert "it crashed" in said
     assert (full_disk.service.calls, full_disk.refreshed) == (["fence"], ["service"])
 
 
@@ -188,7 +189,7 @@ async def test_a_clean_stop_tells_where_it_ended(leading: Stage) -> None:
     await service_runner.stop(leading.tools, StopService(1, "x"))
     assert leading.knowledge.service.position == Position(1, 120)
     leading.service.stopped_at = None
-    assert await service_runner.stop(leading.tools, StopService(1, "x")) == "stopped by force"
+    assert "by force" in await service_runner.stop(leading.tools, StopService(1, "x"))
 
 
 async def test_who_took_writes_before_the_first_lease_remembers_it_before_it_is_stopped(leading: Stage) -> None:
@@ -263,7 +264,7 @@ async def test_what_the_timeline_became_is_kept(leading: Stage) -> None:
 
 async def test_without_the_lease_nothing_is_promoted(leading: Stage) -> None:
     leading.clock.shift_s += 1.5
-    with pytest.raises(ActionTooLate, match="ran out"):
+    with pytest.raises(ActionTooLate, match="expired"):
         await service_runner.promote(leading.tools, PROMOTE)
     assert leading.service.calls == []
     assert leading.folder.load(SPEC.name).own_promotions == ()

@@ -50,7 +50,7 @@ async def test_a_vote_is_on_the_disk_before_it_is_sent(stage: Stage) -> None:
         noted.append(stage.folder.load(SPEC.name).vote)
 
     stage.wires.before_transact = before
-    assert await vote_writer.cast_vote(stage.tools, DOWN) == "voted down in epoch 1: no answer"
+    assert await vote_writer.cast_vote(stage.tools, DOWN) == "voted for a failover in epoch 1 (last probe: no answer)"
     assert noted == [SentVote(1, down=True, over_index=0)]
     assert await stored_vote(stage) == VoteValue(1, down=True, evidence="no answer")
     settled = SentVote(1, down=True, over_index=0, settled=True)
@@ -62,7 +62,7 @@ async def test_down_is_not_said_of_a_lease_that_has_moved(stage: Stage, moved: d
     await led_by_pg2(stage)
     await stage.read()
     await led_by_pg2(stage, **moved)
-    with pytest.raises(CoordinationRefused, match="has moved since the vote was decided"):
+    with pytest.raises(CoordinationRefused, match="lease changed"):
         await vote_writer.cast_vote(stage.tools, DOWN)
     assert await stored_vote(stage) is None
     assert stage.folder.load(SPEC.name).vote is None
@@ -77,20 +77,20 @@ async def test_down_is_not_said_of_a_lease_that_nobody_can_read(stage: Stage, va
         await stage.wires.transact((Operation(Verb.DELETE_CAS, lease_key(SPEC.name), index=entry.index),), TIMEOUT_S)
     else:
         await put(stage, lease_key(SPEC.name), value)
-    with pytest.raises(CoordinationRefused, match="has moved"):
+    with pytest.raises(CoordinationRefused, match="lease changed"):
         await vote_writer.cast_vote(stage.tools, DOWN)
 
 
 async def test_down_is_not_said_of_another_epoch_than_was_decided(stage: Stage) -> None:
     await led_by_pg2(stage, epoch=2)
     await stage.read()
-    with pytest.raises(CoordinationRefused, match="has moved"):
+    with pytest.raises(CoordinationRefused, match="lease changed"):
         await vote_writer.cast_vote(stage.tools, DOWN)
 
 
 async def test_before_the_first_reading_nobody_is_called_down(stage: Stage) -> None:
     await led_by_pg2(stage)
-    with pytest.raises(CoordinationRefused, match="has moved"):
+    with pytest.raises(CoordinationRefused, match="lease changed"):
         await vote_writer.cast_vote(stage.tools, DOWN)
 
 
@@ -98,7 +98,7 @@ async def test_a_withdrawal_needs_no_fresh_look(stage: Stage) -> None:
     stage.wires.after_read = None
     index = await put(stage, VOTE, encode(VoteValue(1, down=True)))
     order = CastVote(1, down=False, over_index=index, evidence="it answers")
-    assert await vote_writer.cast_vote(stage.tools, order) == "voted up in epoch 1: it answers"
+    assert await vote_writer.cast_vote(stage.tools, order) == "withdrew the failover vote in epoch 1 (last probe: it answers)"
     assert await stored_vote(stage) == VoteValue(1, down=False, evidence="it answers")
 
 
@@ -111,7 +111,7 @@ async def test_a_vote_stands_only_against_the_lease_that_it_was_cast_for(stage: 
         await led_by_pg2(stage)
 
     stage.wires.before_transact = before
-    with pytest.raises(CoordinationRefused, match=r"^refused at operation 0: "):
+    with pytest.raises(CoordinationRefused, match="at operation 0 "):
         await vote_writer.cast_vote(stage.tools, DOWN)
     assert await stored_vote(stage) is None
 
@@ -120,7 +120,7 @@ async def test_a_vote_over_an_older_index_is_refused_and_read_back(stage: Stage)
     await led_by_pg2(stage)
     await stage.read()
     index = await put(stage, VOTE, encode(VoteValue(1, down=False)))
-    with pytest.raises(CoordinationRefused, match=r"^refused at operation 1: "):
+    with pytest.raises(CoordinationRefused, match="at operation 1 "):
         await vote_writer.cast_vote(stage.tools, DOWN)
     assert await stored_vote(stage) == VoteValue(1, down=False)
     assert stage.knowledge.reading is not None
@@ -145,7 +145,7 @@ async def test_a_word_tells_what_a_founder_is_chosen_by(stage: Stage) -> None:
     stage.knowledge.service = ServiceView(
         ServiceState.STANDBY, position=Position(2, 9), system_identifier="7", history=(Branch(1, 5),), replication_id="ab", took_writes=True
     )
-    assert await vote_writer.give_word(stage.tools, AgreeToForm(0)) == "gave its word: not writable without a lease"
+    assert "bootstrap" in await vote_writer.give_word(stage.tools, AgreeToForm(0))
     value = await stage.stored(formation_key(SPEC.name, NODE))
     assert value is not None
     assert decode(ConsentValue, value) == ConsentValue("life-1", Position(2, 9), "7", (Branch(1, 5),), "ab", took_writes=True)
@@ -154,7 +154,7 @@ async def test_a_word_tells_what_a_founder_is_chosen_by(stage: Stage) -> None:
 @pytest.mark.parametrize("state", [ServiceState.PRIMARY, ServiceState.CRASHED, ServiceState.UNKNOWN])
 async def test_no_word_is_given_for_a_service_that_may_take_writes_by_now(stage: Stage, state: ServiceState) -> None:
     stage.knowledge.service = ServiceView(state)
-    with pytest.raises(CoordinationRefused, match="may take writes"):
+    with pytest.raises(CoordinationRefused, match="may accept writes"):
         await vote_writer.give_word(stage.tools, AgreeToForm(0))
     assert await stage.stored(formation_key(SPEC.name, NODE)) is None
 
@@ -178,7 +178,7 @@ async def test_an_intent_that_somebody_else_finished_stays_as_it_is(stage: Stage
     index = await put(stage, intent_key(SPEC.name, "i1"), encode(INTENT))
     theirs = replace(INTENT, outcome=IntentOutcome.REFUSED, sentence="no")
     await put(stage, intent_key(SPEC.name, "i1"), encode(theirs))
-    with pytest.raises(CoordinationRefused, match="refused at operation 0"):
+    with pytest.raises(CoordinationRefused, match="at operation 0"):
         await finish(stage, index)
     value = await stage.stored(intent_key(SPEC.name, "i1"))
     assert value is not None
@@ -188,5 +188,5 @@ async def test_an_intent_that_somebody_else_finished_stays_as_it_is(stage: Stage
 @pytest.mark.parametrize("value", [None, b"junk"])
 async def test_an_intent_that_is_gone_cannot_be_finished(stage: Stage, value: bytes | None) -> None:
     index = 1 if value is None else await put(stage, intent_key(SPEC.name, "i1"), value)
-    with pytest.raises(CoordinationRefused, match="the intent is gone"):
+    with pytest.raises(CoordinationRefused, match="no longer exists"):
         await finish(stage, index)

@@ -93,7 +93,7 @@ def test_a_record_of_before_a_field_was_added_is_still_read() -> None:
 def test_a_wrong_field_is_named_with_its_place() -> None:
     raw = json.loads(dumps(RECORD))
     raw["view"]["group"]["members"]["b"]["priority"] = "high"
-    with pytest.raises(CodecError, match=r"\$\.view\.group\.members\.b\.priority: 'high' is no whole number"):
+    with pytest.raises(CodecError, match=r"\$\.view\.group\.members\.b\.priority: 'high' is not an integer"):
         from_json(DecisionRecord, raw)
 
 
@@ -157,7 +157,7 @@ async def test_a_full_disk_or_a_value_without_json_costs_the_record_and_nothing_
     ring.close()
 
 
-@pytest.mark.parametrize(("content", "message"), [(b"{", "no JSON"), (b'{"now": 1}', r"\$\.wall_s"), (None, "No such file")])
+@pytest.mark.parametrize(("content", "message"), [(b"{", "invalid JSON"), (b'{"now": 1}', r"\$\.wall_s"), (None, "No such file")])
 def test_a_file_that_is_no_record_is_one_sentence(tmp_path: Path, content: bytes | None, message: str) -> None:
     path = tmp_path / "record.json"
     if content is not None:

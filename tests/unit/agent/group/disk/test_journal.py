@@ -153,7 +153,7 @@ async def test_a_full_disk_is_one_sentence_and_changes_nothing(reopen: Reopen, t
 
     size = (tmp_path / "journal.jsonl").stat().st_size
     monkeypatch.setattr(os, "write", write)
-    with pytest.raises(StorageError, match=r"journal\.jsonl cannot be written: No space left on device"):
+    with pytest.raises(StorageError, match=r"cannot write .*journal\.jsonl: No space left on device"):
         await journal.step(entry, "start")
     assert journal.unfinished()[0].steps == ()
     assert (tmp_path / "journal.jsonl").stat().st_size == size
@@ -183,7 +183,7 @@ async def test_a_hung_disk_raises_and_the_late_line_is_never_written(
     entry = await journal.begin("StartService", 3, "pg")
     monkeypatch.setattr(journal_module, "WRITE_TIMEOUT_S", 0.05)
     journal._worker.post(lambda: go.wait(10))
-    with pytest.raises(StorageError, match=r"was not written within 0\.05 s"):
+    with pytest.raises(StorageError, match=r"timed out after 0\.05 s"):
         await journal.step(entry, "start")
     go.set()
     monkeypatch.setattr(journal_module, "WRITE_TIMEOUT_S", 5.0)
@@ -193,7 +193,7 @@ async def test_a_hung_disk_raises_and_the_late_line_is_never_written(
 
 def test_a_folder_that_cannot_be_used_is_one_sentence(tmp_path: Path) -> None:
     (tmp_path / "journal.jsonl").mkdir()
-    with pytest.raises(StorageError, match=r"journal\.jsonl cannot be written: Is a directory"):
+    with pytest.raises(StorageError, match=r"cannot write .*journal\.jsonl: Is a directory"):
         Journal.open(tmp_path, "life-1", CLOCK)
 
 

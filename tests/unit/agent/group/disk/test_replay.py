@@ -73,5 +73,5 @@ def test_what_is_told_is_bounded(record: DecisionRecord, monkeypatch: pytest.Mon
 
 def test_the_service_of_another_version_is_one_sentence(record: DecisionRecord) -> None:
     group = replace(record.view.group, engine="oracle")
-    with pytest.raises(UsageError, match="kind oracle"):
+    with pytest.raises(UsageError, match="engine oracle"):
         replay(replace(record, view=replace(record.view, group=group)))

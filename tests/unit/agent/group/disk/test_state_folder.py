@@ -73,7 +73,7 @@ sys.stdin.read()
     child = subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert child.stdout is not None
     assert child.stdout.readline() == b"held\n"
-    with pytest.raises(AlreadyRunning, match=rf"another agent \(pid {child.pid}\) uses the state folder {path}"):
+    with pytest.raises(AlreadyRunning, match=rf"another agent \(pid {child.pid}\) is using the state directory {path}"):
         open_folder()
     child.kill()
     child.communicate()
@@ -83,7 +83,7 @@ sys.stdin.read()
 def test_a_lock_without_a_pid_is_a_lock(path: Path, open_folder: OpenFolder) -> None:
     first = open_folder()
     (path / "agent.lock").write_text("", encoding="ascii")
-    with pytest.raises(AlreadyRunning, match="not known yet"):
+    with pytest.raises(AlreadyRunning, match="pid unknown"):
         StateFolder.open(path, WRITER)
     first.close()
     first.close()
@@ -96,20 +96,20 @@ def test_a_folder_that_cannot_be_used_is_one_sentence(path: Path, tmp_path: Path
         StateFolder.open(tmp_path / "file" / "a", WRITER)
     path.mkdir()
     (path / "groups").touch()
-    with pytest.raises(StorageError, match="groups cannot be written"):
+    with pytest.raises(StorageError, match=r"cannot write .*/groups"):
         StateFolder.open(path, WRITER)
     (path / "groups").unlink()
     StateFolder.open(path, WRITER).close()
     (path / "agent.lock").unlink()
     (path / "agent.lock").mkdir()
-    with pytest.raises(StorageError, match=r"agent\.lock cannot be written: Is a directory"):
+    with pytest.raises(StorageError, match=r"cannot write .*agent\.lock: Is a directory"):
         StateFolder.open(path, WRITER)
 
 
 def test_a_lock_on_a_full_disk_is_one_sentence(path: Path) -> None:
     path.mkdir()
     (path / "agent.lock").symlink_to("/dev/full")
-    with pytest.raises(StorageError, match=r"agent\.lock cannot be written"):
+    with pytest.raises(StorageError, match=r"cannot write .*agent\.lock"):
         StateFolder.open(path, WRITER)
 
 
@@ -147,7 +147,7 @@ async def test_a_damaged_file_is_lost_and_the_noted_height_is_not(path: Path, op
     (path / "groups" / "pg.json").write_bytes(content)
     folder = open_folder()
     assert folder.load("pg") == GroupState(highest=HighWaterMark(3, 800), lost=True)
-    assert folder.problems == ("what was remembered of pg is damaged; begun anew",)
+    assert folder.problems == ("the saved state of group pg is corrupt and was reset",)
 
 
 async def test_lost_stays_until_the_caller_clears_it(open_folder: OpenFolder) -> None:
@@ -162,7 +162,7 @@ async def test_a_folder_from_another_machine_is_lost_but_keeps_the_height(open_f
     await open_folder().save("pg", FULL, durable=True)
     folder = open_folder(Writer("boot-1", "machine-2", "incarnation-1"))
     moved = folder.load("pg")
-    assert folder.problems == ("what was remembered of pg is another machine's; begun anew",)
+    assert folder.problems == ("the saved state of group pg was written on another machine and was reset",)
     assert moved.lost
     assert moved.session is None
     assert (moved.highest, moved.vote, moved.takeover, moved.own_promotions) == (
@@ -212,8 +212,8 @@ async def test_a_full_disk_raises_for_what_must_be_durable_and_is_told_for_the_r
         (path / "groups" / name).symlink_to("/dev/full")
     with structlog.testing.capture_logs() as logged:
         assert not await folder.save("pg", replace(FULL, highest=HighWaterMark(3, 701)), durable=False)
-        assert folder.problems == ("the state folder cannot be written (No space left on device)",)
-        with pytest.raises(StorageError, match=r"pg\.json cannot be written: No space left on device"):
+        assert folder.problems == ("cannot write to the state directory (No space left on device)",)
+        with pytest.raises(StorageError, match=r"cannot write .*pg\.json: No space left on device"):
             await folder.save("pg", replace(FULL, vote=None), durable=True)
     assert [line["reason"] for line in logged] == list(folder.problems), "said once"
     assert await folder.save("pg", replace(FULL, highest=HighWaterMark(3, 703)), durable=False), "there is room again"
@@ -227,7 +227,7 @@ async def test_a_hung_disk_raises_and_the_late_write_never_happens(
     monkeypatch.setattr(node_state, "SAVE_TIMEOUT_S", 0.05)
     folder, go = open_folder(), threading.Event()
     folder._worker.post(lambda: go.wait(10))
-    with pytest.raises(StorageError, match=r"was not written within 0\.05 s"):
+    with pytest.raises(StorageError, match=r"timed out after 0\.05 s"):
         await folder.save("pg", FULL, durable=True)
     assert not await folder.save("pg", FULL, durable=False)
     go.set()

@@ -236,7 +236,7 @@ async def test_one_late_answer_is_no_broken_fence_two_are(stand: Stand, monkeypa
     held = threading.Event()
     monkeypatch.setattr(kernel_lease, "TIMEOUT_S", 0.05)
     monkeypatch.setattr(Port, "renew", lambda *_: held.wait(10))
-    sentence = "the packet filter did not answer within 0.05 s"
+    sentence = "the packet filter did not respond within 0.05 s"
     try:
         await stand.lease.arm(7, stand.in_s(30.0))
         assert stand.told == (True, None, sentence)
@@ -287,7 +287,7 @@ def test_auto_wants_it_on_several_hosts() -> None:
 
 
 def test_auto_goes_without_it_where_a_node_has_no_number() -> None:
-    sentence = "the packet filter takes numbers, no names: 'db2.example' does not appear to be an IPv4 or IPv6 address"
+    sentence = "the packet filter needs IP addresses, not host names ('db2.example' does not appear to be an IPv4 or IPv6 address)"
     assert wired(written("auto", local=False, peer="db2.example")) == (None, sentence)
 
 

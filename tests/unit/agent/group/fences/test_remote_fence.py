@@ -27,7 +27,7 @@ async def test_a_container_is_that_of_the_node() -> None:
     means = RemoteMeans(RemoteFence(docker=docker), ADDRESSES)
     with pytest.raises(ActionError, match="docker cannot be reached"):
         await means.fence("pg1", 6)
-    with pytest.raises(ActionError, match="no container of pg2"):
+    with pytest.raises(ActionError, match="no container for pg2"):
         await means.fence("pg2", 6)
 
 
@@ -38,7 +38,7 @@ async def test_a_request_goes_to_the_nodes_own_address() -> None:
 
 
 async def test_who_is_not_known_is_not_ended() -> None:
-    with pytest.raises(ActionError, match="pg9 is no node"):
+    with pytest.raises(ActionError, match="pg9 is not in the configuration"):
         await RemoteMeans(RemoteFence(exec=("/bin/true",)), ADDRESSES).fence("pg9", 6)
-    with pytest.raises(ActionError, match="says no way"):
+    with pytest.raises(ActionError, match="no fencing method"):
         await RemoteMeans(RemoteFence(), ADDRESSES).fence("pg1", 6)

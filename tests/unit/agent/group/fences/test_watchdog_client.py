@@ -61,7 +61,7 @@ def pid_of(client: WatchdogClient) -> int:
 
 async def test_without_spawn_a_missing_watchdog_is_told(state: Path) -> None:
     client = WatchdogClient(state, CLOCK)
-    with pytest.raises(WatchdogError, match=r"^no watchdog answers in "):
+    with pytest.raises(WatchdogError, match=r"^cannot connect to a watchdog in "):
         await client.connect(spawn=False)
     assert not client.alive
     with pytest.raises(WatchdogError, match="no connection"):
@@ -74,7 +74,7 @@ async def test_it_starts_one_that_has_a_life_of_its_own(client: WatchdogClient, 
     assert {Path(f"/proc/{pid}/fd/{number}").readlink() for number in (1, 2)} == {state / protocol.LOG}
     assert Path(f"/proc/{pid}/fd/0").readlink() == Path("/dev/null")
     assert Path(f"/proc/{pid}/cwd").readlink() == Path("/")
-    assert "guarding" in (state / protocol.LOG).read_text()
+    assert "started in" in (state / protocol.LOG).read_text()
 
 
 async def test_the_next_client_finds_the_same_one(client: WatchdogClient, state: Path) -> None:
@@ -110,11 +110,11 @@ async def test_what_it_can_be_asked(client: WatchdogClient, tmp_path: Path) -> N
     later = deadline.after(1)
     await client.hand_over("g", 3, later, "n2", 1.0)
     assert [group.phase for group in await reports_of(client)] == ["armed"]
-    with pytest.raises(WatchdogError, match=r"^the watchdog refused: a deadline moves only forwards$"):
+    with pytest.raises(WatchdogError, match=r"rejected .*can only be extended"):
         await client.hand_over("g", 3, deadline, "n3", 1.0)
     await client.release("g")
     assert await client.adopt("g") is None
-    with pytest.raises(WatchdogError, match="a newer epoch was armed here before"):
+    with pytest.raises(WatchdogError, match="newer epoch"):
         await client.hand_over("g", 2, later, "n4", 1.0)
     service = await asyncio.create_subprocess_exec("/bin/sleep", "60", cwd=data)
     assert await fence_now(client, "g") == protocol.Fenced(left=0, killed=1)
@@ -161,7 +161,7 @@ async def test_a_frozen_one_is_unknown_and_then_given_up(client: WatchdogClient,
     pid = pid_of(client)
     os.kill(pid, signal.SIGSTOP)
     try:
-        with pytest.raises(WatchdogError, match="whether it took the request is unknown"):
+        with pytest.raises(WatchdogError, match="outcome of the request is unknown"):
             await client.hand_over("g", 1, CLOCK.now().after(5), "n", 0.1)
         assert client.alive, "it may only have been held up"
         await eventually_async(lambda: not client.alive)
@@ -180,7 +180,7 @@ async def test_one_that_is_only_late_lives_on_with_all_that_it_holds(client: Wat
     pid = pid_of(client)
     for _ in range(2):
         os.kill(pid, signal.SIGSTOP)
-        with pytest.raises(WatchdogError, match="whether it took the request is unknown"):
+        with pytest.raises(WatchdogError, match="outcome of the request is unknown"):
             await client.hand_over("g", 1, CLOCK.now().after(5), "n", 0.1)
         os.kill(pid, signal.SIGCONT)
         await eventually_async(lambda: client.greeting is not None)
@@ -270,15 +270,13 @@ async def test_a_watchdog_that_cannot_start_is_told_with_its_last_words(state: P
         os.waitid(os.P_PID, client._child, os.WEXITED | os.WNOWAIT)
 
     monkeypatch.setattr(client, "_start", start_and_see_it_end)
-    with pytest.raises(
-        WatchdogError, match=r"no watchdog answers in .*; its last words: quorate watchdog: the state folder .* could kill here$"
-    ):
+    with pytest.raises(WatchdogError, match=r"cannot connect .* last log line is: quorate watchdog: .*world-writable"):
         await client.connect(spawn=True)
     client._reap()
 
 
 async def test_a_folder_that_is_not_there_is_told(tmp_path: Path) -> None:
-    with pytest.raises(WatchdogError, match="cannot be started: No such file"):
+    with pytest.raises(WatchdogError, match="cannot start the watchdog: No such file"):
         await WatchdogClient(tmp_path / "no", CLOCK).connect(spawn=True)
 
 
@@ -335,12 +333,12 @@ def after_greeting(answer: Answer | bytes | None) -> Script:
 @pytest.mark.parametrize(
     ("greeting", "sentence"),
     [
-        (GREETING._replace(protocol=99), "speaks protocol 99"),
-        (GREETING._replace(boot_id="another"), "counts from another boot"),
-        (GREETING._replace(time_namespace=1), "lives in another time namespace"),
-        (Refused("busy", "16 clients are connected already"), "refused: 16 clients"),
-        (Done(), "answered Done where Greeting belongs"),
-        (b"\0", "answered nonsense"),
+        (GREETING._replace(protocol=99), "protocol version 99"),
+        (GREETING._replace(boot_id="another"), "different boot ID"),
+        (GREETING._replace(time_namespace=1), "different time namespace"),
+        (Refused("busy", "16 clients are connected already"), "rejected the request: 16 clients"),
+        (Done(), "Done instead of Greeting"),
+        (b"\0", "invalid reply"),
         (b"", "is unknown"),
     ],
 )
@@ -364,9 +362,9 @@ def wrong_acknowledgement(request: protocol.Request) -> Answer:
 @pytest.mark.parametrize(
     ("script", "sentence"),
     [
-        (wrong_acknowledgement, "another deadline than it was given"),
-        (after_greeting(Done()), "answered Done"),
-        (after_greeting(b"{"), "answered nonsense"),
+        (wrong_acknowledgement, "different deadline"),
+        (after_greeting(Done()), "replied with Done"),
+        (after_greeting(b"{"), "invalid reply"),
         (after_greeting(b""), "is unknown"),
     ],
 )
@@ -415,7 +413,7 @@ async def test_the_configured_device_is_used_and_given_up_by_an_agent_without_on
     other = WatchdogClient(state, CLOCK, protocol.UseDevice(str(device), 3))
     await other.connect(spawn=False)
     assert other.greeting is not None
-    assert other.greeting.device == f"yes, {device} after 3 s without food"
+    assert other.greeting.device == f"yes, {device} resets the host after 3 s without a keepalive"
     await other.close()
     without = WatchdogClient(state, CLOCK)
     await without.connect(spawn=False)
@@ -430,7 +428,7 @@ async def test_a_device_that_it_cannot_use_is_reported_and_it_guards_all_the_sam
     client = WatchdogClient(state, CLOCK, protocol.UseDevice(str(tmp_path / "none"), 3))
     await client.connect(spawn=True)
     assert client.greeting is not None
-    assert client.greeting.device == f"{tmp_path / 'none'} cannot be opened: No such file or directory"
+    assert client.greeting.device == f"cannot open {tmp_path / 'none'}: No such file or directory"
     assert await reports_of(client) == ()
     await client.close()
 
@@ -443,4 +441,4 @@ async def test_an_older_watchdog_that_knows_no_devices_is_no_reason_to_be_withou
         client._device = protocol.UseDevice("/dev/watchdog", 3)
         await client.connect(spawn=False)
         assert client.greeting is not None
-        assert client.greeting.device == "the watchdog refused: no such verb"
+        assert client.greeting.device == "the watchdog rejected the request: no such verb"

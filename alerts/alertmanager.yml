@@ -1,7 +1,7 @@
-# What belongs into your Alertmanager's configuration, so that one outage is one message. Receivers and their addresses are yours.
+# Merge this into your Alertmanager configuration, so that one outage sends one notification. Add your own receivers.
 route:
   receiver: by-day
-  group_by: [group]                 # all that is said of one failover group comes in one message
+  group_by: [group]                 # one notification for all alerts of a failover group
   group_wait: 10s
   routes:
     - {matchers: [severity = critical], receiver: on-call, repeat_interval: 1h}
@@ -9,7 +9,7 @@ receivers:
   - name: on-call
   - name: by-day
 inhibit_rules:
-  - source_matchers: [alertname = QuorateNoWrites]       # while nobody takes writes, what led to it is no news
+  - source_matchers: [alertname = QuorateNoWrites]       # a write outage inhibits the group's other alerts
     target_matchers: [alertname =~ "Quorate.+", alertname != QuorateNoWrites]
     equal: [group]
   - source_matchers: [alertname = QuorateAllCloudspacesDown]

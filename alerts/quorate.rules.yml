@@ -1,7 +1,8 @@
-# Prometheus rules. Each alert has a heading of its name in README.md, the runbook, and a test in tests/.
-# They assume that every agent's /metrics is scraped, each as one instance, at least every 15 s.
-# `critical` wakes somebody; alertmanager.yml has the rule by which one outage is one message. Put the address at which your team reads the
-# runbook in the place of https://runbooks.example.test/quorate: sed -i 's,https://runbooks.example.test/quorate,https://wiki.example.org/quorate,'
+# Prometheus alerting rules. Each alert has a section in the runbook (README.md) and a test in tests/.
+# They assume that every agent's /metrics is scraped as a separate instance, at least every 15 s.
+# `critical` alerts are meant to page; alertmanager.yml groups and inhibits them so that one outage sends one notification.
+# Replace https://runbooks.example.test/quorate with the address of your copy of the runbook:
+#   sed -i 's,https://runbooks.example.test/quorate,https://wiki.example.org/quorate,'
 groups:
   - name: quorate-leadership
     rules:
@@ -11,9 +12,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            {{ $labels.group }} takes no writes
+            {{ $labels.group }}: write outage
             {{- range printf "max by (cause) (quorate_group_writes_refused{group='%s'}) == 1" $labels.group | query }} ({{ .Labels.cause }}){{ end }}
-          description: "Nobody takes the group's writes, by what the services themselves answer: also in a pause, with a full disk, and in a group of Sentinel's."
+          description: "No member accepts writes, according to the services themselves. This also fires during a pause, with a full disk, and for groups managed by Sentinel. Run `quorate status`."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenowrites
       - alert: QuorateGroupSilent
         expr: >-
@@ -22,53 +23,53 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }}: no agent answers that knows it"
-          description: "All agents that told of this group are down, and probably their hosts: nobody knows whether it takes writes."
+          summary: "{{ $labels.group }}: all agents are unreachable"
+          description: "All agents that reported this group are down, and probably their hosts too. It is unknown whether the group accepts writes."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorategroupsilent
       - alert: QuorateTwoLeaders
         expr: sum by (group) (quorate_group_is_leader) > 1
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }}: {{ $value }} nodes say that they lead"
-          description: "Two agents say that they lead one group, for longer than a scrape."
+          summary: "{{ $labels.group }}: possible split brain, {{ $value }} nodes claim the lease"
+          description: "More than one agent has reported itself as the leader of this group for longer than a scrape interval."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratetwoleaders
       - alert: QuorateNoLeader
         expr: sum by (group) (quorate_group_is_leader) == 0
         for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: nobody leads"
-          description: "No node holds a lease that lasts."
+          summary: "{{ $labels.group }}: no leader"
+          description: "No node holds a valid lease."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenoleader
       - alert: QuorateNoFailoverPossible
         expr: max by (group) (quorate_failover_possible) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: if the leader died now, nobody would take over"
-          description: "The group works, but would not survive its leader."
+          summary: "{{ $labels.group }}: failover is not possible"
+          description: "No standby would be promoted if the primary failed now. Run `quorate explain` for the reason."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenofailoverpossible
       - alert: QuorateFailover
         expr: sum by (group, reason) (increase(quorate_failovers_total{outcome="done", reason!="formed"}[10m])) > 0
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.group }}: the leader changed ({{ $labels.reason }})"
-          description: "The leader changed, for the reason in the label."
+          description: "The leader changed within the last 10 minutes. Run `quorate history` for the cause and the downtime."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratefailover
       - alert: QuorateFailoverFailed
         expr: sum by (group) (increase(quorate_failovers_total{outcome="failed"}[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: a node took the lease and could not be promoted"
-          description: "A node took the lease and its service could not be promoted in time."
+          summary: "{{ $labels.group }}: promotion failed"
+          description: "A node took the lease, but its service could not be promoted in time."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratefailoverfailed
       - alert: QuorateFailsOverTooOften
         expr: sum by (group) (increase(quorate_failovers_total{outcome="done", reason!~"formed|switchover"}[1h])) > 3
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.group }}: more than three failovers in an hour"
-          description: "Something brings each new leader down: a query that crashes the server, memory, a network that comes and goes."
+          description: "Each new primary fails in turn. Look for a query that crashes the server, memory exhaustion or a flapping network."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratefailsovertoooften
       - alert: QuorateEpochsDiffer
         expr: max by (group) (quorate_group_epoch) - min by (group) (quorate_group_epoch) > 0
@@ -76,7 +77,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }}: agents see different epochs"
-          description: "One agent lives in the past: it does not hear the coordinator, or hears another one."
+          description: "An agent has a stale view of the cluster. It cannot reach the coordinator, or is connected to a different one."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateepochsdiffer
 
       - alert: QuorateFailsafe
@@ -84,8 +85,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: leads by promises; the coordinator has committed nothing for a minute"
-          description: "The leader goes on by the promises of the other voters, because the coordinator has committed none of its renewals for a minute."
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: in failsafe mode for over a minute"
+          description: "The leader cannot renew its lease in the coordinator. It remains the primary only while the other voters acknowledge it directly."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratefailsafe
 
   - name: quorate-situations
@@ -95,32 +96,32 @@ groups:
         for: 15s
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: {{ $labels.situation }}; nothing happens until a person has looked"
-          description: "The coordinator shows something that quorate will not judge alone."
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: manual intervention is required (state {{ $labels.situation }})"
+          description: "The coordinator's data went back in time (went_back), or the lease key was deleted (key_lost) or cannot be read (unreadable). quorate does not resolve this automatically."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateneedsaperson
       - alert: QuorateWritableWithoutLease
         expr: max by (group, situation, instance) (quorate_group_situation{situation=~"stray_primary|late"}) == 1
         for: 5s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: takes writes without a lease and is not fenced yet ({{ $labels.situation }})"
-          description: "A service takes writes that no lease covers, and is still up after seconds."
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: accepts writes without a lease and is not fenced yet (state {{ $labels.situation }})"
+          description: "A service has accepted writes without a valid lease for several seconds. There is a risk of split brain."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratewritablewithoutlease
       - alert: QuorateVetoed
         expr: max by (group, instance) (quorate_group_situation{situation="vetoed"}) == 1
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: an old primary without a lease is still seen to take writes; nobody takes over"
-          description: "A lease is over and its old primary is still seen to take writes: agent and watchdog of that host are frozen or gone, and the kernel's lease does not stand there."
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: failover is blocked because a former primary still accepts writes"
+          description: "The lease has expired, but the former primary was not fenced. Its agent and watchdog are frozen or dead, and the kernel fence is not armed on its host."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratevetoed
       - alert: QuorateForcedTakeoversHeld
         expr: max by (group) (quorate_group_situation{situation="force_held"}) == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: a quorum cannot use the leader, and forced takeovers are held"
-          description: "A quorum calls the leader unusable, and it is too soon to replace another one by force."
+          summary: "{{ $labels.group }}: the primary is down according to a quorum, but forced failover is suspended"
+          description: "The cooldown or the hourly limit for forced failovers prevents another one."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateforcedtakeoversheld
       - alert: QuorateStuck
         expr: |
@@ -129,16 +130,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: {{ $labels.situation }} for five minutes"
-          description: "A situation that should pass has lasted five minutes."
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: stuck in state {{ $labels.situation }} for five minutes"
+          description: "This state is normally transient. Run `quorate status --details` on the node for an explanation."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratestuck
       - alert: QuoratePausedForLong
         expr: max by (group) (quorate_group_situation{situation="paused"}) == 1
         for: 4h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: paused for four hours; nobody would take over"
-          description: "Somebody paused the group and went home."
+          summary: "{{ $labels.group }}: paused for over 4 hours"
+          description: "Automatic failover has been paused for over 4 hours. Run `quorate resume` if the maintenance is finished."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratepausedforlong
 
   - name: quorate-fences
@@ -148,15 +149,15 @@ groups:
         for: 15s
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: leads, and no watchdog holds its deadline"
-          description: "The leader runs without its second pair of eyes: if its agent froze now, its service would take writes beyond the lease."
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: the primary's watchdog is not armed"
+          description: "If the agent froze now, the watchdog would not fence the primary, which could then accept writes after its lease expired."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratewatchdognotarmed
       - alert: QuorateFenced
         expr: sum by (group, instance, layer) (increase(quorate_fences_total[10m])) > 0
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the service was fenced ({{ $labels.layer }})"
-          description: "The service was killed on purpose: its lease ran out, or it took writes without one."
+          description: "quorate killed the service or its remaining processes, for example after a crash, after its lease expired, or because it accepted writes without a lease."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratefenced
       - alert: QuorateRenewalSlow
         expr: histogram_quantile(0.99, sum by (group, instance, le) (rate(quorate_lease_renewal_seconds_bucket[5m]))) > 1
@@ -164,7 +165,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: renewing the lease takes {{ $value | humanizeDuration }}"
-          description: "Renewals come near the lease's ttl; the next slow disk or election of the coordinator makes an outage of it."
+          description: "Lease renewals are approaching the ttl. A slow disk or a leader election in the coordinator could cause an outage."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoraterenewalslow
 
   - name: quorate-routes
@@ -174,40 +175,40 @@ groups:
         for: 5s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }}: somebody else answers for {{ $labels.route }}, as {{ $labels.instance }} sees it"
-          description: "Another host answers for an address that follows the leader."
+          summary: "{{ $labels.group }}: {{ $labels.instance }} sees another host answer for {{ $labels.route }}"
+          description: "There is an address conflict on the group's VIP."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoraterouteconflict
       - alert: QuorateRouteTwice
         expr: sum by (group, route) (quorate_route_present) > 1
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }}: {{ $labels.route }} stands on {{ $value }} nodes"
-          description: "Two agents say that the same address stands on their host."
+          summary: "{{ $labels.group }}: {{ $labels.route }} is assigned to {{ $value }} nodes"
+          description: "More than one agent reports the same VIP on its host."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateroutetwice
       - alert: QuorateRouteMissing
         expr: quorate_route_present == 0 and on (instance, group) quorate_group_is_leader == 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }}: {{ $labels.route }} does not stand on the leader {{ $labels.instance }}"
-          description: "The leader takes writes and what should follow it does not point there."
+          summary: "{{ $labels.group }}: {{ $labels.route }} is not assigned to the leader {{ $labels.instance }}"
+          description: "The VIP is missing on the leader, so clients that use it cannot reach the primary."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateroutemissing
       - alert: QuorateSignpostElsewhere
         expr: quorate_signpost_points_here == 0 and on (instance, group) quorate_group_is_leader == 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }}: {{ $labels.signpost }} does not send clients to the leader {{ $labels.instance }}"
-          description: "The leader takes writes, and a DNS name that should send clients to it does not, or not everywhere: some clients still reach the old host, which takes no writes."
+          summary: "{{ $labels.group }}: {{ $labels.signpost }} does not point to the leader {{ $labels.instance }}"
+          description: "A DNS record or proxy does not point to the leader, or only partly. Some clients still reach the former primary, which does not accept writes."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratesignpostelsewhere
       - alert: QuorateCircuitOpen
         expr: max by (target, instance) (quorate_circuit_state{state=~"open|half_open"}) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.target }}: its provider fails again and again and is asked only now and then by {{ $labels.instance }}"
-          description: "The provider behind a DNS name, or a proxy, has failed seven times in a row or more."
+          summary: "{{ $labels.target }}: the circuit breaker on {{ $labels.instance }} is open"
+          description: "The DNS provider or proxy has failed at least seven times in a row, and is now retried only occasionally."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecircuitopen
 
   - name: quorate-sentinel
@@ -217,32 +218,32 @@ groups:
         for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: the sentinels name different masters, or one that is no member"
-          description: "In a group that Redis Sentinel fails over the sentinels name different masters for longer than a failover takes, or one that is no member of the group in quorate's file."
+          summary: "{{ $labels.group }}: the Sentinels disagree on the master, or report an unknown one"
+          description: "The Sentinels have reported different masters for longer than a failover takes, or a master that is not a member of the group in quorate's configuration."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratesentinelsdisagree
       - alert: QuorateSentinelNoQuorum
         expr: max by (group) (quorate_group_situation{situation=~"unheard|no_quorum"}) == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: too few sentinels to agree on a failover"
-          description: "Too few sentinels are there to agree on a failover: the next crash of the master is an outage."
+          summary: "{{ $labels.group }}: the Sentinels have no quorum"
+          description: "Too few Sentinels are available to agree on a failover. If the primary fails, the group will have an outage."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratesentinelnoquorum
       - alert: QuorateSentinelsMiscounted
         expr: max by (group) (quorate_group_situation{situation=~"even|unlisted"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: an even number of sentinels, or another one than the file lists"
-          description: "There is an even number of sentinels, or they know of another number than quorate's file lists."
+          summary: "{{ $labels.group }}: the number of Sentinels is even or differs from the configuration"
+          description: "There is an even number of Sentinels, or they know a different number than quorate's configuration lists."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratesentinelsmiscounted
       - alert: QuorateSentinelSilent
         expr: max by (group, sentinel) (quorate_sentinel_agrees) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: sentinel {{ $labels.sentinel }} does not answer, or names another master"
-          description: "No agent gets the common answer of this sentinel: its process or host is gone, its password is another one, or it follows another master."
+          summary: "{{ $labels.group }}: Sentinel {{ $labels.sentinel }} is unreachable or reports a different master"
+          description: "No agent gets the majority's answer from this Sentinel. Its process or host is down, its password differs, or it follows a different master."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratesentinelsilent
 
   - name: quorate-members
@@ -252,8 +253,8 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: {{ $labels.member }} is not what it should be"
-          description: "A member is not what it should be: not heard, its service down, following somebody else, or receiving nothing."
+          summary: "{{ $labels.group }}: member {{ $labels.member }} is unhealthy"
+          description: "The member's agent is unreachable, its service is down, or it is not streaming from the primary. Run `quorate status` for the reason."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratememberunhealthy
       - alert: QuorateArchiveGap
         expr: max by (group) (quorate_archive_gap) == 1
@@ -267,8 +268,8 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: {{ $labels.member }} is {{ $value | humanize1024 }}B behind"
-          description: "The standby is so far behind that it may not be chosen."
+          summary: "{{ $labels.group }}: replication lag of {{ $labels.member }} is {{ $value | humanize1024 }}B"
+          description: "The standby is so far behind that it may not be eligible for failover."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratereplicationlag
       - alert: QuorateReplayLag
         expr: max by (group, member) (quorate_replay_lag_bytes) > 64 * 1024 * 1024
@@ -282,8 +283,8 @@ groups:
         expr: max by (group, instance) (quorate_sync_wait_seconds) > 10
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: commits have waited for a silent standby for {{ $value | humanizeDuration }}"
-          description: "In sync, commits wait for a standby that has been silent for longer than ten seconds."
+          summary: "{{ $labels.group }}: commits have waited {{ $value | humanizeDuration }} for a synchronous standby"
+          description: "A synchronous standby has not responded for more than ten seconds, and has not been removed from the sync set."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecommitswait
 
   - name: quorate-checks
@@ -294,7 +295,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.check }} on {{ $labels.instance }} is unhealthy"
-          description: "The check found its target unhealthy several times in a row."
+          description: "The check has failed several times in a row. Run `quorate check` on the node for details."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecheckunhealthy
       - alert: QuorateCheckSilent
         expr: time() - quorate_check_last_run_timestamp_seconds > clamp_min(3 * quorate_check_interval_seconds, 300)
@@ -312,15 +313,15 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.check }} on {{ $labels.instance }}: {{ $value | humanizePercentage }} of its runs fail"
-          description: "Many runs fail, never enough in a row to call it unhealthy."
+          description: "The check fails often, but not enough times in a row to become unhealthy."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecheckflaps
       - alert: QuorateGateClosed
         expr: max by (gate) (quorate_gate_open) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "gate {{ $labels.gate }} has been closed for five minutes: what waits for it stands still"
-          description: "No agent finds the gate open: deployments and jobs that wait for it stand still."
+          summary: "gate {{ $labels.gate }} has been closed for five minutes"
+          description: "No agent reports the gate as open. Deployments and jobs that wait for it are blocked."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorategateclosed
 
   - name: quorate-cloudspaces
@@ -332,31 +333,31 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "all {{ $value }} cloudspaces are down"
-          description: "Every cloudspace is unhealthy, so none can stand in for another."
+          summary: "all {{ $value }} Kubernetes clusters are down"
+          description: "Every monitored Kubernetes cluster (cloudspace) is unhealthy, so none can take over from another."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateallcloudspacesdown
       - alert: QuorateCloudspaceUnknown
         expr: max by (check) (quorate_check_status{kind="cloudspace", level="readiness", state="unknown"}) == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.check }}: a node has not been able to tell for ten minutes whether the cloudspace serves"
-          description: "The check could not ask for ten minutes, on one node or more: the access has expired or may not read, or the provider's API is silent."
+          summary: "{{ $labels.check }}: the state of the Kubernetes cluster has been unknown for ten minutes"
+          description: "At least one node cannot query the cluster. The credentials have expired or lack read permission, or the provider's API is not responding."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecloudspaceunknown
       - alert: QuorateCloudspaceBelowMin
         expr: min by (check) (quorate_cloudspace_nodes_below_min{level="readiness"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.check }} lacks {{ $value }} nodes to its min_nodes"
-          description: "A node pool has had fewer ready nodes than its min_nodes for a quarter of an hour."
+          summary: "{{ $labels.check }} is {{ $value }} nodes short of min_nodes"
+          description: "A node pool has had fewer ready nodes than min_nodes for 15 minutes."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecloudspacebelowmin
       - alert: QuorateCloudspaceAccessEnds
         expr: min by (check) (quorate_cloudspace_access_ends_timestamp_seconds) - time() < 6 * 3600
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.check }}: the access to its cluster ends in {{ $value | humanizeDuration }}"
-          description: "The credentials in the kubeconfig of this check end within six hours."
+          summary: "{{ $labels.check }}: the cluster credentials expire in {{ $value | humanizeDuration }}"
+          description: "The credentials in this check's kubeconfig expire within six hours."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecloudspaceaccessends
 
   - name: quorate-agents
@@ -366,31 +367,31 @@ groups:
         for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "the agent of {{ $labels.instance }} does not answer"
-          description: "No agent on that node: its fences fall with the lease, its vote is missing."
+          summary: "the agent on {{ $labels.instance }} is unreachable"
+          description: "Without its agent the node cannot vote. If it is the primary, it is fenced when its lease expires."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateagentdown
       - alert: QuorateCoordinationDown
         expr: quorate_coordination_up == 0
         for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} hears nothing of the coordinator"
-          description: "The agent cannot read or write the coordinator."
+          summary: "{{ $labels.instance }} cannot reach the coordinator"
+          description: "The agent cannot read from or write to the coordinator (usually Consul)."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecoordinationdown
       - alert: QuorateCommandsFail
         expr: sum by (instance, action) (increase(quorate_action_duration_seconds_count{outcome!="done"}[15m])) > 5
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.action }} on {{ $labels.instance }} failed {{ $value | humanize }} times in 15 minutes"
-          description: "The agent tries and fails again and again."
+          description: "An action of the agent keeps failing. See the command.failed events in its log."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecommandsfail
       - alert: QuorateRemediationAsks
         expr: max(quorate_remediation_runs{state="asks"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} remediations wait for a person to agree"
-          description: "An alert called for something that nobody does before a person has agreed."
+          summary: "{{ $value }} remediations are waiting for approval"
+          description: "An alert triggered a remediation that needs an operator's approval. Run `quorate remediation list`."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateremediationasks
       - alert: QuorateRemediationsPaused
         expr: max(quorate_remediations_paused) > 0
@@ -398,29 +399,29 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "remediations have been paused for a day"
-          description: "Nothing is done about alerts until somebody ends the pause."
+          description: "No remediation runs until an operator runs `quorate remediation resume`."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateremediationspaused
       - alert: QuorateReloadFailed
         expr: quorate_config_last_reload_successful == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refused its changed configuration file"
-          description: "The agent read a changed configuration file and goes on with the old one."
+          summary: "{{ $labels.instance }} failed to reload its configuration"
+          description: "The agent rejected the changed configuration file and still uses the previous one."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratereloadfailed
       - alert: QuorateNotificationsFail
         expr: increase(quorate_notifications_failed_total[15m]) > 0 unless increase(quorate_notifications_sent_total[15m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot tell people by {{ $labels.channel }}"
-          description: "The channel takes no message and no pulse of this node."
+          summary: "{{ $labels.instance }} cannot deliver notifications to {{ $labels.channel }}"
+          description: "All recent notifications and heartbeats from this node to the channel have failed."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenotificationsfail
       - alert: QuorateVersionsDiffer
         expr: count(count by (version) (quorate_build_info)) > 1
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "agents of {{ $value }} versions run side by side"
-          description: "An upgrade was not finished."
+          summary: "{{ $value }} different agent versions are running"
+          description: "An upgrade was not completed."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateversionsdiffer

@@ -55,8 +55,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, group: pg-main}
             exp_annotations:
-              summary: "pg-main takes no writes"
-              description: "Nobody takes the group's writes, by what the services themselves answer: also in a pause, with a full disk, and in a group of Sentinel's."
+              summary: "pg-main: write outage"
+              description: "No member accepts writes, according to the services themselves. This also fires during a pause, with a full disk, and for groups managed by Sentinel. Run `quorate status`."
               runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenowrites
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -78,8 +78,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, group: cache}
             exp_annotations:
-              summary: "cache takes no writes (out_of_memory)"
-              description: "Nobody takes the group's writes, by what the services themselves answer: also in a pause, with a full disk, and in a group of Sentinel's."
+              summary: "cache: write outage (out_of_memory)"
+              description: "No member accepts writes, according to the services themselves. This also fires during a pause, with a full disk, and for groups managed by Sentinel. Run `quorate status`."
               runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenowrites
 
   - name: a replay backlog
@@ -122,12 +122,12 @@ tests:
         eval_time: 1m
         exp_alerts:
           - exp_labels: {severity: critical, group: two}
-            exp_annotations: {summary: "two: 2 nodes say that they lead", description: "Two agents say that they lead one group, for longer than a scrape.", runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratetwoleaders}
+            exp_annotations: {summary: "two: possible split brain, 2 nodes claim the lease", description: "More than one agent has reported itself as the leader of this group for longer than a scrape interval.", runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratetwoleaders}
       - alertname: QuorateNoLeader
         eval_time: 1m
         exp_alerts:
           - exp_labels: {severity: warning, group: none}
-            exp_annotations: {summary: "none: nobody leads", description: "No node holds a lease that lasts.", runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenoleader}
+            exp_annotations: {summary: "none: no leader", description: "No node holds a valid lease.", runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenoleader}
       - {alertname: QuorateNoFailoverPossible, eval_time: 4m, exp_alerts: []}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing", group=~"two|none"})
@@ -278,8 +278,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, gate: ha}
             exp_annotations:
-              summary: "gate ha has been closed for five minutes: what waits for it stands still"
-              description: "No agent finds the gate open: deployments and jobs that wait for it stand still."
+              summary: "gate ha has been closed for five minutes"
+              description: "No agent reports the gate as open. Deployments and jobs that wait for it are blocked."
               runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorategateclosed
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -305,29 +305,29 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: "all 2 cloudspaces are down", description: "Every cloudspace is unhealthy, so none can stand in for another.", runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateallcloudspacesdown}
+            exp_annotations: {summary: "all 2 Kubernetes clusters are down", description: "Every monitored Kubernetes cluster (cloudspace) is unhealthy, so none can take over from another.", runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateallcloudspacesdown}
       - alertname: QuorateCloudspaceUnknown
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: warning, check: silent}
             exp_annotations:
-              summary: "silent: a node has not been able to tell for ten minutes whether the cloudspace serves"
-              description: "The check could not ask for ten minutes, on one node or more: the access has expired or may not read, or the provider's API is silent."
+              summary: "silent: the state of the Kubernetes cluster has been unknown for ten minutes"
+              description: "At least one node cannot query the cluster. The credentials have expired or lack read permission, or the provider's API is not responding."
               runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecloudspaceunknown
       - {alertname: QuorateCloudspaceBelowMin, eval_time: 14m, exp_alerts: []}
       - alertname: QuorateCloudspaceBelowMin
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: warning, check: east}
-            exp_annotations: {summary: "east lacks 2 nodes to its min_nodes", description: "A node pool has had fewer ready nodes than its min_nodes for a quarter of an hour.", runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecloudspacebelowmin}
+            exp_annotations: {summary: "east is 2 nodes short of min_nodes", description: "A node pool has had fewer ready nodes than min_nodes for 15 minutes.", runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecloudspacebelowmin}
       - {alertname: QuorateCloudspaceAccessEnds, eval_time: 9m, exp_alerts: []}
       - alertname: QuorateCloudspaceAccessEnds
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, check: east}
             exp_annotations:
-              summary: "east: the access to its cluster ends in 5h 50m 0s"
-              description: "The credentials in the kubeconfig of this check end within six hours."
+              summary: "east: the cluster credentials expire in 5h 50m 0s"
+              description: "The credentials in this check's kubeconfig expire within six hours."
               runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecloudspaceaccessends
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"Quorate(All)?Cloudspace.*"})

@@ -48,7 +48,7 @@ class Groups:
             if decision is not None and view is not None and node in view.group.members and decision.situation in CHANGING:
                 return f"group {name}: {decision.situation.sentence}"
         changing = (name for name, loop in self._followed.items() if loop.is_restless and loop.has(node))
-        return next((f"group {name}: Sentinel changes its master" for name in changing), "")
+        return next((f"Sentinel is failing over group {name}" for name in changing), "")
 
     def led_by(self, node: str) -> tuple[str, ...]:
         """The groups that the node leads, as far as this one can tell."""
@@ -66,12 +66,12 @@ class Groups:
         led = self.led_by(node)
         wanted = led if group == ALL else (group,)
         if not wanted:
-            return f"{node} leads nothing"
+            return f"{node} is not the leader of any group"
         if group != ALL and group not in led and self._is_seen(group):
-            return f"{node} does not lead {group}"
+            return f"{node} is not the leader of {group}"
         for name in wanted:
             await self.submit(IntentKind.SWITCHOVER, name, None, "a remediation", f"an alert about {node}")
-        return f"another node was asked to lead {', '.join(wanted)}"
+        return f"requested a switchover of {', '.join(wanted)}"
 
     def _is_seen(self, group: str) -> bool:
         loop = self._loops.get(group)
@@ -84,7 +84,7 @@ class Groups:
         loop = self._loops.get(group)
         record = None if loop is None or loop.view is None else loop.view.lease.record
         if record is None:
-            raise CoordinationRefused(f"group {group} has no lease that this node can read")
+            raise CoordinationRefused(f"this node cannot read the lease of group {group}")
         identity = await submit(self._coordinator, self._clock, group, kind, node, who, why, TIMEOUT_S)
-        self._audit.note(EventKind.INTENT_SUBMITTED, group, record.epoch, f"{kind.value} by {who}: {why}", identity=identity)
+        self._audit.note(EventKind.INTENT_SUBMITTED, group, record.epoch, f"{kind.value} requested by {who}: {why}", identity=identity)
         return identity

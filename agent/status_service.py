@@ -33,6 +33,7 @@ from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.group_status import build_group_status, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.serving import ServesAs, serves_as
+from agent.reporting.state_report import state_report
 from agent.reporting.status import (
     CheckStatus,
     CoordinationStatus,
@@ -148,7 +149,8 @@ class StatusService:
         acting = [row for row in decision.rules if not row.name.endswith("-busy")]
         rule = acting[0].name if acting else ""
         view = loop.fresh_view()
-        status = build_group_status(view, decision.situation.value, decision.reason, rule, decision.outlook.blocking, now)
+        report = state_report(loop.view, decision)
+        status = build_group_status(view, decision.situation.value, report, rule, decision.outlook.blocking, now)
         blockers = tuple(dict.fromkeys(reason.blocker.value for reason in decision.outlook.reasons))
         members = tuple(self._as_heard(member, now) for member in status.members)
         waits, restart = sync_wait_status(decision.sync_wait, now), loop.tools.knowledge.restart_wanted
@@ -187,15 +189,15 @@ class StatusService:
         """Whether the agent runs and heard the coordinator."""
         for name, loop in self._groups.items():
             if loop.failed is not None:
-                return False, f"the loop of group {name} has ended"
+                return False, f"the control loop of group {name} has stopped"
             if loop.decision is None:
-                return False, f"group {name} was not looked at yet"
+                return False, f"group {name} has not been evaluated yet"
         ended = [name for name, followed in self._followed.items() if followed.failed is not None]
         if ended:
-            return False, f"the loop of group {ended[0]} has ended"
+            return False, f"the control loop of group {ended[0]} has stopped"
         age_s = self._answered_age_s(self._clock.now())
         if not self._is_up(age_s):
-            return False, "the coordinator does not answer"
+            return False, "the coordinator is unreachable"
         return True, "running"
 
     def serves(self, group: str) -> ServesAs | None:
@@ -223,13 +225,13 @@ class StatusService:
         loop = self._groups.get(group)
         view = None if loop is None else loop.view
         if loop is None or view is None or view.lease.record is None or self._node not in view.group.members:
-            raise CoordinationRefused(f"this node runs no service of group {group}, or cannot read its lease")
+            raise CoordinationRefused(f"this node is not a member of group {group}, or cannot read its lease")
         if view.lease.record.paused:
-            raise CoordinationRefused(f"group {group} is paused: restart the service by hand, and it comes back as it was")
+            raise CoordinationRefused(f"group {group} is paused. Restart the service manually; it keeps its role")
         if view.service.state is not ServiceState.STANDBY or view.tenure is not None:
-            raise CoordinationRefused("the service does not stand by: only a standby is started anew")
-        loop.tools.knowledge.restart_wanted = f"{who} asked for a restart"
-        self._audit.note(EventKind.INTENT_SUBMITTED, group, view.lease.record.epoch, f"restart of {self._node} by {who}: {why}")
+            raise CoordinationRefused("only a standby can be restarted, and the service on this node is not one")
+        loop.tools.knowledge.restart_wanted = f"{who} requested a restart"
+        self._audit.note(EventKind.INTENT_SUBMITTED, group, view.lease.record.epoch, f"restart of {self._node} requested by {who}: {why}")
         loop.wake()
 
     async def hear_alerts(self, message: AlertMessage) -> Calls:

@@ -19,7 +19,8 @@ app = typer.Typer()
 def agent(config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None:
     """Run this node's agent in the foreground.
 
-    As Postgres' user, or as root with postgres.os_user. The fence `kernel` and a VIP need CAP_NET_ADMIN, a VIP CAP_NET_RAW, too.
+    Run it as the PostgreSQL user, or as root with postgres.os_user set. The kernel fence needs CAP_NET_ADMIN; a VIP needs CAP_NET_ADMIN and
+    CAP_NET_RAW.
 
     Example: quorate agent --config /etc/quorate/quorate.yaml --node pg1
     """
@@ -39,13 +40,16 @@ def watchdog(context: typer.Context) -> None:
 @app.command()
 def demo(
     pg_bin: Annotated[
-        Path | None, typer.Option("--pg-bin", metavar="FOLDER", help="Folder of another Postgres (initdb, pg_ctl, …).", show_default=False)
+        Path | None,
+        typer.Option(
+            "--pg-bin", metavar="DIRECTORY", help="Directory with the PostgreSQL binaries to use (initdb, pg_ctl, …).", show_default=False
+        ),
     ] = None,
     output: OutputOption = Output.TABLE,
     *,
-    watch: Annotated[bool, typer.Option("--watch", help="Stay up afterwards and give the page's address.")] = False,
+    watch: Annotated[bool, typer.Option("--watch", help="Keep the group running afterwards and print the address of the web UI.")] = False,
 ) -> None:
-    """See a failover on this machine.
+    """Demonstrate a failover on this machine.
 
     Starts a throwaway primary and two standbys, kills the primary, and prints what happens.
 

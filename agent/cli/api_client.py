@@ -82,8 +82,8 @@ class ApiClient:
             else:
                 silent.append(f"{node}: {answer.sentence}")
         if said_no is not None:
-            raise Refused(f"{said_no.node} says: {said_no.sentence}")
-        raise NobodyAnswered("no agent answers (" + "; ".join(silent) + ")")
+            raise Refused(f"{said_no.node} refused the request: {said_no.sentence}")
+        raise NobodyAnswered("cannot get an answer from any agent (" + "; ".join(silent) + ")")
 
     def read(self, kind: type[T], path: str, also: int = http.client.OK) -> T:
         """The same as a value. Raises NobodyAnswered also when the answer is none: another version, or no agent at all."""
@@ -93,7 +93,7 @@ class ApiClient:
         try:
             return TypeAdapter(kind).validate_json(answer.body)
         except ValidationError:
-            raise NobodyAnswered(f"{answer.node} answered something that this version cannot read") from None
+            raise NobodyAnswered(f"this version cannot read the response from {answer.node}") from None
 
     def post(self, path: str, body: object) -> Answer:
         """Send a write to the first node that takes the connection. Raises like `get`; after a lost answer it may have been done."""
@@ -105,13 +105,15 @@ class ApiClient:
                 silent.append(f"{node}: {_why(error)}")
                 continue
             except (OSError, http.client.HTTPException) as error:
-                raise NobodyAnswered(f"{node} took the request and gave no answer ({_why(error)}): it may have been done") from None
+                raise NobodyAnswered(
+                    f"{node} received the request but did not respond ({_why(error)}). It may have been carried out"
+                ) from None
             if answer.status < http.client.MULTIPLE_CHOICES:
                 return answer
             if answer.status < http.client.INTERNAL_SERVER_ERROR:
-                raise Refused(f"{node} says: {answer.sentence}")
-            raise NobodyAnswered(f"{node} says: {answer.sentence}")
-        raise NobodyAnswered("no agent answers (" + "; ".join(silent) + ")")
+                raise Refused(f"{node} refused the request: {answer.sentence}")
+            raise NobodyAnswered(f"{node} reported an error: {answer.sentence}")
+        raise NobodyAnswered("cannot get an answer from any agent (" + "; ".join(silent) + ")")
 
     def _ask(self, node: str, host: str, port: int, method: str, path: str, body: bytes | None) -> Answer:
         def ask() -> Answer:
@@ -122,7 +124,7 @@ class ApiClient:
                 response = connection.getresponse()
                 content = response.read(MAX_ANSWER_BYTES + 1)
                 if len(content) > MAX_ANSWER_BYTES:
-                    raise http.client.HTTPException("its answer is too long")
+                    raise http.client.HTTPException("the response is too large")
                 return Answer(node, response.status, content)
             finally:
                 connection.close()
@@ -166,7 +168,7 @@ def _within(seconds: float, work: Callable[[], T]) -> T:
     try:
         result, error = done.get(timeout=seconds)
     except queue.Empty:
-        raise TimeoutError(f"no answer within {seconds:.0f} s") from None
+        raise TimeoutError(f"no response within {seconds:.0f} s") from None
     if error is not None:
         raise error
     assert result is not None
@@ -175,11 +177,11 @@ def _within(seconds: float, work: Callable[[], T]) -> T:
 
 def _why(error: Exception) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is not trusted: {error.verify_message}"
+        return f"the certificate is not trusted: {error.verify_message}"
     if isinstance(error, ssl.SSLError):
         return f"TLS: {(error.reason or 'failed').replace('_', ' ').lower()}"
     if isinstance(error, TimeoutError):
-        return str(error) if error.args and "within" in str(error) else "no answer in time"
+        return str(error) if error.args and "within" in str(error) else "timed out"
     if isinstance(error, OSError):
         return error.strerror or str(error) or type(error).__name__
     return str(error) or type(error).__name__
@@ -210,12 +212,14 @@ def _trust(tls: ApiTls) -> ssl.SSLContext:
             try:
                 context.load_verify_locations(file)
             except (OSError, ssl.SSLError) as error:
-                raise ConfigurationError((f"api.tls: cannot read {file}: {error.strerror or 'it is no PEM file'}",)) from None
+                raise ConfigurationError((f"api.tls: cannot read {file}: {error.strerror or 'not a PEM file'}",)) from None
     if tls.client_ca is not None:
         try:
             context.load_cert_chain(tls.cert, tls.key)
         except (OSError, ssl.SSLError) as error:
-            raise QuorateError(f"the agents want a certificate and {tls.key} cannot be used: {error.strerror or error}") from None
+            raise QuorateError(
+                f"the agents require a client certificate, but {tls.key} cannot be used: {error.strerror or error}"
+            ) from None
     return context
 
 

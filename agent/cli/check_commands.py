@@ -33,14 +33,16 @@ class CheckOutput(StrEnum):
 
 @app.command()
 def check(
-    names: Annotated[list[str] | None, typer.Argument(metavar="[NAME]...", help="Checks to run; all of this node if not given.")] = None,
+    names: Annotated[
+        list[str] | None, typer.Argument(metavar="[NAME]...", help="Checks to run (default: all checks of this node).")
+    ] = None,
     config: ConfigOption = DEFAULT_FILE,
     node: NodeOption = None,
-    output: Annotated[CheckOutput, typer.Option("--output", "-o", help="How to print it.")] = CheckOutput.TABLE,
+    output: Annotated[CheckOutput, typer.Option("--output", "-o", help="Output format.")] = CheckOutput.TABLE,
 ) -> None:
     """Run this node's checks once, without an agent.
 
-    Exit 0 healthy, 1 degraded, 2 unhealthy, 3 unknown.
+    Exit codes: 0 healthy, 1 degraded, 2 unhealthy, 3 unknown.
 
     Example: quorate check pg-alive --output nagios
     """
@@ -63,9 +65,9 @@ def _known(configuration: Configuration, node: str, names: list[str]) -> frozens
     for name in names:
         entry = configuration.checks.get(name)
         if entry is None:
-            raise UsageError(f"there is no check {name}{nearest(name, configuration.checks)}")
+            raise UsageError(f"unknown check {name}{nearest(name, configuration.checks)}")
         if entry.on is not None and node not in entry.on:
-            raise UsageError(f"{name} does not run on {node} but on {', '.join(entry.on)}; say which with --node")
+            raise UsageError(f"{name} runs on {', '.join(entry.on)}, not on {node}. Select the node with --node")
     return frozenset(names) or None
 
 
@@ -94,7 +96,7 @@ async def _run(scheduled: ScheduledCheck) -> Result:
     if outcome.bug is not None:
         typer.echo(f"check {scheduled.name} raised an exception:\n{hide_secrets(outcome.bug.traceback)}", err=True)
     if outcome.timed_out:
-        return Result(Status.UNKNOWN, f"the check itself did not end within {scheduled.timeout_s + GRACE_S:g} s", scheduled.timeout_s)
+        return Result(Status.UNKNOWN, f"the check did not finish within {scheduled.timeout_s + GRACE_S:g} s", scheduled.timeout_s)
     return outcome.result
 
 
@@ -117,7 +119,7 @@ def _show_table(ran: Ran) -> None:
 
     from agent.cli.status_view import COLOURS  # noqa: PLC0415 - it imports the above
 
-    table = Table("check", "kind", "level", "status", "ms", "says", box=None, pad_edge=False)
+    table = Table("Check", "Type", "Level", "Status", "ms", "Message", box=None, pad_edge=False)
     for scheduled, result in ran:
         status = Text(result.status.value, COLOURS[result.status.value])
         milliseconds = f"{result.latency_s * 1000:.1f}"
@@ -126,7 +128,7 @@ def _show_table(ran: Ran) -> None:
     if ran:
         console().print(table)
     else:
-        say("no check runs on this node")
+        say("no checks are configured for this node")
 
 
 def _show_json(ran: Ran) -> None:
@@ -149,7 +151,7 @@ def _show_nagios(ran: Ran) -> None:
     """`SERVICE STATUS - text | performance data`, then a line for each check."""
     worst = _worst_status(ran)
     bad = [f"{s.name}: {_bare(r.sentence)}" for s, r in ran if r.status.value != "healthy"]
-    text = "; ".join(bad) or (f"{len(ran)} healthy" if ran else "no check runs on this node")
+    text = "; ".join(bad) or (f"{len(ran)} healthy" if ran else "no checks are configured for this node")
     data = " ".join(f"'{s.name}'={r.latency_s:.6f}s;;;0;{s.timeout_s:g}" for s, r in ran)
     say(f"QUORATE {_PLUGIN_WORDS[worst]} - {text}" + (f" | {data}" if data else ""))
     for scheduled, result in ran:

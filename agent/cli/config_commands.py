@@ -28,7 +28,7 @@ from agent.engines.parts import parts_of
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
 
-app = typer.Typer(help="Judge, describe and print the configuration file.", no_args_is_help=True)
+app = typer.Typer(help="Validate or show the configuration.", no_args_is_help=True)
 
 File = Annotated[
     Path, typer.Argument(envvar="QUORATE_CONFIG", metavar="FILE", help="The configuration file.", show_default=str(DEFAULT_FILE))
@@ -47,15 +47,19 @@ def check(
     file: File = DEFAULT_FILE,
     node: Annotated[
         str | None,
-        typer.Option("--node", metavar="NODE", help="Also what this host lacks to be that node: files, users, logins.", show_default=False),
+        typer.Option(
+            "--node", metavar="NODE", help="Also check this host's files, users and credentials for that node.", show_default=False
+        ),
     ] = None,
 ) -> None:
-    """Say everything that is wrong with the file, one line each; exit 0 when nothing is, 78 otherwise.
+    """Validate the configuration file.
 
-    What is right and yet costs something, such as no failsafe for want of a peer key, is a caution on standard error. No other file is
-    opened unless --node is given: what the file names need not be on the host that checks it. With it also what would be in the way of a
-    first start is a caution: a port that is taken, a program or a right that is missing. And each role logs in at each member's database,
-    if that runs; what is wrong at another one is a caution. Consul must accept the node's token. Ask as the agent's user.
+    Prints one line per error, and exits 0 if the file is valid, otherwise 78. Valid but risky settings, such as a missing peer key (no
+    failsafe mode), are warnings on standard error. Without --node no other file is opened, so any host can validate the file.
+
+    With --node, run it as the agent's user. It then warns about obstacles to the first start, such as a port in use or a missing program or
+    privilege. It logs in with each role to each member's running database (a failure on another member is a warning), and verifies that
+    Consul accepts the node's token.
 
     Example: quorate config check --node pg1 /etc/quorate/quorate.yaml
     """
@@ -65,16 +69,16 @@ def check(
     own = None if node is None else own_node(configuration, node)
     here = () if own is None else (*unready(configuration, own), *unreadable(configuration))
     for caution in (*cautions(configuration), *cautions_of_words(document), *missing_package(configuration), *here):
-        typer.echo(f"{file}: caution: {caution}", err=True)
+        typer.echo(f"{file}: warning: {caution}", err=True)
     if own is not None:
         if missing := lacking(configuration, own):
             raise ConfigurationError(missing)
         found = _ask_servers(seen_from(configuration, own), own)
         for caution in found.cautions:
-            typer.echo(f"{file}: caution: {caution}", err=True)
+            typer.echo(f"{file}: warning: {caution}", err=True)
         if found.faults:
             raise ConfigurationError(found.faults)
-    typer.echo(f"{file}: right: {_summary(configuration)}")
+    typer.echo(f"{file} is valid ({_summary(configuration)})")
 
 
 def _ask_servers(configuration: Configuration, node: str) -> Findings:
@@ -113,7 +117,9 @@ async def _ask_consul(configuration: Configuration, node: str) -> Findings:
 
 @app.command()
 def schema() -> None:
-    """Print the file's JSON Schema, with the options of every kind of check, for editors.
+    """Print the JSON Schema of the configuration, for editors.
+
+    It includes the options of every check type.
 
     Example: quorate config schema > schema.json
     """
@@ -123,9 +129,11 @@ def schema() -> None:
 @app.command()
 def show(
     file: File = DEFAULT_FILE,
-    output: Annotated[Output, typer.Option("--output", "-o", help="How to print it.")] = Output.YAML,
+    output: Annotated[Output, typer.Option("--output", "-o", help="Output format.")] = Output.YAML,
 ) -> None:
-    """Print the configuration as it is in force: with every default, every member's whole section, and ******** for each secret.
+    """Print the effective configuration.
+
+    It includes all defaults and each member's complete section. Secrets are shown as ********.
 
     Example: quorate config show --output json /etc/quorate/quorate.yaml
     """

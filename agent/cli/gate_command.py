@@ -32,16 +32,17 @@ app = typer.Typer()
 
 @asking(app)
 def gate(
-    name: Annotated[str, typer.Argument(metavar="GATE", help="A gate of the configuration.", show_default=False)],
+    name: Annotated[str, typer.Argument(metavar="GATE", help="Name of the gate.", show_default=False)],
     *,
     asked: Asked,
     wait: Annotated[
-        str | None, typer.Option("--wait", metavar="TIME", help="Wait until it is open, so long at most: 75m.", show_default=False)
+        str | None,
+        typer.Option("--wait", metavar="TIME", help="Wait for the gate to open, up to this timeout (e.g. 75m).", show_default=False),
     ] = None,
 ) -> None:
-    """Say whether a gate is open, and what blocks it.
+    """Show whether a gate is open, and what blocks it.
 
-    Exit 0 open, 1 closed, 3 unknown. With --wait progress goes to standard error.
+    Exit codes: 0 open, 1 closed, 3 unknown. With --wait, progress goes to standard error.
 
     Example: quorate gate ha --wait 75m && terragrunt apply
     """
@@ -72,7 +73,7 @@ def _ask(client: ApiClient, name: str) -> GateStatus:
     try:
         return client.read(GateStatus, f"/gates/{name}", also=CLOSED)
     except Refused as error:  # whoever may not ask, or asks an agent with an older file, does not know that it is closed
-        raise NobodyAnswered(f"nobody can tell whether {name} is open: {error}") from None
+        raise NobodyAnswered(f"cannot determine whether gate {name} is open: {error}") from None
 
 
 def _wait(client: ApiClient, name: str, wait_s: float) -> GateStatus:
@@ -107,24 +108,27 @@ def _progress(found: GateStatus | None, trouble: str, wall_s: float, waited_s: f
 
 def gate_lines(found: GateStatus, wall_s: float) -> Iterator[str]:
     """The gate as a person reads it: what it is, then each thing that blocks it, since when, and what to do."""
-    from agent.reporting.status import lasting  # noqa: PLC0415 - slow; only when a command runs
+    from agent.reporting.gate_status import RERUN, health_text  # noqa: PLC0415 - slow; only when a command runs
+    from agent.reporting.status import lasting  # noqa: PLC0415 - the same
 
-    yield f"{found.name} is {found.state}, for {lasting(wall_s - found.since_wall_s)}: {found.sentence}"
-    for need in found.needs:
-        if need.blocks:
-            yield f"  {need.name}: {need.state} for {lasting(wall_s - need.since_wall_s)}: {need.sentence}"
-            yield f"    {need.todo}"
+    yield f"gate {found.name} has been {found.state} for {lasting(wall_s - found.since_wall_s)}: {found.sentence}"
+    blocking = [need for need in found.needs if need.blocks]
+    for need in blocking:
+        yield f"  {need.name} has been {health_text(need.state)} for {lasting(wall_s - need.since_wall_s)}"
+        yield from (f"    {line}" for line in (need.sentence, need.todo) if line and not line.startswith(RERUN))
+    if any(need.todo.startswith(RERUN) for need in blocking):
+        yield "To re-run a check, on a node that reports it: quorate check NAME"
 
 
 @asking(app, "ha-status", prints=False)
 def ha_status(*, asked: Asked) -> None:
-    """Print the two cloudspaces of `ha` as JSON.
+    """Print the HA pair of Kubernetes clusters as JSON.
 
-    Names, regions and node pools, and whether their gate is open.
+    Shows the names, regions and node pools of the clusters in the `ha` section, and whether their gate is open.
 
     Example: quorate ha-status | jq -r .primary.region
     """
     configuration = asked.configuration()
     if configuration.ha is None:
-        raise UsageError("the configuration has no section ha")
+        raise UsageError("the configuration has no ha section")
     say_json(json.loads(asked.client(configuration).get("/ha-status").body))

@@ -23,37 +23,44 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 NOT_WHOLE = 1
-FROM = "A file of another tool: patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, or variables. Again for more."
-CONSUL = "A Consul server or agent. Again for more."
-SERVERS = "Write a file for Consul servers on these hosts, too."
-POLICY = "Write the rules for quorate's token in Consul, too."
-ANSWERS = "Part of a quorate.yaml. What it says holds, whatever else is found."
+FROM = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf or a file of environment variables. Repeatable."
+CONSUL = "URL of a Consul server or agent. Repeatable."
+SERVERS = "Also write a configuration for Consul servers on these hosts."
+POLICY = "Also write the Consul ACL policy for quorate's token."
+ANSWERS = "A partial quorate.yaml. Its values override detected values."
 
 
 @app.command()
 def init(
     sources: Annotated[list[Path] | None, typer.Option("--from", metavar="FILE", help=FROM)] = None,
     answers: Annotated[Path | None, typer.Option("--answers", metavar="FILE", help=ANSWERS)] = None,
-    output: Annotated[Path, typer.Option("--output", "-o", metavar="FILE", help="Where it goes; secrets go beside it.")] = DEFAULT_FILE,
-    node: Annotated[str | None, typer.Option("--node", metavar="NAME", help="This node's name; else that of the host.")] = None,
-    address: Annotated[str | None, typer.Option("--address", metavar="ADDRESS", help="By which other hosts reach this one.")] = None,
-    data_dir: Annotated[
-        Path | None, typer.Option("--data-dir", metavar="FOLDER", help="Of several Postgres here, the one with this.")
+    output: Annotated[
+        Path, typer.Option("--output", "-o", metavar="FILE", help="File to write. Secrets go into the same directory.")
+    ] = DEFAULT_FILE,
+    node: Annotated[str | None, typer.Option("--node", metavar="NAME", help="This node's name (default: the host name).")] = None,
+    address: Annotated[
+        str | None, typer.Option("--address", metavar="ADDRESS", help="Address at which other hosts reach this one.")
     ] = None,
-    port: Annotated[int | None, typer.Option("--port", metavar="PORT", help="Of several servers here, the one with this.")] = None,
-    members: Annotated[list[str] | None, typer.Option("--member", metavar="NAME=ADDRESS", help="One more host with the database.")] = None,
-    witnesses: Annotated[list[str] | None, typer.Option("--witness", metavar="NAME=ADDRESS", help="A host that only votes.")] = None,
+    data_dir: Annotated[
+        Path | None, typer.Option("--data-dir", metavar="DIRECTORY", help="Select the local PostgreSQL by data directory.")
+    ] = None,
+    port: Annotated[int | None, typer.Option("--port", metavar="PORT", help="Select the local server by port.")] = None,
+    members: Annotated[list[str] | None, typer.Option("--member", metavar="NAME=ADDRESS", help="Add a database host. Repeatable.")] = None,
+    witnesses: Annotated[
+        list[str] | None, typer.Option("--witness", metavar="NAME=ADDRESS", help="Add a witness, which only votes. Repeatable.")
+    ] = None,
     consul: Annotated[list[str] | None, typer.Option("--consul", metavar="URL", envvar="CONSUL_HTTP_ADDR", help=CONSUL)] = None,
     consul_config: Annotated[Path | None, typer.Option("--consul-config", metavar="FILE", help=SERVERS)] = None,
     consul_policy: Annotated[Path | None, typer.Option("--consul-policy", metavar="FILE", help=POLICY)] = None,
-    vip: Annotated[str | None, typer.Option("--vip", metavar="ADDRESS/PREFIX", help="An address that the leader's host has.")] = None,
+    vip: Annotated[str | None, typer.Option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address to assign to the primary.")] = None,
     *,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Ask nothing.")] = False,
-    apply: Annotated[bool, typer.Option("--apply", help="Make roles and lines of pg_hba.conf in the Postgres of this host.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not prompt.")] = False,
+    apply: Annotated[bool, typer.Option("--apply", help="Create the roles and pg_hba.conf entries in the local PostgreSQL.")] = False,
 ) -> int:
-    """Write the first quorate.yaml: what runs here or another tool's file says, and what you answer.
+    """Generate the initial quorate.yaml.
 
-    Run it on the primary's host. Nothing is overwritten without a copy, and a second run changes no password.
+    Detects the local server or imports another tool's configuration, and prompts for the rest. Run it on the primary's host. Existing files
+    are backed up before they are replaced, and a second run changes no password.
 
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
@@ -85,17 +92,17 @@ def init(
     if isinstance(server, here.RunningPostgres):
         _prepare_postgres(draft, output.absolute().parent, server, apply=apply)
     elif apply and any(group["engine"] == "postgres" for group in draft.groups().values()):
-        note("left to do: no roles were made, for the group's Postgres does not run here: run this as root on the primary's host")
+        note("action required: no roles were created because PostgreSQL is not running here. Run this as root on the primary's host")
         return NOT_WHOLE
     return 0 if is_whole else NOT_WHOLE
 
 
 @app.command()
 def create(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None:
-    """Make the first database of a new Postgres group, with quorate's roles.
+    """Initialise the database of a new PostgreSQL group.
 
-    It may run on every member before each start of its agent, as in a sidecar. Only the first member makes one, and only when the group
-    was never formed and the agents of all others say that they have no data.
+    Also creates quorate's roles. It is safe to run on every member before each start of the agent, as in a sidecar. Only the first member
+    creates a database, and only if the group was never bootstrapped and all other agents report that they have no data.
 
     Example: quorate create pg-main
     """
@@ -112,13 +119,16 @@ def create(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: Node
 
 def _ask(draft: Draft, wishes: Wishes) -> Wishes:
     """What no file and no server knows. An empty answer: nothing more."""
-    say(f"Found: {', '.join(draft.groups())} with {', '.join(draft.nodes())}.")
+    say(f"Detected group {', '.join(draft.groups())} with the nodes {', '.join(draft.nodes())}.")
     members, witnesses = list(wishes.members), list(wishes.witnesses)
-    for question, answers in (("Another host with the database, as NAME=ADDRESS", members), ("A host that only votes", witnesses)):
+    for question, answers in (
+        ("Add a database host (NAME=ADDRESS; empty to continue)", members),
+        ("Add a witness, which only votes (NAME=ADDRESS; empty to continue)", witnesses),
+    ):
         while said := typer.prompt(question, default="", show_default=False):
             answers.append(said)
     vip = wishes.vip or typer.prompt(
-        "An address for clients that moves with the leader, such as 192.0.2.100/24", default="", show_default=False
+        "Virtual IP address for the primary (e.g. 192.0.2.100/24; empty for none)", default="", show_default=False
     )
     return replace(wishes, members=tuple(members), witnesses=tuple(witnesses), vip=vip or None)
 
@@ -146,10 +156,10 @@ def _put(file: Path, text: str, mode: int) -> None:
     from agent.setup.whole_files import put_whole  # noqa: PLC0415 - --help does without
 
     if os.access(file, os.R_OK) and file.is_file() and file.read_bytes() == text.encode():
-        say(f"{file}: stays as it is")
+        say(f"{file} is unchanged")
         return
     copy = put_whole(file, text, mode=mode)
-    say(f"{file}: written" + (f"; as it was: {copy}" if copy is not None else ""))
+    say(f"wrote {file}" + (f" (backup of the previous version: {copy})" if copy is not None else ""))
 
 
 def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
@@ -166,14 +176,14 @@ def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
             put_whole(path, f"{secret}\n")
             made.append(path)
         elif path.read_bytes().rstrip(b"\r\n") != secret.encode():
-            note(f"{path}: is there already and holds something else: it stays")
+            note(f"{path} already exists with different content and was not changed")
     _put(output, text, 0o640)
     owned_by(owner_uid, made)
     try:
         parse(text, str(output), os.environ)
     except ConfigurationError as error:
         for problem in error.problems:
-            note(f"left to do: {problem}")
+            note(f"action required: {problem}")
         return False
     return True
 
@@ -192,11 +202,11 @@ def _prepare_postgres(draft: Draft, folder: Path, server: RunningPostgres, *, ap
         with here.session(server) as connection:
             for sentence in (*postgres_rights.make(connection, wanted), postgres_rights.let_in(connection, lines)):
                 say(sentence)
-        say("The other members need these lines of pg_hba.conf, too, and every node needs the files of " + str(folder))
+        say("Add these pg_hba.conf entries on the other members too, and copy to every node the files in " + str(folder))
         return
-    say("\nOn the primary, as its superuser (or run this again with --apply):\n")
+    say("\nRun this on the primary as a superuser (or repeat the command with --apply):\n")
     for line in postgres_rights.script(wanted):
         say(f"  {line}")
-    say("\nAt the top of pg_hba.conf on every member, then SELECT pg_reload_conf():\n")
+    say("\nAdd these entries at the top of pg_hba.conf on every member, then run SELECT pg_reload_conf():\n")
     for line in lines:
         say(f"  {line}")

@@ -15,21 +15,23 @@ if TYPE_CHECKING:
     from agent.configuration.notifications import Channel
     from agent.notifications.ways import Said
 
-app = typer.Typer(help="Messages to people.", no_args_is_help=True)
+app = typer.Typer(help="Test notification channels.", no_args_is_help=True)
 
 
 @app.callback()
 def notify() -> None:
-    """Messages to people."""
+    """Test notification channels."""
 
 
 @app.command(name="test")
 def send_test(
-    channel: Annotated[str | None, typer.Argument(metavar="CHANNEL", help="One of `notifications`; else all.", show_default=False)] = None,
+    channel: Annotated[str | None, typer.Argument(metavar="CHANNEL", help="Channel to test (default: all).", show_default=False)] = None,
     config: ConfigOption = DEFAULT_FILE,
     node: NodeOption = None,
 ) -> None:
-    """Send a test message, and say what became of it at each address. Exit 0 only if all took it.
+    """Send a test notification.
+
+    Prints the result for each address, and exits 0 only if all deliveries succeeded.
 
     Example: quorate notify test ops
     """
@@ -38,14 +40,14 @@ def send_test(
     if channel is not None:
         refuse_unknown("channel", channel, known)
     if not known:
-        raise UsageError(f"{config} has no notifications: docs/notifications.md begins with some")
+        raise UsageError(f"{config} configures no notification channels. See docs/notifications.md")
     wanted = {name: given for name, given in known.items() if channel in (None, name)}
     said = asyncio.run(_try(wanted, own_node(configuration, node)))
     for name, each in said:
-        say(f"{name}: {each.known_as} {'took it' if each.is_taken else 'did NOT take it'}: {each.sentence}")
+        say(f"{name}: {'delivered to' if each.is_taken else 'NOT delivered to'} {each.known_as} ({each.sentence})")
     refused = sorted({name for name, each in said if not each.is_taken})
     if refused:
-        raise Refused(f"not everybody would be told: {', '.join(refused)}")
+        raise Refused(f"delivery failed for {', '.join(refused)}")
 
 
 async def _try(channels: dict[str, Channel], node: str) -> list[tuple[str, Said]]:
@@ -55,7 +57,9 @@ async def _try(channels: dict[str, Channel], node: str) -> list[tuple[str, Said]
     from agent.reporting.status import Level  # noqa: PLC0415 - the same
 
     wall_s = SystemClock().wall_s()
-    notice = Notice("notify.test", node, Stage.HAPPENED, Level.GOOD, f"This is a test of quorate on {node}. Nothing is wrong.", wall_s)
+    notice = Notice(
+        "notify.test", node, Stage.HAPPENED, Level.GOOD, f"This is a test notification from quorate on {node}. No action is needed.", wall_s
+    )
     message = message_of("test", node, wall_s, "", (notice,))
     said = await asyncio.gather(*(way_of(channel, node).send(message, wall_s) for channel in channels.values()))
     return [(name, each) for name, of in zip(channels, said, strict=True) for each in of]

@@ -39,9 +39,9 @@ WAIT_S = 120.0
 
 app = typer.Typer()
 
-ReasonOption = Annotated[str, typer.Option("--reason", "-r", metavar="TEXT", help="Why; recorded with who.")]
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask whether you are sure.")]
-NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return when the intent is recorded.")]
+ReasonOption = Annotated[str, typer.Option("--reason", "-r", metavar="TEXT", help="Reason, recorded with your user name.")]
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
+NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return as soon as the request is submitted.")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,38 +60,40 @@ class Order:
 @asking(app)
 def switchover(
     group: GroupArgument,
-    to: Annotated[str | None, typer.Option("--to", metavar="NODE", help="The new leader; else the best.", show_default=False)] = None,
+    to: Annotated[
+        str | None, typer.Option("--to", metavar="NODE", help="Member to promote (default: the best).", show_default=False)
+    ] = None,
     reason: ReasonOption = "",
     *,
     asked: Asked,
     yes: YesOption = False,
     no_wait: NoWaitOption = False,
 ) -> None:
-    """Have another member lead.
+    """Switch over to another member.
 
-    The leader stops cleanly, nothing is lost, the new one takes over.
+    Shuts the primary down cleanly and promotes a standby. No committed write is lost.
 
     Example: quorate switchover pg-main --to pg2 --reason "kernel update of pg1"
     """
-    question = f"Switch {group} over to {to or 'the best other member'}? Its clients are cut off for a moment."
+    question = f"Switch {group} over to {to or 'the best candidate'}? Clients will be disconnected briefly."
     order = Order("switchover", group, to, reason, question, yes=yes, wait=not no_wait)
     carry_out(order, asked.configuration(), asked)
 
 
 @asking(app)
 def pause(group: GroupArgument, reason: ReasonOption = "", *, asked: Asked, yes: YesOption = False, no_wait: NoWaitOption = False) -> None:
-    """Pause a group: no failover until resume.
+    """Turn automatic failover off (maintenance mode).
 
     Example: quorate pause pg-main --reason "storage work until 15:00"
     """
-    question = f"Pause {group}? Until it is resumed nothing fails over, whatever happens."
+    question = f"Pause {group}? Automatic failover will be off until you resume the group."
     order = Order("pause", group, None, reason, question, yes=yes, wait=not no_wait)
     carry_out(order, asked.configuration(), asked)
 
 
 @asking(app)
 def resume(group: GroupArgument, reason: ReasonOption = "", *, asked: Asked, no_wait: NoWaitOption = False) -> None:
-    """Resume a paused group.
+    """Turn automatic failover back on after a pause.
 
     Example: quorate resume pg-main
     """
@@ -109,11 +111,11 @@ def carry_out(order: Order, configuration: Configuration, asked: Asked) -> None:
             for warning in _status(client, order.group).warnings:
                 note(f"warning: {warning}")
     if not order.yes and sys.stdin.isatty() and not _agrees(order.question):
-        raise Refused("nothing was done")
+        raise Refused("cancelled")
     wish = {"kind": order.kind, "group": order.group, "node": order.node, "who": who(), "why": order.reason}
     answer = client.post("/api/v1/intents", wish)
     identity = str(json.loads(answer.body)["identity"])
-    note(f"{order.kind} of {order.group} is recorded at {answer.node} as {identity}")
+    note(f"submitted the {order.kind} request for {order.group} to {answer.node} (ID {identity})")
     if not order.wait:
         _report(order, asked.output, identity, None)
         return
@@ -135,7 +137,7 @@ def _known_member(configuration: Configuration, order: Order) -> None:
     members = configuration.groups[order.group].members
     if order.node is not None and order.node not in members:
         raise UsageError(
-            f"--to {order.node}: no member of {order.group}{nearest(order.node, members)}; members: {', '.join(sorted(members))}"
+            f"--to {order.node} is not a member of {order.group}{nearest(order.node, members)}; members: {', '.join(sorted(members))}"
         )
 
 
@@ -160,14 +162,14 @@ def _wait(client: ApiClient, group: str, identity: str) -> StoredIntent:
             if intent.outcome is not None:
                 return intent
             status = _status(client, group)
-            seen = f"leader {status.leader or 'nobody'}, epoch {status.epoch}: {status.situation.replace('_', ' ')}"
+            seen = f"{status.sentence} (leader: {status.leader or 'none'}, epoch {status.epoch})"
         except NobodyAnswered as error:
             seen = silence = str(error)
         if seen != shown:
             note(f"  {seen}")
             shown = seen
         time.sleep(POLL_S)
-    raise NobodyAnswered(silence or f"the intent has not ended within {WAIT_S:.0f} s")
+    raise NobodyAnswered(silence or f"the request did not finish within {WAIT_S:.0f} s. See: quorate status {group}")
 
 
 def _status(client: ApiClient, group: str) -> GroupStatus:
@@ -182,7 +184,7 @@ def _report(order: Order, output: Output, identity: str, ended: StoredIntent | N
     if output is Output.JSON:
         say_json({"identity": identity, "group": order.group, "kind": order.kind, "outcome": outcome, "sentence": sentence})
     else:
-        say(f"{outcome}: {sentence}" if sentence else outcome)
+        say(sentence if outcome == "expired" and sentence else f"{outcome}: {sentence}" if sentence else outcome)
     if outcome not in {"recorded", "done"}:
         raise typer.Exit(1)
 
@@ -190,15 +192,16 @@ def _report(order: Order, output: Output, identity: str, ended: StoredIntent | N
 @asking(app, prints=False)
 def restart(
     group: GroupArgument,
-    member: Annotated[str | None, typer.Argument(metavar="[MEMBER]", help="Whose service; this node's if not given.")] = None,
+    member: Annotated[str | None, typer.Argument(metavar="[MEMBER]", help="Member to restart (default: this node).")] = None,
     reason: ReasonOption = "",
     *,
     asked: Asked,
     yes: YesOption = False,
 ) -> None:
-    """Restart a member's service, for a setting that needs it.
+    """Restart a member's service.
 
-    If it leads, another member takes the lead first. In a pause nothing is restarted: do it by hand, and it comes back as it was.
+    Use it to apply a setting that needs a restart. If the member is the leader, a switchover is done first. In a paused group, restart the
+    service manually instead; it keeps its role.
 
     Example: quorate restart pg-main pg2 --reason "max_connections"
     """
@@ -206,21 +209,21 @@ def restart(
     refuse_unknown("group", group, configuration.groups)
     name = member or own_node(configuration, asked.node)
     if name not in configuration.groups[group].members:
-        raise UsageError(f"{name}: no member of {group}; members: {', '.join(sorted(configuration.groups[group].members))}")
+        raise UsageError(f"{name} is not a member of {group}; members: {', '.join(sorted(configuration.groups[group].members))}")
     client = asked.client(configuration)
     seen = _status(client, group)
     if seen.paused:
-        raise Refused(f"{group} is paused: restart the service by hand, and it comes back as it was")
+        raise Refused(f"{group} is paused. Restart the service manually; it keeps its role")
     if seen.leader == name:
-        question = f"{name} leads {group}. Have another member lead first?"
+        question = f"{name} is the leader of {group}. Switch over to another member first?"
         order = Order("switchover", group, None, reason, question, yes=yes, wait=True)
         carry_out(order, configuration, asked)
     there = client.only(name)
-    _await(there, group, lambda status: _is_well(status, name), f"{name} to stand by")
+    _await(there, group, lambda status: _is_well(status, name), f"{name} to become a streaming standby")
     there.post(f"/api/v1/groups/{group}/restart", {"who": who(), "why": reason})
-    note(f"{name} restarts its service")
-    _await(there, group, lambda status: not status.restart_wanted and _is_well(status, name), f"{name} to come back")
-    say(f"done: the service of {name} was restarted and stands by")
+    note(f"restarting the service on {name}")
+    _await(there, group, lambda status: not status.restart_wanted and _is_well(status, name), f"{name} to stream again")
+    say(f"done: the service on {name} was restarted and is streaming again")
 
 
 def _is_well(status: GroupStatus, name: str) -> bool:
@@ -233,16 +236,16 @@ def _await(client: ApiClient, group: str, condition: Callable[[GroupStatus], boo
     end = clock.now().after(WAIT_S)
     while not condition(_status(client, group)):
         if has_passed(end, clock.now()):
-            raise NobodyAnswered(f"waited {WAIT_S:.0f} s for {what}: see `quorate status {group}`")
+            raise NobodyAnswered(f"timed out after {WAIT_S:.0f} s waiting for {what}. See: quorate status {group}")
         time.sleep(POLL_S)
 
 
 @asking(app, prints=False)
 def leave(group: GroupArgument, *, asked: Asked) -> None:
-    """Hand this host's server back to you, without an outage.
+    """Stop managing this host's server, without downtime.
 
-    First `quorate pause GROUP`, then end quorate's agent and watchdog on every host (`systemctl stop quorate.target`), then
-    this on each, as the agent's user.
+    First run `quorate pause GROUP`, then stop the agent and the watchdog on every host (`systemctl stop quorate.target`). Then run this
+    command on each host as the agent's user.
 
     Example: quorate leave pg-main
     """
@@ -256,23 +259,23 @@ def leave(group: GroupArgument, *, asked: Asked) -> None:
     refuse_unknown("group", group, configuration.groups)
     name = own_node(configuration, asked.node)
     if name not in configuration.groups[group].members:
-        raise UsageError(f"{name} is no member of {group}")
+        raise UsageError(f"{name} is not a member of {group}")
     hand_back = None if configuration.groups[group].is_led_elsewhere else parts_of(configuration, group).hand_back
     if hand_back is None:
-        raise Refused(f"{group} is no Postgres group: end the agents in a pause, and take quorate's lines out of its configuration")
+        raise Refused(f"{group} is not a PostgreSQL group. Pause it, stop the agents, and remove quorate's lines from its configuration")
     try:
         client_of(configuration, name, asked.shown_token_file).only(name).get("/livez")
     except NobodyAnswered:
         pass
     else:
-        end = "end agent and watchdog on every host (`systemctl stop quorate.target`)"
-        raise Refused(f"the agent of {name} runs: `quorate pause {group}`, then {end}, then come again")
+        end = "stop the agent and the watchdog on every host (`systemctl stop quorate.target`)"
+        raise Refused(f"the agent on {name} is still running. Run `quorate pause {group}`, {end}, then retry")
     table = take_away(configuration, group_spec_of(configuration, group), name)
     try:
         now = asyncio.run(hand_back(configuration, group, name))
     except ActionError as error:
         raise Refused(str(error)) from None
-    say(f"this host's server is yours again: {now}")
-    say(f"what is left: {configuration.state_dir / name}, its slots whose names begin with quorate_, and quorate's keys in the coordinator")
+    say(f"quorate no longer manages this host's server: {now}")
+    say(f"not removed: {configuration.state_dir / name}, the replication slots named quorate_*, and quorate's keys in the coordinator")
     if table:
-        say(f"as root, too: `nft delete table inet {table}`, if there is one: it lets everybody in, and only root may remove it")
+        say(f"if the nftables table still exists (it blocks nothing), remove it as root: nft delete table inet {table}")

@@ -48,20 +48,20 @@ class NobodyAnswered(QuorateError):
 
 ConfigOption = Annotated[Path, typer.Option("--config", "-c", envvar="QUORATE_CONFIG", metavar="FILE", help="The configuration file.")]
 NodeOption = Annotated[
-    str | None, typer.Option("--node", metavar="NODE", help="This node's name; else QUORATE_NODE, else the host name.", show_default=False)
+    str | None, typer.Option("--node", metavar="NODE", help="This node (default: QUORATE_NODE or the host name).", show_default=False)
 ]
-OutputOption = Annotated[Output, typer.Option("--output", "-o", help="How to print it.")]
+OutputOption = Annotated[Output, typer.Option("--output", "-o", help="Output format.")]
 TokenOption = Annotated[
     Path | None,
     typer.Option(
         "--token-file",
         envvar="QUORATE_TOKEN_FILE",
         metavar="FILE",
-        help="File with the token to show; else operator.token beside the configuration.",
+        help="File with the API token (default: operator.token next to the configuration).",
         show_default=False,
     ),
 ]
-GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="A failover group of the configuration.", show_default=False)]
+GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Name of the failover group.", show_default=False)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +127,7 @@ def load_configuration(path: Path) -> Configuration:
     from agent.configuration.loader import load  # noqa: PLC0415 - pydantic is slow; --help does without
 
     if path == DEFAULT_FILE and not path.exists():
-        raise ConfigurationError((f"{path}: there is no such file; say which with --config or QUORATE_CONFIG",))
+        raise ConfigurationError((f"{path} does not exist. Specify the configuration file with --config or QUORATE_CONFIG",))
     return load(path, os.environ)
 
 
@@ -143,7 +143,7 @@ def refuse_unknown(what: str, name: str, known: Collection[str]) -> None:
     if name not in known:
         from agent.configuration.wording import nearest  # noqa: PLC0415 - the same
 
-        raise UsageError(f"there is no {what} {name}{nearest(name, known)}; known: {', '.join(sorted(known)) or 'none'}")
+        raise UsageError(f"unknown {what} {name}{nearest(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
 
 
 def say(line: str) -> None:

@@ -17,12 +17,14 @@ if TYPE_CHECKING:
     from agent.decision.alert_message import AlertMessage
     from agent.reporting.status import RemediationStatus
 
-app = typer.Typer(help="What is done about alerts.", no_args_is_help=True)
+app = typer.Typer(help="Manage automatic remediation of alerts.", no_args_is_help=True)
 
 
 @asking(app, "list")
 def list_runs(*, asked: Asked) -> None:
-    """Print the newest run of each remediation on each node, the open ones first.
+    """List the latest run of each remediation on each node.
+
+    Unfinished runs come first.
 
     Example: quorate remediation list
     """
@@ -32,7 +34,7 @@ def list_runs(*, asked: Asked) -> None:
     if asked.output is Output.JSON:
         say_json(runs)
     elif not runs:
-        say("no alert has called for anything yet")
+        say("no alert has triggered a remediation yet")
     else:
         for run in runs:
             say(line_of(run, SystemClock().wall_s()))
@@ -40,49 +42,52 @@ def list_runs(*, asked: Asked) -> None:
 
 def line_of(run: RemediationStatus, wall_s: float) -> str:
     """One run as a person reads it."""
-    from agent.reporting.status import lasting  # noqa: PLC0415 - slow; only when a command runs
+    from agent.reporting.status import lasting, state_label  # noqa: PLC0415 - slow; only when a command runs
 
-    todo = f" (quorate remediation approve {run.identity})" if run.state == "asks" else ""
+    todo = f". To approve: quorate remediation approve {run.identity}" if run.state == "asks" else ""
     why = f": {run.sentence}" if run.sentence else ""
-    return (
-        f"{run.identity}  {run.remediation} on {run.node}, {run.alert} {lasting(wall_s - run.arrived_wall_s)} ago: {run.state}{why}{todo}"
-    )
+    alert = f"alert {run.alert}, {lasting(wall_s - run.arrived_wall_s)} ago"
+    return f"{run.identity}  {run.remediation} on {run.node} ({alert}), {state_label(run.state)}{why}{todo}"
 
 
 @asking(app, prints=False)
 def approve(
-    run: Annotated[str, typer.Argument(metavar="RUN", help="Its name, as `list` and the log say it.", show_default=False)],
+    run: Annotated[str, typer.Argument(metavar="RUN", help="ID of the run, as shown by `list` and in the log.", show_default=False)],
     *,
     asked: Asked,
 ) -> None:
-    """Agree to a run that asks. Everything is looked at once more before it does anything.
+    """Approve a run that is waiting for approval.
+
+    All conditions are checked again before it acts.
 
     Example: quorate remediation approve 6d3f520c6d00bf23
     """
     if not run.isalnum():
-        raise UsageError(f"{run!r} is no name of a run: see `quorate remediation list`")
+        raise UsageError(f"{run!r} is not a valid run ID. See: quorate remediation list")
     asked.client(asked.configuration()).post(f"/api/v1/remediations/{run}/approve", {"who": who()})
-    say("recorded")
+    say("approved")
 
 
 @asking(app, prints=False)
 def pause(reason: ReasonOption = "", *, asked: Asked) -> None:
-    """Have nothing done about alerts until resume, on all nodes. A step that is under way ends.
+    """Pause all remediations on all nodes.
+
+    A step that is already running finishes.
 
     Example: quorate remediation pause --reason "storage work until 15:00"
     """
     _pause("pause", reason, asked)
-    say("paused: no step begins until `quorate remediation resume`")
+    say("remediations are paused. To resume: quorate remediation resume")
 
 
 @asking(app, prints=False)
 def resume(reason: ReasonOption = "", *, asked: Asked) -> None:
-    """End the pause of all remediations.
+    """Resume remediations after a pause.
 
     Example: quorate remediation resume
     """
     _pause("resume", reason, asked)
-    say("resumed")
+    say("remediations are resumed")
 
 
 def _pause(word: str, reason: str, asked: Asked) -> None:
@@ -91,10 +96,12 @@ def _pause(word: str, reason: str, asked: Asked) -> None:
 
 @app.command(name="try")
 def try_message(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="A message of Alertmanager's webhook; - for standard input.")],
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="An Alertmanager webhook payload, or - for standard input.")],
     config: ConfigOption = DEFAULT_FILE,
 ) -> None:
-    """Say what a message would call for. Nothing is sent, and nothing done.
+    """Show which remediations an alert would trigger.
+
+    Nothing is sent or run.
 
     Example: quorate remediation try alert.json
     """
@@ -105,11 +112,11 @@ def try_message(
     firing = [alert.labels for alert in _message(file).alerts if alert.is_firing]
     calls = calls_of(remediation_specs(configuration), places_of(configuration), firing)
     for (name, node), alert in calls.wanted.items():
-        say(f"{alert} calls for {name} on {node}")
+        say(f"{alert} would trigger {name} on {node}")
     for sentence in calls.lost:
         say(sentence)
     if not calls.wanted and not calls.lost:
-        say(f"nothing: no remediation matches any of {len(firing)} firing alerts")
+        say(f"no remediation matches (firing alerts: {len(firing)})")
 
 
 def _message(file: Path) -> AlertMessage:
@@ -123,6 +130,6 @@ def _message(file: Path) -> AlertMessage:
                 text = opened.read(MAX_BYTES)
         return parse_message(text)
     except OSError as error:
-        raise UsageError(f"{file} cannot be read: {error.strerror}") from None
+        raise UsageError(f"cannot read {file}: {error.strerror}") from None
     except BadMessage as error:
         raise UsageError(f"{file}: {error}") from None

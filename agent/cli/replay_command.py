@@ -22,14 +22,13 @@ app = typer.Typer()
 
 @app.command()
 def replay(
-    records: Annotated[list[Path], typer.Argument(metavar="RECORD", help="Decision records, or folders of them.", show_default=False)],
+    records: Annotated[list[Path], typer.Argument(metavar="RECORD", help="Decision records, or their directories.", show_default=False)],
     output: OutputOption = Output.TABLE,
 ) -> None:
-    """Decide again upon recorded decisions: what was decided, by which rule and why.
+    """Replay recorded decisions.
 
-    An agent keeps its decisions in `records/` in its folder in state_dir.
-
-    Exit 0 when this version decides everything as it was recorded, 1 when not, 64 when a record cannot be read.
+    Shows each decision with its rule and reason. An agent records its decisions in state_dir/NODE/records. Exit codes: 0 if this version
+    makes the same decisions, 1 if any differs, 64 if a record cannot be read.
 
     Example: quorate replay /var/lib/quorate/pg1/records/00000007-pg-main.json
     """
@@ -55,7 +54,7 @@ def _files(given: list[Path]) -> list[Path]:
     for path in given:
         inside = sorted(path.glob("*.json")) if path.is_dir() else [path]
         if not inside:
-            raise UsageError(f"there is no record in {path}")
+            raise UsageError(f"no decision records found in {path}")
         found |= dict.fromkeys(inside)
     return list(found)
 
@@ -80,7 +79,7 @@ def _show_table(replayed: dict[str, Replayed]) -> None:
 
     from agent.group.disk.replay import command_names  # noqa: PLC0415 - the same
 
-    table = Table("record", "at (UTC)", "node", "situation", "rule", "commands", "replayed", "why", box=None, pad_edge=False)
+    table = Table("Record", "Time (UTC)", "Node", "State", "Rule", "Commands", "Replay", "Reason", box=None, pad_edge=False)
     for file, each in replayed.items():
         record = each.record
         table.add_row(
@@ -90,14 +89,14 @@ def _show_table(replayed: dict[str, Replayed]) -> None:
             record.situation or "-",
             record.rule or "-",
             ", ".join(command_names(record.commands)) or "-",
-            Text("DIFFERENT", "bold red") if each.differences else Text("the same", "green"),
+            Text("DIFFERENT", "bold red") if each.differences else Text("same", "green"),
             Text(record.sentence),
         )
     console().print(table)
     for file, each in replayed.items():
         for difference in each.differences:
             say(f"{file}: {difference}")
-    say(f"{len(replayed)} replayed, {_different(replayed)} decided otherwise")
+    say(f"{len(replayed)} replayed, {_different(replayed)} different")
 
 
 def _show_json(replayed: dict[str, Replayed], unreadable: list[str]) -> None:

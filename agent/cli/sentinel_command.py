@@ -25,10 +25,12 @@ def told(words: list[str]) -> tuple[str, str]:
     """Of which master a Sentinel speaks (empty: of itself), and the sentence for the log. Raises UsageError for no arguments of its own."""
     if len(words) == RECONFIG_WORDS:
         master, role, _, from_host, from_port, to_host, to_port = words
-        return master, f"Sentinel ({role}) moves {master} from {from_host}:{from_port} to {to_host}:{to_port}"
+        return master, f"Sentinel ({role}) is moving {master} from {from_host}:{from_port} to {to_host}:{to_port}"
     if len(words) == EVENT_WORDS and words[0][:1] in {"+", "-"}:
         return master_in(*words), f"Sentinel: {words[0]} {words[1]}"
-    raise UsageError("expected the arguments that Sentinel gives its scripts: EVENT TEXT, or MASTER ROLE STATE and the old and new address")
+    raise UsageError(
+        "expected the arguments that Sentinel passes to its scripts: EVENT TEXT, or MASTER ROLE STATE and the old and new address"
+    )
 
 
 def master_in(event: str, text: str) -> str:
@@ -40,19 +42,19 @@ def master_in(event: str, text: str) -> str:
 
 @app.command("sentinel-event", context_settings={"ignore_unknown_options": True, "help_option_names": ["--help"]}, no_args_is_help=True)
 def sentinel_event(
-    words: Annotated[list[str], typer.Argument(metavar="ARGUMENTS...", help="As Sentinel gives them.", show_default=False)],
+    words: Annotated[list[str], typer.Argument(metavar="ARGUMENTS...", help="The arguments from Sentinel.", show_default=False)],
     config: Annotated[
         Path, typer.Option("--config", envvar="QUORATE_CONFIG", metavar="FILE", help="The configuration file.")
     ] = DEFAULT_FILE,
     node: Annotated[str | None, typer.Option("--node", metavar="NODE", help="This node's name.", show_default=False)] = None,
     token_file: Annotated[
         Path | None,
-        typer.Option("--token-file", envvar="QUORATE_TOKEN_FILE", metavar="FILE", help="File with a token.", show_default=False),
+        typer.Option("--token-file", envvar="QUORATE_TOKEN_FILE", metavar="FILE", help="File with the API token.", show_default=False),
     ] = None,
 ) -> None:
-    """Tell this node's agent what Sentinel has to say.
+    """Forward a Redis Sentinel event to this node's agent.
 
-    For sentinel.conf: a script with the one line `exec quorate sentinel-event "$@"`, as notification-script and as client-reconfig-script.
+    In sentinel.conf, set notification-script and client-reconfig-script to a script with the line `exec quorate sentinel-event "$@"`.
 
     Example: quorate sentinel-event +switch-master "mymaster 192.0.2.21 6379 192.0.2.22 6379"
     """

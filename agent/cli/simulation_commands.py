@@ -29,19 +29,17 @@ class Engine(StrEnum):
     SERVICE = "service"
 
 
-EngineOption = Annotated[
-    Engine | None, typer.Option("--engine", "-e", help="What the hosts run: postgres if not given.", show_default=False)
-]
+EngineOption = Annotated[Engine | None, typer.Option("--engine", "-e", help="Service to simulate (default: postgres).", show_default=False)]
 
 
 @app.command()
 def simulate(
     runs: Annotated[
-        int | None, typer.Option("--runs", "-n", min=1, metavar="N", help=f"How many runs; {RUNS} if not given.", show_default=False)
+        int | None, typer.Option("--runs", "-n", min=1, metavar="N", help=f"Number of runs (default: {RUNS}).", show_default=False)
     ] = None,
-    seed: Annotated[int, typer.Option("--seed", "-s", min=0, metavar="S", help="The first run's seed; each later one is one more.")] = 0,
+    seed: Annotated[int, typer.Option("--seed", "-s", min=0, metavar="S", help="Seed of the first run; later runs count up.")] = 0,
     jobs: Annotated[
-        int | None, typer.Option("--jobs", "-j", min=1, metavar="J", help="Processes; one a core if not given.", show_default=False)
+        int | None, typer.Option("--jobs", "-j", min=1, metavar="J", help="Processes (default: one per core).", show_default=False)
     ] = None,
     drift: Annotated[
         float | None,
@@ -50,16 +48,14 @@ def simulate(
             min=0.0,
             max=MOST_DRIFT_PERCENT,
             metavar="PERCENT",
-            help="How wrong clocks may run; what is promised if not given.",
+            help="Maximum clock rate error (default: the supported limit).",
             show_default=False,
         ),
     ] = None,
     plan: Annotated[
-        Path | None, typer.Option("--plan", metavar="FILE", help="Replay one run from its plan instead.", show_default=False)
+        Path | None, typer.Option("--plan", metavar="FILE", help="Replay one run from a saved plan.", show_default=False)
     ] = None,
-    save: Annotated[
-        Path | None, typer.Option("--save", metavar="FILE", help="Write the plan of a failing run there.", show_default=False)
-    ] = None,
+    save: Annotated[Path | None, typer.Option("--save", metavar="FILE", help="Save the plan of a failing run.", show_default=False)] = None,
     engine: EngineOption = None,
     interleavings: Annotated[
         int | None,
@@ -67,19 +63,20 @@ def simulate(
             "--interleavings",
             min=100,
             metavar="STATES",
-            help="Instead of random runs every order of a few hosts' steps, as far as so many states go (12000: a minute).",
+            help="Explore all orderings of a few hosts' steps instead, up to this many states (12000 take a minute).",
             show_default=False,
         ),
     ] = None,
     output: OutputOption = Output.TABLE,
     *,
-    trace: Annotated[bool, typer.Option("--trace", "-t", help="Show one run, a line an event.")] = False,
-    mutants: Annotated[bool, typer.Option("--mutants", help="Break each safety rule in turn; each must be caught.")] = False,
-    no_shrink: Annotated[bool, typer.Option("--no-shrink", help="Show a failing run as it was drawn.")] = False,
+    trace: Annotated[bool, typer.Option("--trace", "-t", help="Show one run, one line per event.")] = False,
+    mutants: Annotated[bool, typer.Option("--mutants", help="Disable each safety rule in turn; each must be caught.")] = False,
+    no_shrink: Annotated[bool, typer.Option("--no-shrink", help="Do not minimise a failing run.")] = False,
 ) -> None:
-    """Try to make two primaries, in simulated worlds.
+    """Test for split brain in a fault simulator.
 
-    Each seed is a run: three hosts, Consul, a minute of faults, then all heals. Safety is looked at with every event.
+    Each seed is one run: three hosts and Consul suffer a minute of faults, which are then repaired. The safety invariants are checked after
+    every event.
 
     Example: quorate simulate --runs 1000 --seed 1 --engine redis
     """
@@ -93,7 +90,7 @@ def simulate(
     is_one = trace or plan is not None
     _refuse_contradictions(runs, is_one=is_one, mutants=mutants, with_plan=plan is not None, with_seed=seed != 0)
     if engine is not None and (plan is not None or mutants):
-        raise UsageError("a plan has its own engine, and so has each mutant: leave --engine out")
+        raise UsageError("--engine cannot be combined with --plan or --mutants, which define their own engine")
     share = RATE_ERROR if drift is None else drift / 100
     shrinks = not no_shrink and plan is None
     name = EngineName(engine or Engine.POSTGRES)
@@ -103,8 +100,8 @@ def simulate(
 
 def _refuse_contradictions(runs: int | None, *, is_one: bool, mutants: bool, with_plan: bool, with_seed: bool) -> None:
     if is_one and runs not in (None, 1):
-        raise UsageError("--trace and --plan are about one run: leave --runs out")
+        raise UsageError("--runs cannot be combined with --trace or --plan, which show a single run")
     if is_one and mutants:
-        raise UsageError("--mutants are hunted over many runs: leave --trace and --plan out")
+        raise UsageError("--mutants cannot be combined with --trace or --plan, because it needs many runs")
     if with_plan and with_seed:
-        raise UsageError("a plan has its own seed: leave --seed out")
+        raise UsageError("--seed cannot be combined with --plan, which contains its own seed")

@@ -46,7 +46,7 @@ class Progress:
         if seconds - self._shown_s >= PROGRESS_EVERY_S:
             self._shown_s = seconds
             rate = tally.runs / seconds
-            self.say(f"{tally.runs} of {self._runs} runs, {rate:.1f} a second, {tally.violations} violations")
+            self.say(f"{tally.runs} of {self._runs} runs, {rate:.1f} per second, {tally.violations} violations")
 
     def say(self, sentence: str) -> None:
         """Instead of what stood there."""
@@ -74,11 +74,11 @@ def report(found: Found) -> RenderableType:
     parts += [
         Text(f"  seed {each.seed} after {each.at_s:.1f} s: {each.invariant}: {each.sentence}") for each in tally.failed[:SHOWN_FAILURES]
     ]
-    parts.append(Text(f"promotions {tally.promotions}, takeovers {tally.takeovers}, runs that only a person can mend {tally.needs_person}"))
+    parts.append(Text(f"promotions {tally.promotions}, takeovers {tally.takeovers}, runs that need an operator {tally.needs_person}"))
     parts.append(_healing(healing))
     parts += [_bar(bar, before, healing.runs) for before, bar in _with_bound_before(tally.histogram())]
     rate = tally.runs / found.seconds if found.seconds else 0.0
-    parts.append(Text(f"{found.seconds:.1f} s: {rate:.1f} runs a second, {tally.runs_per_core_s:.1f} a second and core"))
+    parts.append(Text(f"{found.seconds:.1f} s: {rate:.1f} runs per second, {tally.runs_per_core_s:.1f} per second and core"))
     return Group(*parts)
 
 
@@ -91,9 +91,9 @@ def _headline(tally: Tally, *, is_whole: bool) -> Text:
 
 def _healing(healing: Healing) -> Text:
     if healing.p50_s is None:
-        return Text("no run was well again")
+        return Text("no run recovered")
     return Text(
-        f"a primary that all follow, after the heal: p50 {healing.p50_s:.1f} s, p95 {healing.p95_s:.1f} s, p99 {healing.p99_s:.1f} s, "
+        f"recovery time after the last fault: p50 {healing.p50_s:.1f} s, p95 {healing.p95_s:.1f} s, p99 {healing.p99_s:.1f} s, "
         f"max {healing.max_s:.1f} s ({healing.runs} runs)"
     )
 
@@ -116,7 +116,7 @@ def show_trace(console: Console, lines: Sequence[Line], hidden: int = 0) -> None
         console.print(Text(sentence, "dim"), soft_wrap=True)
     console.print()
     if hidden:
-        console.print(Text(f"({hidden} lines before)", "dim"))
+        console.print(Text(f"({hidden} earlier lines omitted)", "dim"))
     for line in lines:
         console.print(Text(str(line), STYLES[trace.tone(line)]), soft_wrap=True)
 
@@ -131,12 +131,12 @@ def show_verdict(console: Console, ending: Ending) -> None:
     """The last word of a run."""
     if ending.broken is not None:
         console.print(Text(f"{ending.at_s:8.3f} BROKEN {ending.broken}: {ending.sentence}", "bold red"), soft_wrap=True)
-        console.print(Text(f"         {ending.broken} says: {trace.meaning_of(ending.broken)}"), soft_wrap=True)
+        console.print(Text(f"         {ending.broken} requires: {trace.meaning_of(ending.broken)}"), soft_wrap=True)
         return
     if ending.healed_s is not None:
-        how = f"a primary that all follow {ending.healed_s:.1f} s after the heal"
+        how = f"recovered {ending.healed_s:.1f} s after the last fault"
     else:
-        how = "only a person can mend what was done here" if ending.needs_person else "nothing broke"
+        how = "recovery needs an operator" if ending.needs_person else "the run ended"
     console.print(Text(f"{ending.at_s:8.3f} no invariant broken: {how}", "bold green"), soft_wrap=True)
 
 
@@ -228,7 +228,7 @@ def _many(order: Order) -> int:
         console().print(report(found), soft_wrap=True)
     if found.tally.failed and found.is_whole:
         seed = found.tally.failed[0].seed
-        progress.say(f"seed {seed} is being made smaller")
+        progress.say(f"minimising seed {seed}")
         shrunk = shrink_seed(seed, order.drift, order.engine)
         progress.clear()
         _show_failure(order, answer, shrunk, seed)
@@ -267,7 +267,7 @@ def _mutants(order: Order, answer: Answer, progress: Progress) -> bool:
 
     def told(hunted: MutantResult) -> None:
         answer.mutants.append(hunted)
-        progress.say(f"{len(answer.mutants)} mutants hunted, {sum(not each.caught for each in answer.mutants)} survived")
+        progress.say(f"{len(answer.mutants)} mutants tested, {sum(not each.caught for each in answer.mutants)} survived")
 
     is_whole = hunting.hunt_all(told, order.jobs, first=order.seed)
     failed = hunting.failures_of_the_whole(answer.mutants, order.jobs) if is_whole else []
@@ -286,7 +286,7 @@ def _one(order: Order) -> int:
     answer = Answer(1, int(ending.broken is not None), plan.seed, drift_percent=round(order.drift * 100, 6))
     if ending.broken is not None and order.shrinks:
         progress = Progress(1)
-        progress.say(f"seed {plan.seed} breaks {ending.broken} after {ending.at_s:.1f} s; it is being made smaller")
+        progress.say(f"seed {plan.seed} breaks {ending.broken} after {ending.at_s:.1f} s; minimising it")
         shrunk = shrink_plan(plan)
         progress.clear()
         _show_failure(order, answer, shrunk, plan.seed)
@@ -310,7 +310,7 @@ def _load(path: Path) -> Plan:
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror}") from error
     except codec.CodecError as error:
-        raise UsageError(f"{path}: this is no plan: {error}") from error
+        raise UsageError(f"{path} is not a valid plan: {error}") from error
 
 
 def _save(order: Order, plan: Plan) -> None:
@@ -321,13 +321,13 @@ def _save(order: Order, plan: Plan) -> None:
         order.save.write_bytes(codec.dumps(plan, indent=1) + b"\n")
     except OSError as error:
         raise UsageError(f"{order.save}: {error.strerror}") from error
-    note(f"{order.save} holds the plan: quorate simulate --trace --plan {order.save}")
+    note(f"saved the plan. To replay it: quorate simulate --trace --plan {order.save}")
 
 
 def _show_failure(order: Order, answer: Answer, shrunk: Shrunk | None, seed: int) -> None:
     """The plan that still breaks, its trace and what it takes to see it again."""
     if shrunk is None:
-        note(f"seed {seed} does not fail again: a run is not its seed's alone, which is a bug of the simulator")
+        note(f"seed {seed} did not fail when repeated. Runs must be deterministic, so this is a bug in the simulator")
         return
     world, ending = run.run_traced(shrunk.plan)
     lines = ending.trace if order.trace else ending.trace[-LAST_LINES:]
@@ -335,13 +335,13 @@ def _show_failure(order: Order, answer: Answer, shrunk: Shrunk | None, seed: int
     answer.shrunk = ShrunkAnswer(ending.broken or "", ending.sentence, shrunk.tries, len(shrunk.plan.faults), plan)
     answer.trace = [str(line) for line in lines]
     if order.output is Output.TABLE:
-        say(f"\nseed {seed}, made smaller in {shrunk.tries} runs:")
+        say(f"\nseed {seed}, minimised in {shrunk.tries} runs:")
         show_lines(console(), trace.describe(shrunk.plan))
         say("")
         show_trace(console(), lines, hidden=len(ending.trace) - len(lines))
         _show_end(world, ending)
         if order.save is None:
-            say("To see it again: the next line in a file, and `quorate simulate --trace --plan FILE` (or --save FILE here, and again).")
+            say("To reproduce it, save the next line to a file (or use --save FILE) and run `quorate simulate --trace --plan FILE`.")
             say(codec.dumps(shrunk.plan).decode())
     _save(order, shrunk.plan)
 
@@ -373,7 +373,7 @@ def explore_all(states: int, output: Output) -> int:
     return OK if all(each.violation is None for each in found) else NO
 
 
-COLUMNS = ("from", "every order of", "at the deepest", "states", "transitions", "seconds", "broke")
+COLUMNS = ("initial state", "all orderings of", "deepest path", "states", "transitions", "seconds", "violated")
 
 
 def table(found: Sequence[Explored]) -> Table:

@@ -19,7 +19,7 @@ WATCH_S = 1.0
 
 app = typer.Typer()
 
-OptionalGroup = Annotated[str | None, typer.Argument(metavar="[GROUP]", help="Only this group.", show_default=False)]
+OptionalGroup = Annotated[str | None, typer.Argument(metavar="[GROUP]", help="Show only this group.", show_default=False)]
 
 
 @asking(app)
@@ -27,15 +27,14 @@ def status(
     group: OptionalGroup = None,
     *,
     asked: Asked,
-    watch: Annotated[bool, typer.Option("--watch", "-w", help="Again every second, until Ctrl-C.")] = False,
-    details: Annotated[bool, typer.Option("--details", "-d", help="Also epoch, lease, votes, fences and every check.")] = False,
-    check: Annotated[bool, typer.Option("--check", help="One line a group; the exit code says the worst.")] = False,
+    watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh every second until Ctrl-C.")] = False,
+    details: Annotated[bool, typer.Option("--details", "-d", help="Also show the epoch, lease, votes, fencing and all checks.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Print one line per group, and exit like a Nagios plugin.")] = False,
 ) -> None:
-    """Say whether each group takes writes, and what to do.
+    """Show the health of each group and what to do.
 
-    Then its members, gates, and the checks that need a look. With --check the
-    exit code is 0 if all is well, 1 if something needs a look, 2 while a group
-    takes no writes, 3 if nobody can tell.
+    Also lists members, gates, and checks that are not healthy. With --check the exit code is 0 if all groups are healthy, 1 if one is
+    degraded or paused, 2 during a write outage, and 3 if the state is unknown.
 
     Example: quorate status pg-main --watch
     """
@@ -44,7 +43,7 @@ def status(
         raise typer.Exit(_check(_document(client, group), group, asked.output))
     while True:
         try:
-            _show_status(_document(client, group), group, asked.output, watch=watch, details=details)
+            _show_status(client, group, asked.output, watch=watch, details=details)
         except NobodyAnswered as error:
             if not watch:
                 raise
@@ -67,16 +66,30 @@ def _check(document: StatusDocument, group: str | None, output: Output) -> int:
     return EXIT_CODES[worst_of(verdict.level for verdict in verdicts)]
 
 
-def _show_status(document: StatusDocument, group: str | None, output: Output, *, watch: bool, details: bool) -> None:
+def _show_status(client: ApiClient, group: str | None, output: Output, *, watch: bool, details: bool) -> None:
+    document = _document(client, group)
     if output is Output.JSON:
         say_json(document if group is None else document.group(group), indent=None if watch else 2)
         return
     from agent.cli.status_view import render  # noqa: PLC0415 - rich is slow; only for tables
 
-    screen = console()
+    screen, histories = console(), _histories_of_paused(client.only(document.node), document, group)
     if watch:
         screen.clear()
-    screen.print(render(document, group, columns=screen.width, details=details))
+    screen.print(render(document, group, columns=screen.width, details=details, histories=histories))
+
+
+def _histories_of_paused(client: ApiClient, document: StatusDocument, only: str | None) -> dict[str, tuple[HistoryEntry, ...]]:
+    """Only the history records who paused a group and why. It is in the coordinator, so the status is shown without it if that is down."""
+    paused = [group.name for group in document.groups if group.paused and only in (None, group.name)]
+    if not paused or not document.coordination.up:
+        return {}
+    from agent.coordination.history import HistoryEntry  # noqa: PLC0415 - slow; only for a paused group
+
+    try:
+        return {name: client.read(tuple[HistoryEntry, ...], f"/api/v1/history/{name}") for name in paused}
+    except (NobodyAnswered, Refused):
+        return {}
 
 
 def _document(client: ApiClient, group: str | None) -> StatusDocument:
@@ -90,9 +103,9 @@ def _document(client: ApiClient, group: str | None) -> StatusDocument:
 
 @asking(app)
 def explain(group: GroupArgument, *, asked: Asked) -> None:
-    """Say what would happen if the leader died.
+    """Show the failover candidate and what blocks a failover.
 
-    Which rules hold now, who would take over, and what would block it.
+    Also lists why other members are not eligible, their last errors, and the active rules.
 
     Example: quorate explain pg-main
     """
@@ -109,27 +122,31 @@ def explain(group: GroupArgument, *, asked: Asked) -> None:
 
 def explain_lines(explanation: Explanation) -> list[str]:
     """The explanation as a person reads it."""
-    lines = [f"{explanation.group} as {explanation.node} sees it: {explanation.situation.replace('_', ' ')}", "Rules that hold now:"]
-    lines += [f"  {rule.name} ({rule.concern}): {rule.sentence}" for rule in explanation.rules] or ["  none"]
+    from agent.decision.explain import NO_CANDIDATE  # noqa: PLC0415 - slow; only when a command runs
+    from agent.decision.situation import Situation  # noqa: PLC0415 - the same
+
+    meaning = next((f" ({each.sentence})" for each in Situation if each.value == explanation.situation), "")
+    lines = [f"{explanation.group} as seen by {explanation.node}", f"State: {explanation.situation}{meaning}"]
     if explanation.waiting:
-        lines.append(f"Now {explanation.waiting}.")
+        lines.append(f"Writes are stalled: {explanation.waiting}")
     elif explanation.writes_refused:
-        lines.append(f"No writes on {explanation.writes_refused}.")
+        lines.append(f"Writes fail on {explanation.writes_refused}")
+    listed_below = {f"{member}: {reason}" for member, reason in explanation.rejected}
     if explanation.failover_possible:
         first, *rest = explanation.heirs
-        lines.append(f"If the leader died this second, {first} would take over" + (f", else {', '.join(rest)}." if rest else "."))
+        lines.append(f"Failover candidate: {first}" + (f" (then {', '.join(rest)})" if rest else ""))
     else:
-        lines.append("If the leader died this second, nobody would take over:")
-        lines += [f"  {reason}" for reason in explanation.blocking]
-    lines += [f"  but {reason}" for reason in explanation.delaying]
-    if explanation.rejected:
-        lines.append("Who could not:")
-        lines += [f"  {member}: {reason}" for member, reason in explanation.rejected]
-    if explanation.warnings:
-        lines += ["Warnings:", *(f"  {warning}" for warning in explanation.warnings)]
-    if explanation.last_errors:
-        lines.append("Last errors:")
-        lines += [f"  {member}: {error}" for member, error in explanation.last_errors]
+        blocking = (NO_CANDIDATE if reason.startswith(NO_CANDIDATE) else reason for reason in explanation.blocking)
+        lines += ["Failover is NOT possible:", *(f"  {reason}" for reason in blocking if reason not in listed_below)]
+    sections = {
+        "Not eligible": [f"{member} ({reason})" for member, reason in explanation.rejected],
+        "May delay or restrict a failover": [reason for reason in explanation.delaying if reason not in listed_below],
+        "Warnings": list(explanation.warnings),
+        "Last errors": [f"{member}: {error}" for member, error in explanation.last_errors],
+        "Active rules": [f"{rule.name} ({rule.concern}): {rule.sentence}" for rule in explanation.rules],
+    }
+    for title, entries in sections.items():
+        lines += [f"{title}:", *(f"  {entry}" for entry in entries)] if entries else []
     return lines
 
 
@@ -138,12 +155,11 @@ def history(
     group: OptionalGroup = None,
     *,
     asked: Asked,
-    verify: Annotated[bool, typer.Option("--verify", help="Say what in it cannot be true; exit 1 if anything.")] = False,
+    verify: Annotated[bool, typer.Option("--verify", help="Check the history for inconsistencies; exit 1 if there are any.")] = False,
 ) -> None:
-    """Show each change of leader.
+    """List failovers, switchovers, write stalls and pauses.
 
-    When, why, how long nobody took writes, on which timeline, how many bytes
-    were lost. Pauses, too: by whom and why.
+    Shows the time, cause, downtime, timeline and data loss of each leader change, and who paused the group and why.
 
     Example: quorate history pg-main --verify
     """
@@ -161,7 +177,7 @@ def history(
         screen = console()
         screen.print(view(entries, screen.width))
         if verify and not found:
-            say("nothing in it contradicts itself")
+            say("the history is consistent")
     if found:
         raise Refused("\n".join(found))
 

@@ -53,7 +53,7 @@ def missing_bytes(member: MemberView, record: LeaseRecord) -> int:
 
 
 def shortfall(missing: int) -> str:
-    return f"it lacks {size_text(missing)} of acknowledged WAL"
+    return f"{size_text(missing)} of acknowledged WAL is missing"
 
 
 def loss(view: View, record: LeaseRecord, candidates: Container[str], engine: Engine, now: Instant) -> Loss | None:
@@ -72,12 +72,12 @@ def loss(view: View, record: LeaseRecord, candidates: Container[str], engine: En
     if not cause and missing > (0 if is_sync else view.group.max_lag_bytes):
         cause = shortfall(missing)
     if not cause and ahead:
-        cause = f"{ahead[0]} has WAL that it lacks"
+        cause = f"{ahead[0]} has newer WAL"
     if cause:
-        return Loss(f"its data is out of date, as after a restore from a snapshot ({cause})", may_pass=service.stopped_for_epoch is None)
+        return Loss(f"the data is out of date, as after a restore from a snapshot ({cause})", may_pass=service.stopped_for_epoch is None)
     waited_s = 0.0 if service.since is None or service.seen is None else observer_elapsed_s(service.since, service.seen)
     if was_primary and missing and len(standbys) < len(others) and waited_s < view.group.restart_timeout_s:
-        return Loss(f"{shortfall(missing)}, and is waiting for members that may have it", may_pass=True)
+        return Loss(f"{shortfall(missing)}; waiting for members that may have it", may_pass=True)
     return None
 
 

@@ -54,8 +54,8 @@ def _nodes(given: str, places: Mapping[str, frozenset[str]], labels: Mapping[str
 
 def _why_lost(alert: str, spec: RemediationSpec, labels: Mapping[str, str], nodes: tuple[str, ...]) -> str:
     label = spec.node[1:-1]
-    meant = f"names {' and '.join(nodes)}" if nodes else "names no node by its name or address"
-    return f"{alert} calls for {spec.name}, but its label {label} ({clean(labels.get(label, '')) or 'empty'}) {meant}: nothing is done"
+    meant = f"matches both {' and '.join(nodes)}" if nodes else "matches no node name or address"
+    return f"{spec.name} was not started for {alert} because its label {label} ({clean(labels.get(label, '')) or 'empty'}) {meant}"
 
 
 def shown(labels: Mapping[str, str]) -> str:

@@ -50,13 +50,13 @@ def parse_message(body: bytes) -> AlertMessage:
     try:
         said = json.loads(body)
     except (ValueError, RecursionError):
-        raise BadMessage("expected the JSON of Alertmanager's webhook") from None
+        raise BadMessage("expected an Alertmanager webhook payload in JSON") from None
     given = said.get("alerts") if isinstance(said, dict) else None
     if not isinstance(given, list):
-        raise BadMessage("expected Alertmanager's webhook: an object with `alerts`")
+        raise BadMessage("expected an Alertmanager webhook payload (an object with `alerts`)")
     version = said.get("version")
     if version not in {"4", 4, None}:
-        raise BadMessage(f"expected version 4 of Alertmanager's webhook, not {str(version)[:20]}")
+        raise BadMessage(f"expected version 4 of the Alertmanager webhook payload, not {str(version)[:20]}")
     is_cut = bool(said.get("truncatedAlerts")) or len(given) > MOST_ALERTS
     return AlertMessage(tuple(_alerts(given[:MOST_ALERTS])), is_cut, str(said.get("externalURL") or "")[:LONGEST])
 

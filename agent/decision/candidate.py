@@ -15,7 +15,9 @@ from agent.decision.group import Candidacy, GroupSpec
 from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.quorum import is_fresh
 from agent.decision.view import MemberView, Replica, ServiceState, ServiceView
+from agent.decision.wording import state_text
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.words import size_text
 
 NOWHERE = Position(0, 0)
 ENDED = (ServiceState.DOWN, ServiceState.STARTING, ServiceState.CRASHED)
@@ -105,7 +107,7 @@ def prospects(
     """
     flushed = {replica.name: replica.flushed_lsn for replica in replicas}
     end = last_known(group, record, members, engine, now).lsn
-    leads = Objection(Kind.LEADS, _what_the_holder_does(members.get(record.holder)))
+    leads = Objection(Kind.LEADS, _what_the_holder_does(members.get(record.holder), group.engine))
     reasons = {name: leads if name == record.holder else _objection(name, group, record, members, engine, now) for name in group.members}
     for name in group.members:
         if not reasons[name] and not members[name].receiving:  # the heartbeat of a streaming standby may be older than the record
@@ -116,11 +118,11 @@ def prospects(
     return Ranking(tuple(order), {n: reason for n, reason in reasons.items() if reason is not None})
 
 
-def _what_the_holder_does(holder: MemberView | None) -> str:
+def _what_the_holder_does(holder: MemberView | None, engine: str) -> str:
     """It leads, or its lease lasts and something else is the case."""
     if holder is None or holder.state is ServiceState.PRIMARY:
-        return "it is the leader"
-    return f"it holds the lease, and its service is {holder.state.value}"
+        return "current leader"
+    return f"holds the lease, but {state_text(engine, holder.state)}"
 
 
 def lacks_only_its_place(name: str, prospects: Ranking, replicas: tuple[Replica, ...]) -> bool:
@@ -184,18 +186,17 @@ def _objection(
     """Why this member cannot be chosen, whatever the others' positions; None when it can."""
     candidacy, member = group.members[name], members.get(name)
     if not candidacy.may_lead:
-        return Objection(Kind.NEVER, "it is configured never to be chosen")
+        return Objection(Kind.NEVER, "configured with nofailover or priority 0")
     if member is None or not is_fresh(member, group.renew_s, now):
-        return Objection(Kind.NOT_HEARD, "its agent is not heard")
+        return Objection(Kind.NOT_HEARD, "agent is unreachable")
     if member.is_double:
         return Objection(Kind.NOT_HEARD, member.problem)
     if member.state is not ServiceState.STANDBY:
-        is_late = member.state is ServiceState.PRIMARY
-        return Objection(Kind.SERVICE, "its service still takes writes" if is_late else f"its service is {member.state.value}")
+        return Objection(Kind.SERVICE, state_text(group.engine, member.state))
     if differs := terms_differ(record, member):
         return Objection(Kind.TERMS, differs)
     if not _durable_enough(name, record):
-        return Objection(Kind.SYNC_SET, "it is not in the sync set: an acknowledged write could be missing there")
+        return Objection(Kind.SYNC_SET, "not a synchronous standby")
     if diverged := engine.divergence(member, record):
         return Objection(Kind.HISTORY, diverged)
     return Objection(Kind.PROBLEM, member.problem) if member.problem else None
@@ -206,8 +207,8 @@ def terms_differ(record: LeaseRecord, member: MemberView) -> str:
     if not record.shared or record.shared in member.shared:
         return ""
     if not member.shared:
-        return "its agent is too old to say whether it shares the leader's terms: upgrade it"
-    return f"its engine, durability or voters differ ({member.shared[0]}; the leader's: {record.shared}): give it the same file and reload"
+        return "the agent is too old to report its group settings. Upgrade it"
+    return f"engine, durability or voters differ ({member.shared[0]}; leader has {record.shared}). Copy the leader's file and reload"
 
 
 def _durable_enough(name: str, record: LeaseRecord) -> bool:
@@ -218,7 +219,7 @@ def _durable_enough(name: str, record: LeaseRecord) -> bool:
 def _not_final(member: MemberView, record: LeaseRecord) -> Objection | None:
     if member.stopped_for_epoch == record.epoch:
         return None
-    return Objection(Kind.NOT_FINAL, f"its final position for epoch {record.epoch} is not known yet")
+    return Objection(Kind.NOT_FINAL, f"has not reported its final position for epoch {record.epoch} yet")
 
 
 def _lost_data(member: MemberView, record: LeaseRecord) -> Objection | None:
@@ -234,7 +235,7 @@ def _too_far_behind(lsn: int, best_lsn: int, group: GroupSpec, record: LeaseReco
     lag_bytes = best_lsn - lsn
     if record.sync_set is not None or lag_bytes <= group.max_lag_bytes:
         return None
-    return Objection(Kind.LAG, f"it is {lag_bytes} bytes behind the last known position; max_lag is {group.max_lag_bytes}")
+    return Objection(Kind.LAG, f"replication lag of {size_text(lag_bytes)} exceeds max_lag of {size_text(group.max_lag_bytes)}")
 
 
 def last_known(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant) -> Position:

@@ -52,13 +52,11 @@ def hold(group: GroupSpec, forced: Forced, now: Instant) -> Hold | None:
     if not forced:
         return None
     if is_exhausted(group, forced):
-        return Hold(
-            None, f"{group.forced_takeovers} forced takeovers within an hour: a person has to look, then `quorate resume {group.name}`"
-        )
+        return Hold(None, f"{group.forced_takeovers} forced failovers within an hour. Investigate, then run `quorate resume {group.name}`")
     until = hold_ends(group, forced, now)
     if until is None or observer_elapsed_s(until, now) >= 0:
         return None
-    return Hold(until, "the last forced takeover is not long enough ago")
+    return Hold(until, "the cooldown after the last forced failover has not ended")
 
 
 def remembered(group: GroupSpec, epochs: tuple[int, ...], forced: Forced, now: Instant) -> tuple[int, ...]:

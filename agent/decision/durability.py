@@ -57,7 +57,7 @@ class SyncWait:
     def sentence(self) -> str:
         """For people, the same at each turn."""
         patience_s = holder_elapsed_s(self.since, self.until)
-        return f"commits wait for {', '.join(self.standbys)}, silent so far: after {patience_s:g} s of silence the set shrinks"
+        return f"no response from synchronous standby {', '.join(self.standbys)} (commits wait up to {patience_s:g} s)"
 
 
 def plan(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: Instant | None) -> SyncPlan:

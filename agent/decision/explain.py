@@ -57,6 +57,9 @@ class Outlook:
     reasons: tuple[Reason, ...] = ()
 
 
+NO_CANDIDATE = "no failover candidate"
+PAUSED = "the group is paused"
+"""The command line compares this with the answers of agents of any version: do not reword it."""
 MOST_CAUSES = 3
 """Of members that cannot take over, in one sentence; `rejected` has all."""
 BY_MEMBER = {Kind.LAG: Blocker.LAG, Kind.SYNC_SET: Blocker.SYNC_SET, Kind.TERMS: Blocker.TERMS_DIFFER}
@@ -88,42 +91,45 @@ def _no_lease(ctx: Context) -> str:
         return (Situation.UNREADABLE if ctx.view.lease.exists else Situation.KEY_LOST).sentence
     absent = unheard(ctx)
     if absent:
-        return f"the group is formed once every member's agent runs; not heard: {', '.join(absent)}"
+        return f"bootstrap is waiting for the agents of all members (unreachable: {', '.join(absent)})"
     if runs_already(ctx) and (late := silent_on_their_word(ctx)):
-        return f"the group is formed around this primary once all others stand by; not yet: {', '.join(late)}"
-    return undecided(ctx) or "the group is being formed"
+        return f"bootstrap is waiting for all other members to run as standbys (not ready: {', '.join(late)})"
+    return undecided(ctx) or "the group is being bootstrapped"
 
 
 def _nobody(ranking: Ranking) -> str:
     """With what keeps the first of them from it."""
-    causes = [f"{name}: {objection.sentence}" for name, objection in sorted(ranking.objections.items()) if objection.kind is not Kind.LEADS]
-    more = f" (and {len(causes) - MOST_CAUSES} more)" if len(causes) > MOST_CAUSES else ""
-    return (
-        f"no member could take over: {'; '.join(causes[:MOST_CAUSES])}{more}" if causes else "there is no other member that could take over"
-    )
+    causes = [f"{name} ({each.sentence})" for name, each in sorted(ranking.objections.items()) if each.kind is not Kind.LEADS]
+    more = f" and {len(causes) - MOST_CAUSES} more" if len(causes) > MOST_CAUSES else ""
+    return f"{NO_CANDIDATE}: {', '.join(causes[:MOST_CAUSES]) or 'the group has no other member'}{more}"
 
 
 def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Iterator[Reason]:
     record = ctx.record
     assert record is not None
     voters = [v for v in record.voters if v != record.holder and is_fresh(ctx.view.members.get(v), ctx.group.renew_s, ctx.now)]
-    heard = "1 voter besides the leader is heard" if len(voters) == 1 else f"{len(voters)} voters besides the leader are heard"
-    few = f"only {heard}; {record.votes_needed} votes are needed"
-    seen = "; ".join(f"{veto.node} is still seen to take writes by {', '.join(veto.witnesses)}" for veto in ctx.vetoes)
+    reachable = f"{len(voters)} of the {record.votes_needed} required voters {'is' if len(voters) == 1 else 'are'} reachable"
+    few = f"no failover quorum: {reachable}, not counting the leader"
+    seen = "; ".join(f"{veto.node} still accepts writes without a lease, as seen by {', '.join(veto.witnesses)}" for veto in ctx.vetoes)
     rows = (
-        (ctx.is_blind, Reason(Blocker.BLIND, "the coordinator does not answer this node")),
-        (ctx.is_restored, Reason(Blocker.WENT_BACK, "coordination went back in time: a person has to look")),
-        (record.paused, Reason(Blocker.PAUSED, "the group is paused")),
+        (ctx.is_blind, Reason(Blocker.BLIND, f"{ctx.view.node} cannot reach the coordinator")),
+        (
+            ctx.is_restored,
+            Reason(Blocker.WENT_BACK, "the coordinator's data went back in time, as after a restore; manual intervention is required"),
+        ),
+        (record.paused, Reason(Blocker.PAUSED, PAUSED)),
         (not heirs, Reason(Blocker.NO_HEIR, _nobody(ranking))),
         (len(voters) < record.votes_needed, Reason(Blocker.TOO_FEW_VOTERS, few)),
-        (bool(ctx.vetoes), Reason(Blocker.VETO, f"an old primary without a lease: {seen}")),
+        (bool(ctx.vetoes), Reason(Blocker.VETO, f"risk of split brain: {seen}")),
     )
     yield from (reason for holds, reason in rows if holds)
     if record.debts:
-        waited_for = ", ".join(f"{debt.node} of epoch {debt.epoch}" for debt in record.debts)
-        yield Reason(Blocker.DEBTS, f"whoever leads next waits until {waited_for} is proven over", stops=False)
+        waited_for = ", ".join(f"{debt.node} (epoch {debt.epoch})" for debt in record.debts)
+        yield Reason(
+            Blocker.DEBTS, f"promotion waits until {waited_for} confirms that it is fenced, or its lease must have expired", stops=False
+        )
     if ctx.hold is not None:
-        yield Reason(Blocker.COOLDOWN, f"no leader that renews is replaced: {ctx.hold.sentence}", stops=False)
+        yield Reason(Blocker.COOLDOWN, f"forced failover is suspended: {ctx.hold.sentence}", stops=False)
 
 
 def _of_members(ranking: Ranking, heirs: tuple[str, ...]) -> Iterator[Reason]:
@@ -136,12 +142,14 @@ def _of_members(ranking: Ranking, heirs: tuple[str, ...]) -> Iterator[Reason]:
 def _of_this_node(ctx: Context, heirs: tuple[str, ...]) -> Iterator[Reason]:
     """What keeps this node out of it. Where it is the only heir, there is none."""
     if ctx.is_promised_to_holder:
-        yield Reason(Blocker.PROMISE, "this node promised the leader to let nobody take over, and that is not over yet")
+        yield Reason(Blocker.PROMISE, f"{ctx.view.node} has acknowledged the leader in failsafe mode, and must wait for that to expire")
     if ctx.loss is not None and ctx.state is ServiceState.STANDBY:
-        yield Reason(Blocker.LOSS, f"{ctx.view.node} holds the lease and does not lead: {ctx.loss.sentence}")
+        yield Reason(Blocker.LOSS, f"{ctx.view.node} holds the lease but cannot be promoted: {ctx.loss.sentence}")
     alone = heirs == (ctx.view.node,)
     if ctx.view.coordination.session is None:
-        yield Reason(Blocker.NO_SESSION, "this node has no session: it cannot take the lease", stops=alone)
+        yield Reason(
+            Blocker.NO_SESSION, f"{ctx.view.node} cannot take the lease because it has no session with the coordinator", stops=alone
+        )
     missing = missing_before_promotion(ctx) if ctx.is_member else ()
     if missing:
-        yield Reason(Blocker.FENCES_MISSING, f"fences are missing on this node: {', '.join(missing)}", stops=alone)
+        yield Reason(Blocker.FENCES_MISSING, f"required fencing is not available on {ctx.view.node}: {', '.join(missing)}", stops=alone)

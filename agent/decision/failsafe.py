@@ -122,23 +122,23 @@ def why_not_promise(question: Question, standing: Standing, now: Instant) -> str
     behind = record is not None and standing.hears and record.epoch != question.epoch
     called = standing.called_unusable_since
     reasons = (
-        (question.holder == standing.node, "the question comes under this node's own name"),
+        (question.holder == standing.node, "the request carries this node's own name"),
         (standing.leads, "this node holds a lease itself"),
-        (standing.highest_epoch > question.epoch, f"epoch {standing.highest_epoch} has begun"),
-        (standing.went_back, "coordination went back in time, or is another store"),
-        (foreign or behind, "the coordinator shows another holder or epoch"),
-        (not foreign and record is not None and _is_given_up(record, question.epoch), "this epoch was given up"),
-        (standing.lost, "this node lost its state folder, and what it said before may still count"),
-        (standing.has_namesake, "another agent has this node's name, and may vote against what this one promises"),
-        (standing.takeover_is_out, "a takeover of this node's own may yet commit"),
-        (standing.vote_is_out, "a vote of this node's own against this epoch stands or may yet commit"),
+        (standing.highest_epoch > question.epoch, f"epoch {standing.highest_epoch} has already begun"),
+        (standing.went_back, "the coordinator's data went back in time or was replaced"),
+        (foreign or behind, "the coordinator shows a different leader or epoch"),
+        (not foreign and record is not None and _is_given_up(record, question.epoch), "the lease of this epoch was released"),
+        (standing.lost, "this node lost its state directory, and its earlier votes may still count"),
+        (standing.has_namesake, "another agent uses this node's name and could vote for a failover"),
+        (standing.takeover_is_out, "this node's own attempt to take the lease may still commit"),
+        (standing.vote_is_out, "this node has voted for a failover in this epoch, or such a vote may still commit"),
         (
             called is not None and observer_elapsed_s(called, now) > standing.patience_s,
-            "a quorum has called this primary unusable for longer than patience",
+            "a quorum has reported this primary as down for longer than `patience`",
         ),
         (
             standing.hears and not standing.standbys.isdisjoint(question.awaits),
-            "the commits of this primary wait for a standby that it does not reach, and that is well",
+            "commits on this primary wait for a healthy standby that it cannot reach",
         ),
     )
     return next((sentence for forbids, sentence in reasons if forbids), "")

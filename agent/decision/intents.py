@@ -8,6 +8,7 @@ from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
 from agent.decision.safeguards import resume_refusal, switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
+from agent.decision.wording import state_text
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.words import size_text
 
@@ -44,7 +45,7 @@ def _timed_out(ctx: Context, intent: Intent) -> Ended | None:
     if any(attempt.record.paused != paused for attempt in ctx.tenure.attempts):
         return None
     if intent.kind is IntentKind.SWITCHOVER:
-        state = f"{ctx.view.node} holds the lease, and its service is {ctx.state.value}"
+        state = f"{ctx.view.node} holds the lease, and {state_text(ctx.group.engine, ctx.state)}"
     elif not paused:
         state = "The group is not paused"
     elif intent.kind is IntentKind.RESUME:
@@ -53,14 +54,14 @@ def _timed_out(ctx: Context, intent: Intent) -> Ended | None:
         state = f"The group IS paused, but the primary on {ctx.view.node} would come up read-only after a restart"
     else:
         state = f"The group IS paused, but the watchdog on {ctx.view.node} is still armed, so do not stop that agent"
-    return intent, IntentOutcome.EXPIRED, f"Timed out after {INTENT_TIMEOUT_S:.0f} s. {state}. Check with quorate status"
+    return intent, IntentOutcome.EXPIRED, f"timed out after {INTENT_TIMEOUT_S:.0f} s. {state}. See: quorate status"
 
 
 def _overtaken(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:
     later = ctx.pause_intent
     if later is None or later == intent:
         return None
-    return IntentOutcome.REFUSED, f"overtaken: {later.who} asked later for {later.kind.value}"
+    return IntentOutcome.REFUSED, f"superseded by a later {later.kind.value} request from {later.who}"
 
 
 def _judge_pause(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:
@@ -71,8 +72,11 @@ def _judge_pause(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | No
     if not ctx.record.paused or not ctx.is_disarmed or may_unseal(ctx):
         return None
     if ctx.state is not ServiceState.PRIMARY:
-        return IntentOutcome.DONE, f"paused, but the service on {ctx.view.node} is {ctx.state.value}. It is not restarted until you resume"
-    return IntentOutcome.DONE, "paused: nobody takes over, nothing is started or stopped"
+        return (
+            IntentOutcome.DONE,
+            f"the group is paused, but {state_text(ctx.group.engine, ctx.state, ctx.view.node)}. It is not restarted until you resume",
+        )
+    return IntentOutcome.DONE, "the group is paused. Automatic failover is off, and quorate will not start or stop the service"
 
 
 def _judge_resume(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:
@@ -85,7 +89,7 @@ def _judge_resume(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | N
     attempts = () if ctx.tenure is None else ctx.tenure.attempts
     may_pause = ctx.record.paused or any(attempt.record.paused for attempt in attempts)
     done = not may_pause and not ctx.record.forced_epochs
-    return (IntentOutcome.DONE, "resumed: failover is possible again") if done else None
+    return (IntentOutcome.DONE, "the group is resumed. Automatic failover is on") if done else None
 
 
 def _judge_switchover(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:
@@ -93,9 +97,9 @@ def _judge_switchover(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str]
     if ctx.record.epoch > intent.epoch:
         return _judge_new_epoch(ctx, intent)
     if ctx.record.paused:
-        return IntentOutcome.REFUSED, "the group is paused: resume it first"
+        return IntentOutcome.REFUSED, f"the group is paused. Run `quorate resume {ctx.group.name}` first"
     if intent.node == ctx.view.node:
-        return IntentOutcome.REFUSED, f"{intent.node} leads already"
+        return IntentOutcome.REFUSED, f"{intent.node} is already the leader"
     if ctx.state is ServiceState.PRIMARY and switchover_target(ctx) is None and ctx.heir_to_catch_up is None:
         backlog = _replay_backlog(ctx, intent)
         if not backlog or observer_elapsed_s(intent.seen, ctx.now) >= REPLAY_WAIT_S:
@@ -118,12 +122,12 @@ def _judge_new_epoch(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] 
     if ctx.state is not ServiceState.PRIMARY:
         return None
     if intent.node in (None, ctx.view.node):
-        return IntentOutcome.DONE, f"{ctx.view.node} leads"
-    return IntentOutcome.REFUSED, f"{ctx.view.node} leads, not {intent.node}: the epoch changed meanwhile"
+        return IntentOutcome.DONE, f"{ctx.view.node} is now the leader"
+    return IntentOutcome.REFUSED, f"{ctx.view.node} became the leader instead of {intent.node}"
 
 
 def _why_nobody(ctx: Context, intent: Intent) -> str:
     if intent.node is not None:
-        return f"{intent.node} cannot lead: {ctx.prospects.rejected.get(intent.node, 'it is no member of the group')}"
-    reasons = "; ".join(f"{n}: {r}" for n, r in sorted(ctx.prospects.rejected.items()) if n != ctx.view.node)
-    return f"no member can lead: {reasons}"
+        return f"{intent.node} is not eligible: {ctx.prospects.rejected.get(intent.node, 'not a member of the group')}"
+    reasons = ", ".join(f"{n} ({r})" for n, r in sorted(ctx.prospects.rejected.items()) if n != ctx.view.node)
+    return f"no other member is eligible: {reasons}"

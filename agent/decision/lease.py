@@ -197,7 +197,7 @@ MAX_ATTEMPTS = 64
 def with_attempt(tenure: Tenure, attempt: Attempt) -> Tenure:
     """The tenure after `attempt` was sent. Call it BEFORE the request leaves."""
     if len(tenure.attempts) >= MAX_ATTEMPTS:
-        raise ValueError("too many undecided attempts: read back first")
+        raise ValueError("too many lease writes with an unknown outcome; read the lease first")
     if attempt.record.state is LeaseState.VACATED:
         tenure = replace(tenure, promises=(), promised=None)
     return replace(tenure, attempts=(*tenure.attempts, attempt))

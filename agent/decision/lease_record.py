@@ -199,12 +199,12 @@ def decode_record(value: bytes) -> LeaseRecord:
         raw = cast("dict[str, object]", json.loads(value))
         if not OLDEST_VERSION <= _whole(raw["protocol"]) <= RECORD_VERSION:
             spoken = f"{OLDEST_VERSION} to {RECORD_VERSION}"
-            raise UnreadableRecord(f"the lease record has protocol {raw['protocol']!r}; this agent speaks {spoken}")
+            raise UnreadableRecord(f"the lease record has protocol version {raw['protocol']!r}, but this agent supports {spoken}")
         return _record_of(raw)
     except UnreadableRecord:
         raise
     except (KeyError, TypeError, ValueError, OverflowError, RecursionError) as error:
-        raise UnreadableRecord(f"the lease key holds no record: {error!r}") from error
+        raise UnreadableRecord(f"the lease key does not contain a valid record: {error!r}") from error
 
 
 def _record_of(raw: dict[str, object]) -> LeaseRecord:
@@ -272,13 +272,13 @@ def _first_debts(raw: object) -> tuple[Debt, ...]:
 
 def _text(value: object) -> str:
     if not isinstance(value, str):
-        raise TypeError(f"{value!r} is no text")
+        raise TypeError(f"{value!r} is not a string")
     return value
 
 
 def _whole(value: object) -> int:
     if not isinstance(value, int) or isinstance(value, bool):
-        raise TypeError(f"{value!r} is no whole number")
+        raise TypeError(f"{value!r} is not an integer")
     return value
 
 
@@ -290,13 +290,13 @@ def _flag(value: object) -> bool:
 
 def _seconds(value: object) -> float:
     if not isinstance(value, int | float) or isinstance(value, bool):
-        raise TypeError(f"{value!r} is no number")
+        raise TypeError(f"{value!r} is not a number")
     if not 0 <= value <= MAX_SECONDS:  # also refuses NaN, with which nothing would ever expire
-        raise ValueError(f"{value!r} is no length of time")
+        raise ValueError(f"{value!r} is not a valid duration")
     return float(value)
 
 
 def _list(value: object) -> list[object]:
     if not isinstance(value, list):
-        raise TypeError(f"{value!r} is no list")
+        raise TypeError(f"{value!r} is not a list")
     return value

@@ -51,7 +51,7 @@ def parse_matcher(text: str) -> Matcher:
         try:
             re.compile(value)
         except re.error as error:
-            raise BadMatcher(f"{operator} wants a pattern, and this is none: {error.msg}") from None
+            raise BadMatcher(f"invalid regular expression after {operator}: {error.msg}") from None
     return Matcher(label, operator, value)
 
 

@@ -35,6 +35,7 @@ from agent.decision.succession import first_sync_names
 from agent.decision.view import ServiceState
 from agent.decision.vips import occasion
 from agent.decision.votes import own_vote
+from agent.decision.wording import service_name
 from agent.toolkit.instant import holder_elapsed_s
 
 
@@ -74,16 +75,28 @@ def take(ctx: Context, cause: str, votes: tuple[CountedVote, ...]) -> tuple[Comm
 
 
 def retake(ctx: Context) -> tuple[Command, ...]:
-    return take(ctx, "the holder came back to its own unchanged lease, not writable", ())
+    return take(ctx, f"{ctx.view.node} reacquired its own lease, which no other member had taken", ())
 
 
 def take_vacancy(ctx: Context) -> tuple[Command, ...]:
     assert ctx.record is not None
     if ctx.was_given_up:
-        return take(ctx, f"{ctx.record.holder} gave up: {ctx.record.cause}", ())
+        return take(ctx, _why_released(ctx.record.holder, ctx.record.cause, service_name(ctx.group.engine)), ())
     if ctx.is_forceable:
-        return take(ctx, f"{len(ctx.calls)} voters call {ctx.record.holder} unusable, and it did not step down", ctx.calls)
-    return take(ctx, f"the lease of {ctx.record.holder} ran out; {len(ctx.votes)} voters call it down", ctx.votes)
+        return take(ctx, f"{len(ctx.calls)} voters reported {ctx.record.holder} as down, and it did not step down", ctx.calls)
+    return take(ctx, f"the lease of {ctx.record.holder} expired, and {_voters(len(ctx.votes))} reported it as down", ctx.votes)
+
+
+def _why_released(holder: str, cause: str, service: str) -> str:
+    """The cause that the last holder recorded, as a sentence that names it."""
+    if cause.startswith(safeguards.KILLED):
+        return f"quorate killed {service} on {holder}{cause.removeprefix(safeguards.KILLED)}"
+    known = {safeguards.CRASHED: f"{service} crashed on {holder}", safeguards.SWITCHOVER: f"switchover from {holder}"}
+    return known.get(cause, f"{holder} released the lease because {cause}")
+
+
+def _voters(count: int) -> str:
+    return "1 voter" if count == 1 else f"{count} voters"
 
 
 def write_receipt(ctx: Context) -> tuple[Command, ...]:
@@ -102,7 +115,7 @@ def fence(cause: str, *, hands_over: bool = False) -> Callable[[Context], tuple[
 
 def fence_hung(ctx: Context) -> tuple[Command, ...]:
     busy = "was busy and " if ctx.view.service.is_busy else ""
-    cause = f"it {busy}did not respond for {conditions.hung_limit_s(ctx):g} s"
+    cause = f"the service {busy}did not respond for {conditions.hung_limit_s(ctx):g} s"
     return fence(cause, hands_over=safeguards.fails_over_on_crash(ctx))(ctx)
 
 

@@ -42,7 +42,7 @@ def first_record(ctx: Context) -> LeaseRecord:
         promotions=_first_promotions(ctx, epoch),
         system_identifier=ctx.view.service.system_identifier,
         shared=ctx.group.shared,
-        cause="the group was formed",
+        cause="the group was bootstrapped",
     )
 
 

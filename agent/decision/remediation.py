@@ -202,55 +202,57 @@ def _since_step_s(case: Situation) -> float:
 
 
 ROWS: tuple[Row, ...] = (
-    Row(Verdict.HELPED, lambda c: not _is_first(c) and c.seen.is_active is False, lambda _: "the alert is over"),
-    Row(Verdict.OVER, lambda c: c.seen.is_active is False, lambda _: "the alert is over"),
+    Row(Verdict.HELPED, lambda c: not _is_first(c) and c.seen.is_active is False, lambda _: "the alert has resolved"),
+    Row(Verdict.OVER, lambda c: c.seen.is_active is False, lambda _: "the alert has resolved"),
     Row(Verdict.OVER, lambda c: c.seen.is_suppressed, lambda _: "the alert is silenced or inhibited"),
     Row(
         Verdict.WAIT,
         lambda c: not _is_first(c) and _since_step_s(c) < c.spec.settle_s,
-        lambda _: "the last step has to settle",
+        lambda _: "waiting for the last step to take effect",
     ),
-    Row(Verdict.HELPED, lambda c: not _is_first(c) and bool(c.mended), lambda c: f"{c.mended[0]} is well again"),
-    Row(Verdict.GIVE_UP, lambda c: c.run.next_step >= c.spec.steps, lambda _: "no step helped"),
+    Row(Verdict.HELPED, lambda c: not _is_first(c) and bool(c.mended), lambda c: f"{c.mended[0]} is healthy again"),
+    Row(Verdict.GIVE_UP, lambda c: c.run.next_step >= c.spec.steps, lambda _: "no step fixed the problem"),
     Row(
         Verdict.GIVE_UP,
         lambda c: c.seen.nodes_in_question > c.limits.most_nodes,
-        lambda c: f"there are alerts about {c.seen.nodes_in_question} nodes: that is not one host's fault",
+        lambda c: f"alerts are firing for {c.seen.nodes_in_question} nodes, so the fault is not that of a single host",
     ),
     Row(
         Verdict.OVER,
         lambda c: _is_first(c) and bool(c.unconfirmed) and _is_late(c),
-        lambda c: f"{c.unconfirmed[0]} was not found unhealthy by enough nodes",
+        lambda c: f"too few nodes confirmed that {c.unconfirmed[0]} is unhealthy",
     ),
     Row(
         Verdict.GIVE_UP,
         lambda c: _is_first(c) and _is_late(c),
-        lambda c: f"it could not begin within {c.limits.valid_s:g} s",
+        lambda c: f"the run could not start within {c.limits.valid_s:g} s",
     ),
     Row(
         Verdict.GIVE_UP,
         lambda c: _is_first(c) and len(c.lately(c.spec.budget, only_this=True)) >= c.spec.budget.runs,
-        lambda c: f"its budget is used up: {c.spec.budget.runs} runs",
+        lambda c: f"this remediation has used up its budget of {c.spec.budget.runs} runs",
     ),
     Row(
         Verdict.GIVE_UP,
         lambda c: _is_first(c) and len(c.lately(c.limits.budget, only_this=False)) >= c.limits.budget.runs,
-        lambda c: f"the budget of all remediations is used up: {c.limits.budget.runs} runs",
+        lambda c: f"the shared budget of {c.limits.budget.runs} runs for all remediations is used up",
     ),
     Row(
         Verdict.GIVE_UP,
         lambda c: _since_step_s(c) >= c.spec.settle_s + c.limits.valid_s,
-        lambda _: "nobody can tell whether the last step helped",
+        lambda _: "cannot determine whether the last step fixed the problem",
     ),
-    Row(Verdict.WAIT, lambda c: c.seen.is_active is None, lambda _: "no Alertmanager says whether the alert is firing"),
-    Row(Verdict.WAIT, lambda c: bool(c.unconfirmed), lambda c: f"{c.unconfirmed[0]} is not found unhealthy by enough nodes"),
-    Row(Verdict.WAIT, lambda c: bool(c.missing), lambda c: f"{c.missing[0]} is not healthy: nobody would serve meanwhile"),
+    Row(Verdict.WAIT, lambda c: c.seen.is_active is None, lambda _: "no Alertmanager confirms that the alert is firing"),
+    Row(Verdict.WAIT, lambda c: bool(c.unconfirmed), lambda c: f"waiting for enough nodes to confirm that {c.unconfirmed[0]} is unhealthy"),
+    Row(
+        Verdict.WAIT, lambda c: bool(c.missing), lambda c: f"{c.missing[0]} is not healthy, and is needed to serve clients during the step"
+    ),
     Row(Verdict.WAIT, lambda c: bool(c.seen.paused), lambda c: f"remediations are paused by {c.seen.paused}"),
     Row(Verdict.WAIT, lambda c: bool(c.seen.busy), lambda c: c.seen.busy),
-    Row(Verdict.WAIT, lambda c: _is_first(c) and c.rest_s > 0, lambda c: f"the last run is not long enough ago: {c.rest_s:.0f} s"),
-    Row(Verdict.WAIT, lambda c: c.seen.under_way >= c.limits.at_once, lambda _: "another run is under way"),
-    Row(Verdict.TELL, lambda c: c.spec.mode is Mode.DRY_RUN, lambda _: "it would begin now"),
-    Row(Verdict.ASK, lambda c: c.spec.mode is Mode.ASK and not c.run.is_approved, lambda _: "a person has to agree"),
+    Row(Verdict.WAIT, lambda c: _is_first(c) and c.rest_s > 0, lambda c: f"the cooldown after the last run ends in {c.rest_s:.0f} s"),
+    Row(Verdict.WAIT, lambda c: c.seen.under_way >= c.limits.at_once, lambda _: "another run is in progress"),
+    Row(Verdict.TELL, lambda c: c.spec.mode is Mode.DRY_RUN, lambda _: "the step would start now"),
+    Row(Verdict.ASK, lambda c: c.spec.mode is Mode.ASK and not c.run.is_approved, lambda _: "waiting for an operator's approval"),
 )
 
 
@@ -263,4 +265,4 @@ def judge(case: Situation) -> tuple[Verdict, str]:
 def _grounds(case: Situation) -> str:
     """Why the step is right, beside the alert."""
     found = {check: ", ".join(sorted(case.seen.unhealthy.get(check, ()))) for check in case.spec.confirm}
-    return "; ".join(f"{check} is unhealthy for {nodes}" for check, nodes in found.items()) or "no check can see it"
+    return "; ".join(f"{check} is unhealthy as seen by {nodes}" for check, nodes in found.items()) or "no confirming check is configured"

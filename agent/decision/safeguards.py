@@ -15,7 +15,9 @@ from agent.toolkit.instant import observer_elapsed_s, remaining_s
 
 LONGEST_TRY_S = 600.0
 KILLED = "quorate killed its service"
-"""Begins the cause of a release that follows a fence of a running service. The history tells these from crashes by it."""
+"""Begins the cause of a release after a running service was fenced. Agents of all versions compare it: do not reword it."""
+CRASHED = "the service crashed"
+SWITCHOVER = "switchover"
 MAX_FAILED_PROMOTIONS = 3
 """After so many failed promotions in a row the holder lets somebody else try."""
 
@@ -26,25 +28,25 @@ def forbids_promotion(ctx: Context) -> tuple[str, ...]:
     if tenure is None:
         return ("this node does not hold the lease",)
     reasons = [
-        (not ctx.is_live, "the lease's time is over"),
+        (not ctx.is_live, "the lease has expired"),
         (tenure.dated is None, "the lease was adopted after a restart and not yet renewed"),
-        (tenure.vacating, "a give-up of this epoch was sent and may yet commit"),
-        (tenure.record.state is not LeaseState.HELD, "the lease was given up"),
-        (ctx.is_restored, "coordination went back in time"),
-        (ctx.may_be_overtaken, "the lease is from before a gap in the readings, and not everybody was heard since"),
+        (tenure.vacating, "a release of the lease was sent and may still commit"),
+        (tenure.record.state is not LeaseState.HELD, "the lease was released"),
+        (ctx.is_restored, "the coordinator's data went back in time"),
+        (ctx.may_be_overtaken, "the lease predates a loss of contact with the coordinator, and not all voters were seen since"),
         (tenure.record.paused or (ctx.record is not None and ctx.record.paused), "the group is paused"),
         (ctx.view.highest_epoch > tenure.epoch, "a higher epoch was seen"),
-        (reserved_timeline(ctx) is None, "the record reserves no timeline number for it"),
-        (bool(tenure.record.debts), "elected is not allowed: a predecessor is not yet proven over, or the record does not say so yet"),
-        (bool(ctx.vetoes), "an old primary is still seen to take writes"),
-        (ctx.is_promised_to_predecessor, "this node promised a predecessor to wait, and that is not over yet"),
-        (bool(missing_before_promotion(ctx)), f"fences are missing: {', '.join(missing_before_promotion(ctx))}"),
+        (reserved_timeline(ctx) is None, "no timeline is reserved for this promotion"),
+        (bool(tenure.record.debts), "the record does not yet show that the previous leader is fenced"),
+        (bool(ctx.vetoes), "a former primary still accepts writes"),
+        (ctx.is_promised_to_predecessor, "this node's failsafe acknowledgement to the previous leader has not expired"),
+        (bool(missing_before_promotion(ctx)), f"required fencing is not available: {', '.join(missing_before_promotion(ctx))}"),
         (not ctx.is_armed, f"the watchdog is not armed for epoch {tenure.epoch} {ctx.view.fences.refused}".strip()),
-        (not ctx.is_port_leased, f"the port is not leased to the kernel for epoch {tenure.epoch} {ctx.view.fences.kernel_problem}".strip()),
+        (not ctx.is_port_leased, f"the kernel fence is not armed for epoch {tenure.epoch} {ctx.view.fences.kernel_problem}".strip()),
         (ctx.state is not ServiceState.STANDBY, f"the service is {ctx.state.value}"),
         (ctx.loss is not None, "" if ctx.loss is None else ctx.loss.sentence),
-        (ctx.view.service.receiving or ctx.view.service.upstream is not None, "the service still receives from an older epoch"),
-        (ctx.is_live and remaining_left_s(ctx) <= ctx.group.terms.fence_budget_s, "too little of the lease is left: renew first"),
+        (ctx.view.service.receiving or ctx.view.service.upstream is not None, "the service still replicates from an earlier epoch"),
+        (ctx.is_live and remaining_left_s(ctx) <= ctx.group.terms.fence_budget_s, "the lease is about to expire and must be renewed first"),
     ]
     return tuple(sentence for forbidden, sentence in reasons if forbidden)
 
@@ -78,17 +80,17 @@ def forbids_takeover(ctx: Context) -> tuple[str, ...]:
     if record is None:
         return ("there is no readable lease",)
     reasons = [
-        (ctx.is_blind, "the coordinator does not answer"),
-        (ctx.is_restored, "coordination went back in time"),
-        (ctx.view.coordination.lags, "the reading is older than this node's own last write"),
+        (ctx.is_blind, "the coordinator is unreachable"),
+        (ctx.is_restored, "the coordinator's data went back in time"),
+        (ctx.view.coordination.lags, "the last read is older than this node's last write"),
         (ctx.is_live, "this node holds the lease"),
         (ctx.view.coordination.session is None, "this node has no session"),
         (record.paused and not _resumes_own(ctx), "the group is paused"),
-        (ctx.is_promised_to_holder and not ctx.is_holder_by_record, "this node promised the holder not to, and that is not over yet"),
-        (bool(ctx.vetoes), "an old primary is still seen to take writes"),
-        (bool(ctx.own_receipt_due) and not ctx.is_proven_over, "the own service was forced out and is not proven over yet"),
+        (ctx.is_promised_to_holder and not ctx.is_holder_by_record, "this node's failsafe acknowledgement to the leader has not expired"),
+        (bool(ctx.vetoes), "a former primary still accepts writes"),
+        (bool(ctx.own_receipt_due) and not ctx.is_proven_over, "the local service has not been fenced since the forced failover"),
         (ctx.may_be_writable, f"the local service is {ctx.state.value}"),
-        (bool(missing_before_promotion(ctx)), f"fences are missing: {', '.join(missing_before_promotion(ctx))}"),
+        (bool(missing_before_promotion(ctx)), f"required fencing is not available: {', '.join(missing_before_promotion(ctx))}"),
     ]
     return tuple(sentence for forbidden, sentence in reasons if forbidden)
 
@@ -139,17 +141,17 @@ def gives_up(ctx: Context) -> str:
     if ctx.tenure.is_by_promises and not ctx.is_late:
         return ""  # nothing commits: a give-up that hangs would only keep the service down here, too
     if switchover_target(ctx) is not None:
-        return "switchover"
+        return SWITCHOVER
     if not ctx.prospects.order:
         return ""
     if ctx.is_late:
-        return f"{KILLED} because its lease ran out"
+        return f"{KILLED} because the lease expired"
     if yields(ctx):
-        return "a quorum of observers cannot use its service"
+        return "a quorum of voters reported the service as down"
     fence = cast("FenceService", ctx.view.outcomes[FenceService.stored_as].command)
     if fence.hands_over and fence.epoch == ctx.tenure.epoch:
         return f"{KILLED} because {fence.cause}"
-    return defers(ctx) or cannot_lead(ctx) or ("its service crashed" if fails_over_on_crash(ctx) else "")
+    return defers(ctx) or cannot_lead(ctx) or (CRASHED if fails_over_on_crash(ctx) else "")
 
 
 def fails_over_on_crash(ctx: Context) -> bool:
@@ -159,10 +161,10 @@ def fails_over_on_crash(ctx: Context) -> bool:
 def defers(ctx: Context) -> str:
     """Why another member, which can lead, had better: this one is unwell, or of lower priority for long enough; empty: it stays."""
     if ctx.view.service.unwell and ctx.record is not None and ctx.prospects.order:
-        return f"it is unwell: {ctx.view.service.unwell}"
+        return f"the service is unhealthy: {ctx.view.service.unwell}"
     since, after_s = ctx.memory.outranked_since, ctx.group.preempt_after_s
     if ctx.is_outranked and since is not None and after_s is not None and observer_elapsed_s(since, ctx.now) >= after_s:
-        return "a member of higher priority can lead again"
+        return "a member with a higher priority is eligible again"
     return ""
 
 
@@ -196,13 +198,13 @@ def cannot_lead(ctx: Context) -> str:
     if since is not None and observer_elapsed_s(since, ctx.now) < tries_for_s(ctx):
         return ""
     if promotion_keeps_failing(ctx):
-        return "its promotion keeps failing"
+        return "promotion keeps failing"
     if missing_before_promotion(ctx):
-        return f"its fences are missing: {', '.join(missing_before_promotion(ctx))}"
+        return f"required fencing is not available: {', '.join(missing_before_promotion(ctx))}"
     if ctx.loss is not None and not ctx.loss.may_pass:
         return ctx.loss.sentence
     if took_no_writes_for_too_long(ctx):
-        return f"its service took no writes for {ctx.group.restart_timeout_s:g} s"
+        return f"the service did not accept writes for {ctx.group.restart_timeout_s:g} s"
     return ""
 
 

@@ -13,11 +13,12 @@ from agent.decision.lease import Position
 from agent.decision.quorum import is_fresh
 from agent.decision.records import promised
 from agent.decision.view import FormationConsent, ServiceState
+from agent.decision.wording import state_text
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 FAILED_FORMATIONS = 3
 """So often the group cannot be formed around a primary that runs before it is stopped."""
-ONLY_THAT_ONE = "keep only the right one in the file until the group is formed; those that are added later copy it"
+ONLY_THAT_ONE = "Configure only the member with the right data until the group is bootstrapped; members added later copy from it"
 
 
 def runs_already(ctx: Context) -> bool:
@@ -66,9 +67,9 @@ def undecided(ctx: Context) -> str:
     is_undated = any((w.position or Position(0, 0)).timeline == 0 for w in counted.values())
     names = " or ".join(sorted(counted))
     if is_undated and len({w.replication_id for w in counted.values()}) > 1:
-        return f"nobody can tell whose data is the newest, that of {names}: {ONLY_THAT_ONE}"
+        return f"cannot determine whether {names} has the newest data. {ONLY_THAT_ONE}"
     if counted and not any(ctx.group.members[n].may_lead for n in counted):
-        return f"the data that counts is that of {names}, which may not lead (nofailover)"
+        return f"{names} has the newest data, but is configured with nofailover or priority 0"
     return ""
 
 
@@ -78,7 +79,7 @@ def silent_on_their_word(ctx: Context) -> tuple[str, ...]:
     missing = (
         ctx.view.members[name] for name in sorted(ctx.group.members) if name not in {*given, ctx.view.node} and name in ctx.view.members
     )
-    return tuple(f"{member.name} ({member.problem or f'its service is {member.state.value}'})" for member in missing)
+    return tuple(f"{member.name} ({member.problem or state_text(ctx.group.engine, member.state)})" for member in missing)
 
 
 def unheard(ctx: Context) -> tuple[str, ...]:

@@ -29,9 +29,9 @@ class Ears(logging.Handler):
         words = record.getMessage()
         status = STATUS.search(words)
         if status is not None:
-            COMPLAINTS.get([]).append(f"answered {status[1]}")
+            COMPLAINTS.get([]).append(f"HTTP {status[1]}")
         elif "onnection error" in words:
-            COMPLAINTS.get([]).append("cannot be reached")
+            COMPLAINTS.get([]).append("connection failed")
 
 
 def main() -> int:
@@ -50,12 +50,12 @@ def main() -> int:
         one = apprise.Apprise()
         try:
             if not one.add(address):
-                return {"taken": False, "said": "Apprise does not know this form of address"}
+                return {"taken": False, "said": "Apprise does not support this URL"}
             kind = apprise.NotifyType(KINDS[given["level"]])
             taken = one.notify(body=given["body"], title=given["title"], notify_type=kind, body_format=apprise.NotifyFormat.TEXT)
         except Exception as error:  # noqa: BLE001 - of one of 190 services; the others go on
             return {"taken": False, "said": f"Apprise failed: {type(error).__name__}"}
-        return {"taken": bool(taken), "said": "took it" if taken else next(iter(complaints), "did not take it")}
+        return {"taken": bool(taken), "said": "accepted" if taken else next(iter(complaints), "rejected")}
 
     with ThreadPoolExecutor(AT_ONCE) as threads:
         return _answer({"addresses": list(threads.map(send, given["addresses"]))})

@@ -52,7 +52,14 @@ class Notice:
 
     @property
     def line(self) -> str:
-        return f"{self.sentence}: {self.why}" if self.why else self.sentence
+        return f"{self.sentence}{';' if ':' in self.sentence else ':'} {self.why}" if self.why else self.sentence
+
+    @property
+    def severity(self) -> str:
+        """`level` and `stage` as the label that begins the text."""
+        if self.stage is Stage.OVER:
+            return "[RESOLVED]"
+        return {Level.BAD: "[CRITICAL]", Level.GOOD: "[INFO]"}.get(self.level, "[WARNING]")
 
     @property
     def is_urgent(self) -> bool:
@@ -117,7 +124,9 @@ def joined(messages: tuple[Message, ...]) -> Message:
 
 def title_of(message: Message) -> str:
     """One line for a subject or a lock screen."""
-    first = message.notices[0].sentence if message.notices else f"{message.more} messages of quorate"
+    first = (
+        f"{message.notices[0].severity} {message.notices[0].sentence}" if message.notices else f"{message.more} notifications from quorate"
+    )
     others = len(message.notices) - 1 + message.more
     return f"{first} (and {others} more)" if message.notices and others else first
 
@@ -127,14 +136,14 @@ def text_of(message: Message, wall_s: float) -> str:
     is_late = wall_s - message.wall_s > LATE_S
     lines = [line for notice in message.notices for line in _lines(notice, is_late=is_late)]
     lines += [f"and {message.more} more"] if message.more else []
-    lines += [f"This comes late, after {lasting(wall_s - message.wall_s)}."] if is_late else []
+    lines += [f"This notification was delayed by {lasting(wall_s - message.wall_s)}."] if is_late else []
     return "\n".join([*lines, *filter(None, (message.remark, message.link))])
 
 
 def _lines(notice: Notice, *, is_late: bool) -> list[str]:
-    when = f"{datetime.fromtimestamp(notice.wall_s, UTC):%H:%M} UTC: " if is_late else ""
+    when = f"({datetime.fromtimestamp(notice.wall_s, UTC):%H:%M} UTC) " if is_late else ""
     todo = f"{notice.todo}: {notice.command}" if notice.command and notice.todo else notice.todo
-    return [f"{when}{notice.line}", *([f"To do: {todo}"] if todo else [])]
+    return [f"{notice.severity} {when}{notice.line}", *([todo] if todo else [])]
 
 
 # ------------------------------------------------------------------ as JSON

@@ -46,7 +46,7 @@ class Notifications:
     def problems(self) -> tuple[str, ...]:
         """One sentence for each channel that did not take what this node sent last."""
         found = {} if self._notifier is None else self._notifier.problems
-        return tuple(f"notifications.{name} did not take the last message: {problem}" for name, problem in found.items())
+        return tuple(f"the last notification to channel {name} was not delivered: {problem}" for name, problem in found.items())
 
     async def stop(self) -> None:
         """Tell nothing more."""

@@ -224,7 +224,7 @@ def pulse_body(status: StatusDocument) -> dict[str, object]:
     """What it says: who lives, and the worst that it sees. Pure."""
     verdicts = [group.verdict for group in status.groups if group.verdict is not None]
     worst = worst_of(verdict.level for verdict in verdicts)
-    first = next((verdict for verdict in verdicts if verdict.level is worst), Verdict(Level.GOOD, "it is in no group"))
+    first = next((verdict for verdict in verdicts if verdict.level is worst), Verdict(Level.GOOD, "no groups are configured"))
     text = f"{status.node}: {first.line}"
     return {
         "version": VERSION,

@@ -146,7 +146,8 @@ class Outbox:
             return min(opens_in_s, REST_S)
         if self._limit.opens_in_s((*self._sent, now), now, is_urgent=False) > 0 and not message.is_urgent:
             message = replace(
-                message, remark=f"These are many messages: what else happens comes as one, within {lasting(self._limit.within_s)}."
+                message,
+                remark=f"Rate limit reached. Further notifications will be sent as one message within {lasting(self._limit.within_s)}.",
             )
         said = await self._way.send(message, self._clock.wall_s(), frozenset(first))
         return self._take(batch, said)

@@ -48,10 +48,10 @@ class Standing:
     def notice(self, stage: Stage, wall_s: float, lasted_s: float) -> Notice:
         """What people are told of it now."""
         if stage is Stage.OVER:
-            without = " without" if self.event is Lasting.NO_WRITES else ""
-            return Notice(self.event.value, self.subject, stage, Level.GOOD, f"{self.well}, after {lasting(lasted_s)}{without}", wall_s)
-        again = "" if stage is not Stage.LASTS else "still: " if self.for_s else f"still, after {lasting(lasted_s)}: "
-        told = (f"{again}{self.sentence}", wall_s - lasted_s, self.why, self.step.words, self.step.command)
+            took = f"{lasting(lasted_s)}{' of downtime' if self.event is Lasting.NO_WRITES else ''}"
+            return Notice(self.event.value, self.subject, stage, Level.GOOD, f"{self.well} after {took}", wall_s)
+        again = "" if stage is not Stage.LASTS else " (reminder)" if self.for_s else f" (reminder, unresolved for {lasting(lasted_s)})"
+        told = (f"{self.sentence}{again}", wall_s - lasted_s, self.why, self.step.words, self.step.command)
         return Notice(self.event.value, self.subject, stage, self.level, *told)
 
 
@@ -67,15 +67,13 @@ def _of_group(group: GroupStatus) -> Iterator[Standing]:
     verdict, writes = group.verdict, group.writes
     if verdict is None or writes is None:
         return
-    takes = "takes writes" if group.engine != "service" else "serves"
+    takes = "accepts writes" if group.engine != "service" else "is serving"
     is_without = None if writes.taken is None else not writes.taken
     on = f" on {writes.node}" if writes.node else ""
     told = (verdict.level, verdict.sentence, verdict.why, verdict.step)
     yield Standing(Lasting.NO_WRITES, group.name, is_without, f"{group.name} {takes} again{on}", *told, writes.for_s)
     is_at_risk = None if verdict.level is Level.BAD else verdict.level is not Level.GOOD
-    if verdict.level is Level.FAIR:  # that it works is no news
-        told = (verdict.level, f"{group.name}: {verdict.why}", "", verdict.step)
-    yield Standing(Lasting.AT_RISK, group.name, is_at_risk, f"{group.name}: all is well again", *told)
+    yield Standing(Lasting.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *told)
 
 
 Said = Mapping[str, tuple[str, str]]
@@ -98,15 +96,15 @@ def _of_check(name: str, nodes: frozenset[str], said: Mapping[str, Said], own: s
     found = {node: said[node].get(name, NOT_RUN if node == own else WELL) for node in sorted(nodes & said.keys())}
     ill = [node for node, (status, _) in found.items() if status == Status.UNHEALTHY]
     is_known = any(status != Status.UNKNOWN for status, _ in found.values())
-    whose = f", as {' and '.join(ill[:MOST_NAMED])} see{'s' if len(ill) == 1 else ''} it" if ill and len(nodes) > 1 else ""
-    told = (f"{name} is unhealthy{whose}", found[ill[0]][1] if ill else "", Step("ask again", f"quorate check {name}"))
-    return Standing(Lasting.CHECK, name, bool(ill) if is_known else None, f"{name} is well again", Level.FAIR, *told)
+    whose = f" as seen by {' and '.join(ill[:MOST_NAMED])}" if ill and len(nodes) > 1 else ""
+    told = (f"{name} is unhealthy{whose}", found[ill[0]][1] if ill else "", Step("To re-run the check", f"quorate check {name}"))
+    return Standing(Lasting.CHECK, name, bool(ill) if is_known else None, f"{name} is healthy again", Level.FAIR, *told)
 
 
 def _of_gates(document: StatusDocument) -> Iterator[Standing]:
     for gate in document.gates:
         is_closed = None if gate.state == "unknown" or gate.opens_in_s is not None else not gate.is_open
-        step = Step("see what it waits for", f"quorate gate {gate.name}")
+        step = Step("To see what blocks it", f"quorate gate {gate.name}")
         yield Standing(
             Lasting.GATE,
             gate.name,
@@ -121,9 +119,9 @@ def _of_gates(document: StatusDocument) -> Iterator[Standing]:
 
 def of_channel(node: str, channel: str, problem: str) -> Standing:
     """Whether this node's messages get through; `problem`: why not."""
-    words = f"{node} could not send its last message by {channel}"
-    step = Step("try it", f"quorate notify test {channel}")
-    subject, well = f"{channel} on {node}", f"{node} sends messages by {channel} again"
+    words = f"{node} could not deliver its last notification to channel {channel}"
+    step = Step("To test the channel", f"quorate notify test {channel}")
+    subject, well = f"{channel} on {node}", f"{node} delivers notifications to channel {channel} again"
     return Standing(Lasting.CHANNEL, subject, bool(problem), well, Level.FAIR, words, problem, step)
 
 
@@ -138,9 +136,7 @@ def happened(event: Event, node: str) -> Notice | None:
     level = Level.BAD if event.fields.get("outcome") == Outcome.GIVE_UP.value else Level.FAIR
     notice = Notice(event.kind.value, subject, Stage.HAPPENED, level, event.sentence, event.wall_s)
     if event.kind is EventKind.REMEDIATION_ASKS:
-        return replace(
-            notice, level=Level.BAD, todo="agree, if it is right", command=f"quorate remediation approve {event.fields.get('run')}"
-        )
+        return replace(notice, level=Level.BAD, todo="To approve", command=f"quorate remediation approve {event.fields.get('run')}")
     if event.kind is EventKind.LEADER_CHANGED:
         return replace(notice, sentence=f"{subject}: {event.sentence}")
     where = node if subject == node else f"{subject} on {node}"

@@ -71,14 +71,14 @@ class WebhookWay:
             url = self._address()
             known_as = f"webhook at {urlsplit(url).netloc}"
             headers = {"Content-Type": "application/json", **headers_of(self._given.headers_file)}
-            answer = await exchange("it", Request("POST", url, json.dumps(body)), headers, timeout_s)
+            answer = await exchange("the webhook", Request("POST", url, json.dumps(body)), headers, timeout_s)
         except ActionError as error:
             return Said(known_as, is_taken=False, sentence=str(error))
         except ConfigurationError as error:
             return Said(known_as, is_taken=False, sentence="; ".join(error.problems))
         words = "" if self._given.headers_file is not None or _tells(answer.text, url) else quoted(answer.text)
-        elsewhere = ", which leads elsewhere: write the address where it leads" if answer.status in range(300, 400) else words
-        return Said(known_as, answer.status in GOOD, f"it answered {answer.status}{elsewhere}", "webhook")
+        elsewhere = ", a redirect. Configure the URL that it redirects to" if answer.status in range(300, 400) else words
+        return Said(known_as, answer.status in GOOD, f"HTTP {answer.status}{elsewhere}", "webhook")
 
     def _address(self) -> str:
         given = self._given
@@ -140,10 +140,10 @@ async def _ask_child(given: dict[str, object]) -> list[tuple[bool, str]]:
         await run_to_end((sys.executable, "-P", str(CHILD)), kept_environment(), APPRISE_S, said, stdin=stdin)
         answer = json.loads(next(line for line in reversed(said.text.splitlines()) if line.startswith("{")))
         if "missing" in answer:
-            raise ActionError("the Python package apprise is missing: pip install 'quorate[notify]'")
+            raise ActionError("the Python package apprise is not installed. Run: pip install 'quorate[notify]'")
         return [(bool(each["taken"]), str(each["said"])) for each in answer["addresses"]]
     except TimeoutError:
-        raise ActionError(f"Apprise took longer than {APPRISE_S:g} s and was ended") from None
+        raise ActionError(f"Apprise timed out after {APPRISE_S:g} s and was killed") from None
     except (OSError, ValueError, KeyError, TypeError, StopIteration):
         raise ActionError("Apprise could not be run") from None
     finally:

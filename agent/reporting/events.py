@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Protocol, Self
@@ -45,7 +45,10 @@ class Logger(Protocol):
     """Where the log lines go: a structlog logger, seen from here."""
 
     def info(self, event: str, **fields: object) -> object:
-        """Write one line."""
+        """Write one line at level info."""
+
+    def warning(self, event: str, **fields: object) -> object:
+        """Write one line at level warning."""
 
 
 class TooManyListeners(QuorateError):
@@ -100,6 +103,15 @@ class EventLog:
 
     def note(self, kind: EventKind, group: str | None, epoch: int | None, sentence: str, **fields: Scalar) -> Event:
         """Something happened now: keep it, log it, tell who listens. Too many fields and too long texts are cut."""
+        return self._record(self._log.info, kind, group, epoch, sentence, fields)
+
+    def warn(self, kind: EventKind, group: str | None, epoch: int | None, sentence: str, **fields: Scalar) -> Event:
+        """Like `note`, but the log line has the level warning."""
+        return self._record(self._log.warning, kind, group, epoch, sentence, fields)
+
+    def _record(
+        self, log: Callable[..., object], kind: EventKind, group: str | None, epoch: int | None, sentence: str, fields: Mapping[str, Scalar]
+    ) -> Event:
         self._number += 1
         kept = {name: _cut(value) for name, value in list(fields.items())[:MAX_FIELDS]}
         event = Event(self._number, kind, group, epoch, sentence[:MAX_TEXT], self._clock.wall_s(), kept)
@@ -107,7 +119,7 @@ class EventLog:
         for listener in self.listeners:
             listener.put(event)
         named: dict[str, object] = {"group": group, "epoch": epoch, "sentence": event.sentence, "fields": kept or None}
-        self._log.info(kind.value, **{name: value for name, value in named.items() if value is not None})
+        log(kind.value, **{name: value for name, value in named.items() if value is not None})
         return event
 
     def recent(self, after: int = 0) -> tuple[Event, ...]:
@@ -117,7 +129,7 @@ class EventLog:
     def listen(self, after: int | None = None) -> Listener:
         """From now on; with `after`, first what is kept above that number. Raises TooManyListeners."""
         if len(self.listeners) >= MAX_LISTENERS:
-            raise TooManyListeners(f"{MAX_LISTENERS} listeners are there already")
+            raise TooManyListeners(f"too many event listeners (the limit is {MAX_LISTENERS})")
         listener = Listener(self)
         for event in () if after is None else self.recent(after)[-MAX_WAITING:]:
             listener.put(event)

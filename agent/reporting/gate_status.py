@@ -13,7 +13,8 @@ from checks.base import Status
 MOST_TOLD = 3
 """Of what several nodes say of one check."""
 NO_PART = "has no part"
-"""What a node says of a part that its check does not find."""
+"""In the message of a check that lacks a component. Agents of all versions send and compare it: do not reword it."""
+RERUN = "To re-run the check"
 _WELL = {True: "well", False: "not well", None: "unknown"}
 
 
@@ -36,12 +37,17 @@ def gate_status(gate: GateSpec, decision: GateDecision, checks: Told, now: Insta
     )
 
 
+def health_text(state: str) -> str:
+    """`NeedStatus.state` in the terms that checks use."""
+    return {_WELL[True]: "healthy", _WELL[False]: "unhealthy"}.get(state, "in an unknown state")
+
+
 def _sentence(decision: GateDecision) -> str:
     if decision.state is GateState.OPEN:
-        return "all that it needs is well"
+        return "all required checks are healthy"
     if decision.opens_in_s is not None:
-        return f"all that it needs is well; it opens if that lasts another {lasting(decision.opens_in_s)}"
-    states = {name: _WELL[decision.components[name].is_well] for name in decision.blocking}
+        return f"all required checks are healthy; the gate opens in {lasting(decision.opens_in_s)} if they stay so"
+    states = {name: health_text(_WELL[decision.components[name].is_well]) for name in decision.blocking}
     return "; ".join(f"{name} is {state}" for name, state in states.items())
 
 
@@ -56,19 +62,19 @@ def _said(component: Component, checks: Mapping[str, ToldCheck]) -> Iterator[str
     for node in component.nodes:
         check = checks.get(node)
         if check is None:
-            yield f"{node} is not heard"
+            yield f"{node} is unreachable"
         elif check.status is not Status.HEALTHY:
-            yield f"{node} says {check.status.value}: {check.sentence}"
+            yield f"{node} reports {check.status.value}: {check.sentence}"
 
 
 def _todo(component: Component, standing: Standing, checks: Mapping[str, ToldCheck]) -> str:
     silent = [node for node in component.nodes if node not in checks]
     if standing.is_well is None and silent:
-        return f"see that the agent of {' and '.join(silent)} runs and reaches the coordinator"
+        return f"Make sure that the agent on {' and '.join(silent)} is running and can reach the coordinator"
     node = next((node for node in component.nodes if node in checks and checks[node].status is not Status.HEALTHY), component.nodes[0])
     if node in checks and NO_PART in checks[node].sentence:
-        return "write its name in `needs` as the check has it"
-    return f"mend what the check finds; on {node}, `quorate check {component.name.partition('/')[0]}` asks again"
+        return "Correct the component's name in `needs`"
+    return f"{RERUN} on {node}: quorate check {component.name.partition('/')[0]}"
 
 
 # ------------------------------------------------------------------ ha
@@ -88,6 +94,7 @@ def ha_status(
         gate_passed=gate_passed,
         effective_nodes_per_cloudspace=min(known) if len(known) == len(both) else None,
         differences=tuple(_differences(primary, secondary, pools)) if enabled else (),
+        available_nodes=tuple(available),
     )
 
 

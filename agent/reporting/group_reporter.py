@@ -48,6 +48,7 @@ from agent.reporting.events import EventLog
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import ActionOutcome, FailoverOutcome, Metrics
 from agent.reporting.passage import Passage
+from agent.reporting.state_report import is_routine, state_report
 from agent.reporting.writes import Writes
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
@@ -161,8 +162,10 @@ class GroupReporter:
             return
         before, self._situation = self._situation, decision.situation
         kind = EventKind.SERVICE_DIED if decision.situation is Situation.CRASHED else EventKind.SITUATION_CHANGED
-        sentence = f"{'' if before is None else before.value + ' -> '}{decision.situation.value}: {decision.reason}"
-        self._note(kind, sentence, now)
+        change = decision.situation.value if before is None else f"{before.value} -> {decision.situation.value}"
+        is_starting = before is None and decision.situation is Situation.BLIND  # the coordinator has had no time to answer
+        is_warning = not is_starting and not is_routine(view, decision)
+        self._note(kind, f"{state_report(view, decision)} (state: {change})", now, is_warning=is_warning)
 
     def _look_at_writes(self, view: View, wait: SyncWait | None, now: Instant) -> Writes:
         """Whether anybody takes them. That this node does so again, in its own epoch, is written into the history."""
@@ -196,9 +199,9 @@ class GroupReporter:
         silent_s, heard_before = observer_elapsed_s(answered, now), self._hears
         self._hears = silent_s <= BLIND_PERIODS * view.group.renew_s
         if heard_before is True and not self._hears:
-            self._note(EventKind.COORDINATION_LOST, f"the coordinator has not answered for {silent_s:.1f} s", now)
+            self._note(EventKind.COORDINATION_LOST, f"the coordinator has been unreachable for {silent_s:.1f} s", now, is_warning=True)
         elif heard_before is False and self._hears:
-            self._note(EventKind.COORDINATION_FOUND, "the coordinator answers again", now)
+            self._note(EventKind.COORDINATION_FOUND, "the coordinator is reachable again", now)
 
     def _tell_routes(self, view: View, now: Instant) -> None:
         """Each change of what follows the leader, whoever made it: this agent, a hand, the kernel when a lifetime was over."""
@@ -215,7 +218,7 @@ class GroupReporter:
         command, now = finished.command, self._clock.now()
         self._metrics.action_ended(type(command), _outcome(finished), finished.duration_s)
         if not finished.ok:
-            self._note(EventKind.COMMAND_FAILED, f"{command.stored_as}: {finished.sentence}", now)
+            self._note(EventKind.COMMAND_FAILED, f"{command.stored_as} failed: {finished.sentence}", now)
         elif isinstance(command, CastVote):
             self._note(EventKind.VOTE_CAST if command.down else EventKind.VOTE_WITHDRAWN, finished.sentence, now)
         elif type(command) in KINDS:
@@ -272,8 +275,8 @@ class GroupReporter:
         )
         self._begin_to_write(entry.epoch, append(self._coordinator, view.group.name, entry))
         if succession.previous_leader not in (None, view.node):
-            words = f"{view.node} leads in the place of {succession.previous_leader}, after {duration_s:.1f} s without writes"
-            self._note(EventKind.LEADER_CHANGED, f"{words}: {succession.sentence}", promoted.ended, command.epoch)
+            words = f"{view.node} replaced {succession.previous_leader} as the leader after {duration_s:.1f} s of downtime"
+            self._note(EventKind.LEADER_CHANGED, f"{words} ({succession.sentence})", promoted.ended, command.epoch)
 
     def _lost_bytes(self, view: View) -> int | None:
         """In `async`, writes after the last renewal may be lost unseen, so finding no loss proves nothing."""
@@ -299,13 +302,14 @@ class GroupReporter:
         try:
             await writing
         except QuorateError as error:
-            self._note(EventKind.COMMAND_FAILED, f"history of epoch {epoch} was not written: {error}", self._clock.now())
+            self._note(EventKind.COMMAND_FAILED, f"could not write the history of epoch {epoch}: {error}", self._clock.now())
 
-    def _note(self, kind: EventKind, sentence: str, now: Instant, epoch: int | None = None) -> None:
+    def _note(self, kind: EventKind, sentence: str, now: Instant, epoch: int | None = None, *, is_warning: bool = False) -> None:
         view = self._view
         record = None if view is None else view.lease.record
         epoch = epoch if epoch is not None else None if record is None else record.epoch
-        self._audit.note(kind, None if view is None else view.group.name, epoch, sentence, boot_s=now.boot_ns / NANOSECONDS)
+        note = self._audit.warn if is_warning else self._audit.note
+        note(kind, None if view is None else view.group.name, epoch, sentence, boot_s=now.boot_ns / NANOSECONDS)
 
 
 def tell_signpost(audit: EventLog, group: str, news: SignpostNews) -> None:
@@ -320,7 +324,7 @@ def _succession(command: TakeLease | FormGroup, view: View, now: Instant) -> Suc
     reason, asked = _reason(before, command, view.node), next((each for each in view.intents if each.kind is IntentKind.SWITCHOVER), None)
     sentence = command.record.cause
     if reason is HistoryReason.SWITCHOVER and asked is not None:
-        sentence = f"{sentence}; {asked.who}: {asked.why or 'no reason given'}"
+        sentence = f"{sentence}, requested by {asked.who}: {asked.why or 'no reason given'}"
     return Succession(previous, reason, now if sight is None else sight.since, sentence)
 
 

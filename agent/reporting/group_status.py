@@ -10,6 +10,7 @@ from agent.decision.group import FenceLayer
 from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.quorum import counted_votes, is_fresh
 from agent.decision.view import MemberView, ServiceState, View, VipState
+from agent.decision.wording import state_text
 from agent.reporting.failover_warnings import failover_warnings
 from agent.reporting.status import (
     FailsafeStatus,
@@ -127,7 +128,7 @@ def _role(view: View, name: str) -> Role:
     return Role.STANDBY if name in view.group.members else Role.WITNESS
 
 
-UNHEARD = ("never heard of", "its agent is not heard")
+UNHEARD = ("agent has never been seen", "agent is unreachable")
 
 
 def _problem(view: View, seen: MemberView | None, role: Role, now: Instant) -> str:
@@ -140,27 +141,27 @@ def _problem(view: View, seen: MemberView | None, role: Role, now: Instant) -> s
     if view.lease.record is not None and role is Role.STANDBY and (differs := terms_differ(view.lease.record, seen)):
         return differs
     if role is Role.LEADER and seen.state is not ServiceState.PRIMARY:
-        return f"it holds the lease and its service is {seen.state.value}"
+        return f"holds the lease, but {state_text(view.group.engine, seen.state)}"
     if role is Role.LEADER:
-        absent = (route.sentence or f"{route.name} is not raised" for route in seen.routes if route.state is not VipState.PRESENT)
+        absent = (route.sentence or f"{route.name} is not assigned" for route in seen.routes if route.state is not VipState.PRESENT)
         return seen.refuses_writes or next(absent, seen.caution)
-    return _standby_problem(seen, view.lease.record) or seen.caution
+    return _standby_problem(seen, view.lease.record, view.group.engine) or seen.caution
 
 
-def _standby_problem(seen: MemberView, record: LeaseRecord | None) -> str:
+def _standby_problem(seen: MemberView, record: LeaseRecord | None, engine: str) -> str:
     leader = _leader(record)
     if record is not None and seen.system_identifier is not None and record.system_identifier not in (None, seen.system_identifier):
-        return f"its data is another cluster's: its system identifier is {seen.system_identifier}, the group's {record.system_identifier}"
+        return f"data belongs to another cluster (system identifier {seen.system_identifier}, expected {record.system_identifier})"
     if seen.state is ServiceState.PRIMARY:
-        return "it takes writes and is not the leader"
+        return "accepts writes but is not the leader"
     if seen.state is not ServiceState.STANDBY:
-        return f"its service is {seen.state.value}"
+        return state_text(engine, seen.state)
     held = [route.name for route in seen.routes if route.present]
     if held and leader is not None:
-        return f"it has {', '.join(held)} and is not the leader"
+        return f"has {', '.join(held)} but is not the leader"
     if leader is not None and seen.upstream != leader:
-        return f"it does not follow {leader}{seen.caution and f': {seen.caution}'}"
-    return "" if seen.receiving or seen.replays_late or leader is None else f"it receives nothing from {leader}"
+        return f"not replicating from {leader}{seen.caution and f': {seen.caution}'}"
+    return "" if seen.receiving or seen.replays_late or leader is None else f"not streaming from {leader}"
 
 
 def lag_bytes(view: View, name: str) -> int | None:

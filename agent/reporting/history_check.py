@@ -21,30 +21,30 @@ def contradictions(entries: tuple[HistoryEntry, ...]) -> tuple[str, ...]:
 def _of_one(entry: HistoryEntry) -> tuple[str, ...]:
     first = entry.reason is HistoryReason.FORMED
     found = (
-        (entry.epoch < 1, f"epoch {entry.epoch}: epochs begin at 1"),
-        (first and entry.previous_leader is not None, f"epoch {entry.epoch}: it formed the group, yet names a leader before it"),
-        (entry.duration_s < 0, f"epoch {entry.epoch}: its change of leader took {entry.duration_s} s"),
+        (entry.epoch < 1, f"epoch {entry.epoch} is invalid; epochs start at 1"),
+        (first and entry.previous_leader is not None, f"epoch {entry.epoch} bootstrapped the group but names a previous leader"),
+        (entry.duration_s < 0, f"epoch {entry.epoch} has a negative duration ({entry.duration_s} s)"),
     )
     return tuple(sentence for wrong, sentence in found if wrong)
 
 
 def _of_two(before: HistoryEntry, after: HistoryEntry) -> tuple[str, ...]:
     if after.epoch <= before.epoch:
-        return (f"epoch {after.epoch} follows epoch {before.epoch}: epochs only grow",)
+        return (f"epoch {after.epoch} follows epoch {before.epoch}, but epochs must increase",)
     if after.epoch > before.epoch + 1 and after.reason is not HistoryReason.SENTINEL:
-        return (f"between epoch {before.epoch} and epoch {after.epoch} nothing is written",)
+        return (f"entries are missing between epoch {before.epoch} and epoch {after.epoch}",)
     found = [
-        (after.reason is HistoryReason.FORMED, f"epoch {after.epoch}: it formed a group that was there"),
+        (after.reason is HistoryReason.FORMED, f"epoch {after.epoch} bootstrapped a group that already existed"),
         (
             after.previous_leader != before.leader,
-            f"epoch {after.epoch} says that {after.previous_leader} led before it; epoch {before.epoch} says {before.leader}",
+            f"epoch {after.epoch} names {after.previous_leader} as the previous leader, but {before.leader} led epoch {before.epoch}",
         ),
     ]
     if before.timeline is not None and after.timeline is not None:
         found.append(
             (
                 after.timeline <= before.timeline,
-                f"epoch {after.epoch} promoted to timeline {after.timeline}, the one before it to {before.timeline}: they only grow",
+                f"epoch {after.epoch} promoted to timeline {after.timeline} after timeline {before.timeline}, but timelines must increase",
             )
         )
     return tuple(sentence for wrong, sentence in found if wrong)

@@ -29,20 +29,22 @@ def serves_as(view: View, now: Instant) -> ServesAs:
     """What the local service is good for at `now`."""
     service, record = view.service, view.lease.record
     if service.seen is None or observer_elapsed_s(service.seen, now) > FRESH_PERIODS * view.group.renew_s:
-        return _nothing("nobody has looked at the service lately")
+        return _nothing("the service has not been checked recently")
     if service.state is ServiceState.PRIMARY:
         if not lease_remaining_s(view, now):
-            return _nothing("the service takes writes, but this node has no lease that lasts")
-        return ServesAs(leader=True, replica=False, sync=False, lag_bytes=None, sentence="it takes writes under a valid lease")
+            return _nothing("the service accepts writes, but this node has no valid lease")
+        return ServesAs(leader=True, replica=False, sync=False, lag_bytes=None, sentence="the service accepts writes under a valid lease")
     if service.state is not ServiceState.STANDBY:
         return _nothing(f"the service is {service.state.value}")
     if record is None or service.upstream != record.holder or not service.receiving:
-        return _nothing("the service is a standby that receives nothing from the leader")
+        return _nothing("the service is a standby that is not streaming from the leader")
     sync = view.node in (record.sync_set or ())
     unreceived = lag_bytes(view, view.node)
     behind = None if unreceived is None else unreceived + (service.replay_lag_bytes or 0)
     kind = "synchronous standby" if sync else "standby"
-    return ServesAs(leader=False, replica=True, sync=sync, lag_bytes=behind, sentence=f"it is a streaming {kind} of {record.holder}")
+    return ServesAs(
+        leader=False, replica=True, sync=sync, lag_bytes=behind, sentence=f"the service is a streaming {kind} of {record.holder}"
+    )
 
 
 def _nothing(sentence: str) -> ServesAs:

@@ -80,7 +80,7 @@ class Verdict:
     @property
     def line(self) -> str:
         """All but the step."""
-        return f"{self.sentence}: {self.why}" if self.why else self.sentence
+        return f"{self.sentence}; {self.why}" if self.why else self.sentence
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +147,8 @@ class HaStatus:
     """How many nodes each of them has for sure: those of the smaller one."""
     differences: tuple[str, ...] = ()
     """What the two should have alike and have not."""
+    available_nodes: tuple[int | None, ...] = ()
+    """Of the primary cluster, then of the secondary. Empty if an older agent answered."""
 
     @property
     def short(self) -> dict[str, object]:
@@ -414,6 +416,11 @@ class RemediationStatus:
     approved_by: str = ""
 
 
+def state_label(state: str) -> str:
+    """`RemediationStatus.state` for display."""
+    return {"open": "pending", "asks": "approval needed", "helped": "fixed"}.get(state, state)
+
+
 @dataclass(frozen=True, slots=True)
 class RemediationsStatus:
     """What is being done about alerts now. `paused`: who paused all remediations and why; empty: nobody did."""
@@ -469,5 +476,5 @@ def from_json(text: bytes | str) -> StatusDocument:
         return _adapter().validate_json(text)
     except ValidationError as error:
         first = error.errors(include_url=False, include_input=False)[0]
-        place = ".".join(str(step) for step in first["loc"]) or "the whole"
-        raise StatusUnreadable(f"this version cannot read the status document: {place}: {first['msg']}") from None
+        place = ".".join(str(step) for step in first["loc"]) or "the top level"
+        raise StatusUnreadable(f"this version cannot read the status document (at {place}): {first['msg']}") from None

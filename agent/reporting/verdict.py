@@ -11,31 +11,36 @@ from types import MappingProxyType
 
 from agent.decision.explain import Blocker
 from agent.decision.view import RefusalCause
+from agent.decision.wording import primary_name
 from agent.reporting.group_status import UNHEARD
 from agent.reporting.status import GroupStatus, Level, Step, Verdict, WritesStatus, lasting
 
-EXPLAIN = Step("see what keeps each member from taking over", "quorate explain {group}")
+LAST_ERROR = "last error on"
+EXPLAIN = Step("To see why each member is not eligible", "quorate explain {group}")
+START_AGENTS = Step("{unreachable}", "systemctl start quorate-agent")
 STEPS: Mapping[str, Step] = MappingProxyType(
     {
-        Blocker.PAUSED: Step("have quorate act again", "quorate resume {group}"),
-        Blocker.WENT_BACK: Step("a person has to look: went_back in the runbook says at what", "quorate explain {group}"),
-        Blocker.VETO: Step("end the old primary, which still takes writes without a lease", "quorate explain {group}"),
-        Blocker.BLIND: Step("have the coordinator answer this node; what is wrong says", "quorate config check --node {asked}"),
-        Blocker.TOO_FEW_VOTERS: Step("bring back what is not heard ({unheard}): hosts, or their agents", "systemctl start quorate-agent"),
-        Blocker.FENCES_MISSING: Step("have its watchdog run", "systemctl start quorate-watchdog"),
+        Blocker.PAUSED: Step("To re-enable automatic failover", "quorate resume {group}"),
+        Blocker.WENT_BACK: Step("Follow the section went_back in the runbook. For details", "quorate explain {group}"),
+        Blocker.VETO: Step("Stop the former primary, which still accepts writes. For details", "quorate explain {group}"),
+        Blocker.BLIND: Step("Restore the connection to the coordinator. To test it, run on {asked}", "quorate config check --node {asked}"),
+        Blocker.TOO_FEW_VOTERS: START_AGENTS,
+        Blocker.FENCES_MISSING: Step("If the watchdog is not running, run on {asked}", "systemctl start quorate-watchdog"),
     }
 )
 """By what blocks a failover, the most urgent first. For everything else: EXPLAIN."""
+WAIT_FOR_SYNC_SET = Step("No action is needed yet. Writes resume when the standby responds or is removed from the sync set")
+WAIT_FOR_FAILOVER = Step("No action is needed yet. Recovery is automatic")
 REMEDIES: Mapping[str, str] = MappingProxyType(
     {
-        RefusalCause.OUT_OF_MEMORY: "raise maxmemory on every member, or delete keys",
-        RefusalCause.CANNOT_SAVE: "check the free space and permissions of the data directory on {node}",
-        RefusalCause.TOO_FEW_REPLICAS: "bring the replicas back, or lower min_replicas_to_write",
-        RefusalCause.READ_ONLY: "turn default_transaction_read_only off on {node}",
-        RefusalCause.WRAPAROUND: "run VACUUM in the databases with the oldest transaction IDs on {node}",
-        RefusalCause.STANDBY_SILENT: "wait: it goes on without your help",
-        RefusalCause.STANDBY_FLUSH: "check the disk and the network of the synchronous standby",
-        RefusalCause.STANDBY_REPLAY: "end the query that blocks replay on the synchronous standby",
+        RefusalCause.OUT_OF_MEMORY: "Raise maxmemory on every member, or delete keys",
+        RefusalCause.CANNOT_SAVE: "Check the free space and permissions of the data directory on {node}",
+        RefusalCause.TOO_FEW_REPLICAS: "Bring the replicas back, or lower min_replicas_to_write",
+        RefusalCause.READ_ONLY: "Turn default_transaction_read_only off on {node}",
+        RefusalCause.WRAPAROUND: "Run VACUUM in the databases with the oldest transaction IDs on {node}",
+        RefusalCause.STANDBY_SILENT: WAIT_FOR_SYNC_SET.words,
+        RefusalCause.STANDBY_FLUSH: "Check the disk and the network of the synchronous standby",
+        RefusalCause.STANDBY_REPLAY: "Cancel the query that blocks replay on the synchronous standby",
     }
 )
 """What to do when a running primary refuses writes. With the other causes it hands over to a standby, if one is eligible."""
@@ -47,12 +52,12 @@ def judged(group: GroupStatus, asked: str) -> GroupStatus:
         return group
     verdict = _verdict(group, group.writes, asked)
     error = "" if verdict.level is Level.GOOD else _first_error(group, asked)
-    return replace(group, verdict=replace(verdict, why=f"{verdict.why}; {error}") if error else verdict)
+    return replace(group, verdict=replace(verdict, why="; ".join(filter(None, (verdict.why, error)))))
 
 
 def error_line(node: str, error: str) -> str:
     """A member's last error, worded the same wherever it appears."""
-    return f"last error on {node}: {error}"
+    return f"{LAST_ERROR} {node}: {error}"
 
 
 def _first_error(group: GroupStatus, asked: str) -> str:
@@ -62,38 +67,50 @@ def _first_error(group: GroupStatus, asked: str) -> str:
 
 
 def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:
-    does, did_not = ("takes writes", "taken no writes") if group.engine != "service" else ("serves", "not served")
+    does, outage = ("accepts writes", "WRITE OUTAGE") if group.engine != "service" else ("is serving", "OUTAGE")
     why = f"{writes.node}: {writes.sentence}" if writes.node else writes.sentence
     if writes.taken is None:
-        return Verdict(Level.UNKNOWN, f"{asked} cannot tell whether {group.name} {does}", why, _step(group, asked))
+        return Verdict(Level.UNKNOWN, f"{group.name}: UNKNOWN, {asked} cannot determine whether the group {does}", why, _step(group, asked))
     if not writes.taken:
-        words = f"{group.name} has {did_not} for {lasting(writes.for_s)}"
+        words = f"{group.name}: {outage} for {lasting(writes.for_s)}"
         if writes.cause in REMEDIES:
             return Verdict(Level.BAD, words, why, Step(REMEDIES[writes.cause].format(node=writes.node)))
         return _nobody(group, words, why, asked)
-    on = f"{group.name} {does} on {writes.node}"
-    if group.blocking:
-        why = f"if {writes.node} died now, nobody would take over: {group.blocking[0]}"
-        return Verdict(Level.FAIR, on, why, _step(group, asked))
+    on = f"({primary_name(group.engine)}: {writes.node})"
     problems = [f"{member.name}: {member.problem}" for member in group.members if not member.healthy]
-    if problems:
-        more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
-        return Verdict(Level.FAIR, on, f"{problems[0]}{more}", Step("see what it is and what to do", f"quorate explain {group.name}"))
-    return Verdict(Level.GOOD, on)
+    problem = "".join(problems[:1]) + (f" (and {len(problems) - 1} more)" if len(problems) > 1 else "")
+    if group.blocking and group.paused:
+        return Verdict(Level.FAIR, f"{group.name}: PAUSED, automatic failover is off {on}", problem, _step(group, asked))
+    if group.blocking:
+        return Verdict(Level.FAIR, f"{group.name}: DEGRADED, failover is not possible {on}", group.blocking[0], _step(group, asked))
+    if problem:
+        step = (
+            Step(_unreachable(group), START_AGENTS.command) if _unreachable(group) else Step("For details", f"quorate explain {group.name}")
+        )
+        return Verdict(Level.FAIR, f"{group.name}: DEGRADED {on}", problem, step)
+    return Verdict(Level.GOOD, f"{group.name}: healthy {on}")
 
 
 def _nobody(group: GroupStatus, words: str, why: str, asked: str) -> Verdict:
     if group.sync_wait is not None:  # after a while its commits go on without the standby that they wait for
-        return Verdict(Level.BAD, words, why, Step("wait: it goes on without your help"))
+        return Verdict(Level.BAD, words, why, WAIT_FOR_SYNC_SET)
     if group.blocking:
-        return Verdict(Level.BAD, words, f"{why}; nobody takes over: {group.blocking[0]}", _step(group, asked))
-    heir = f"{group.heirs[0]} is next" if group.heirs else "a member is chosen"
-    return Verdict(Level.BAD, words, f"{why}; {heir}", Step("wait: somebody takes over without your help"))
+        return Verdict(Level.BAD, words, f"{why}. Failover is blocked; {group.blocking[0]}", _step(group, asked))
+    heir = f"The failover candidate is {group.heirs[0]}" if group.heirs else "A new leader is being elected"
+    return Verdict(Level.BAD, words, f"{why}. {heir}", WAIT_FOR_FAILOVER)
 
 
 def _step(group: GroupStatus, asked: str) -> Step:
-    blocker = next((name for name in STEPS if name in group.blockers), None)
-    step = EXPLAIN if blocker is None else STEPS[blocker]
-    unheard = ", ".join(member.name for member in group.members if member.problem in UNHEARD)
-    known = {"group": group.name, "asked": asked, "unheard": unheard}
+    step, unreachable = next((STEPS[name] for name in STEPS if name in group.blockers), EXPLAIN), _unreachable(group)
+    if step is START_AGENTS and not unreachable:
+        step = EXPLAIN
+    known = {"group": group.name, "asked": asked, "unreachable": unreachable}
     return Step(step.words.format_map(known), step.command.format_map(known))
+
+
+def _unreachable(group: GroupStatus) -> str:
+    """The words before the command that starts the agents; empty if all of them are reachable."""
+    names = [member.name for member in group.members if member.problem in UNHEARD]
+    if len(names) > 1:
+        return f"{', '.join(names[:-1])} and {names[-1]} are unreachable. Check the hosts, then run on each"
+    return f"{names[0]} is unreachable. Check the host, then run on {names[0]}" if names else ""

@@ -12,6 +12,7 @@ from agent.decision.durability import SyncWait, refusal_of
 from agent.decision.lease import LeaseState
 from agent.decision.quorum import FRESH_PERIODS, counted_votes, is_fresh
 from agent.decision.view import MemberView, ServiceState, View
+from agent.decision.wording import state_text
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
@@ -80,7 +81,7 @@ def sighting(view: View, wait: SyncWait | None, now: Instant) -> Sighting:
     unheard = next((seen for seen in found.values() if seen.taken is None), None)
     if unheard is not None and record is None:  # whoever is silent may serve its clients as it did before there was a quorate
         return unheard
-    return Sighting(None, now, "nobody leads", taken=False)
+    return Sighting(None, now, "no member holds the lease", taken=False)
 
 
 def _of(name: str, holder: str | None, view: View, wait: SyncWait | None, now: Instant) -> Sighting:
@@ -90,35 +91,35 @@ def _of(name: str, holder: str | None, view: View, wait: SyncWait | None, now: I
         return _of_holder(view, name, now)
     member = view.members.get(name)
     if member is None or not is_fresh(member, view.group.renew_s, now):
-        return Sighting(name, now, "its agent is not heard", taken=None)
-    return _told(member)
+        return Sighting(name, now, "agent is unreachable", taken=None)
+    return _told(member, view.group.engine)
 
 
 def _of_own(view: View, wait: SyncWait | None, now: Instant) -> Sighting:
     service = view.service
     if service.state is ServiceState.UNKNOWN:
-        return Sighting(view.node, now, service.sentence or "it was not looked at yet", taken=None)
+        return Sighting(view.node, now, service.sentence or "the service has not been checked yet", taken=None)
     if service.state is not ServiceState.PRIMARY:
-        return Sighting(view.node, now, _standing(service.state), service.since, taken=False)
+        return Sighting(view.node, now, state_text(view.group.engine, service.state), service.since, taken=False)
     _, refuses = refusal_of(service, wait)
     return Sighting(view.node, service.seen or now, refuses, taken=not refuses)
 
 
-def _told(member: MemberView) -> Sighting:
+def _told(member: MemberView, engine: str) -> Sighting:
     """As its own agent says."""
     if member.state is ServiceState.UNKNOWN:
-        return Sighting(member.name, member.moved, "its agent cannot look at it", taken=None)
+        return Sighting(member.name, member.moved, "the agent cannot determine the state of the service", taken=None)
     if member.state is not ServiceState.PRIMARY:
-        return Sighting(member.name, member.moved, _standing(member.state), member.moved, taken=False)
+        return Sighting(member.name, member.moved, state_text(engine, member.state), member.moved, taken=False)
     return Sighting(member.name, member.moved, member.refuses_writes, taken=not member.refuses_writes)
 
 
 def _of_holder(view: View, name: str, now: Instant) -> Sighting:
     """The leader's agent and the own look may differ: whichever speaks of later counts, unless most cannot use that service."""
     member, look, renew_s = view.members.get(name), view.observation, view.group.renew_s
-    told = _told(member) if member is not None and is_fresh(member, renew_s, now) else None
+    told = _told(member, view.group.engine) if member is not None and is_fresh(member, renew_s, now) else None
     if look is None or look.node != name or look.writable is None or observer_elapsed_s(look.asked, now) > FRESH_PERIODS * renew_s + 1:
-        return told or Sighting(name, now, "its agent is not heard, and this node cannot tell", taken=None)
+        return told or Sighting(name, now, f"agent is unreachable, and {view.node} cannot probe the service", taken=None)
     if told is not None and told.taken is False:
         return told
     if look.writable:
@@ -133,7 +134,3 @@ def _of_holder(view: View, name: str, now: Instant) -> Sighting:
 def _is_called_down(view: View, now: Instant) -> bool:
     record = view.lease.record
     return record is not None and len(counted_votes(record, view, now)) >= record.votes_needed
-
-
-def _standing(state: ServiceState) -> str:
-    return "it stands by" if state is ServiceState.STANDBY else f"its service is {state.value}"

@@ -63,7 +63,7 @@ class Access:
         role = _ROLES[need]
         if bearer is not None:
             if not bearer.may(role):
-                raise web.HTTPForbidden(text=f"the token of {bearer.name} has no role {role.value}")
+                raise web.HTTPForbidden(text=f"the token of {bearer.name} lacks the role {role.value}")
             return f"token {bearer.name}"
         if need not in _WRITES and is_from_this_host(request):
             return "this host"
@@ -77,13 +77,13 @@ class Access:
             return None
         bearer = None if self.tokens is None else self.tokens.bearer_of(shown)
         if bearer is None:
-            raise _unauthorized(need, Role.READ, "this token is not known")
+            raise _unauthorized(need, Role.READ, "unknown token")
         return bearer
 
 
 def _unauthorized(need: Need, role: Role, sentence: str = "") -> web.HTTPUnauthorized:
     challenge = "Bearer" if need in _WRITES else 'Bearer, Basic realm="quorate: any name, the token as password"'
-    return web.HTTPUnauthorized(text=sentence or f"a token with the role {role.value} is needed", headers={"WWW-Authenticate": challenge})
+    return web.HTTPUnauthorized(text=sentence or f"a token with the role {role.value} is required", headers={"WWW-Authenticate": challenge})
 
 
 def _token(request: web.Request, need: Need) -> str | None:
@@ -126,12 +126,12 @@ async def _admit_owner(request: web.Request) -> str:
     """Without a tokens file: the agent's own user or root, on this host."""
     peer, own = _end(request, "peername"), _end(request, "sockname")
     if peer is None or own is None or not is_from_this_host(request):
-        raise web.HTTPForbidden(text="writes from other hosts need a token; configure api.tokens_file")
+        raise web.HTTPForbidden(text="write requests from other hosts require a token; configure api.tokens_file")
     uid = await uid_of_peer(peer, own)
     if uid is None:
-        raise web.HTTPForbidden(text="it cannot be told which user asks; configure api.tokens_file and show a token")
+        raise web.HTTPForbidden(text="cannot identify the local user; configure api.tokens_file and send a token")
     if uid not in {0, os.geteuid()}:
-        raise web.HTTPForbidden(text=f"user {uid} may not; ask as root or as the agent's user, or configure api.tokens_file")
+        raise web.HTTPForbidden(text=f"permission denied for uid {uid}; run as root or as the agent's user, or configure api.tokens_file")
     return f"uid {uid}"
 
 

@@ -12,6 +12,7 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from agent.decision.alert_message import MAX_BYTES, BadMessage, parse_message
 from agent.toolkit.errors import CoordinationError
+from agent.toolkit.words import size_text
 from agent.web.api import ASK_S, MAX_WHO, Wish, answer, body_as, who_asks
 from agent.web.source import StatusSource
 
@@ -20,7 +21,7 @@ WAIT_S = 8.0
 """Alertmanager waits for 10 s and longer, and sends again what got a 503."""
 MOST_IGNORED = 100
 """Sentences in one answer."""
-TOO_LONG = f"more than {MAX_BYTES} bytes; max_alerts in Alertmanager's webhook_configs makes it shorter"
+TOO_LONG = f"the payload exceeds {size_text(MAX_BYTES)}; set max_alerts in Alertmanager's webhook_configs"
 
 
 class Approval(BaseModel):
@@ -37,7 +38,7 @@ async def alerts(source: StatusSource, turns: asyncio.Semaphore, request: web.Re
         async with asyncio.timeout(WAIT_S), turns:
             calls = await source.hear_alerts(parse_message(await request.clone(client_max_size=MAX_BYTES).read()))
     except TimeoutError:
-        raise CoordinationError("too much to do; send it again") from None
+        raise CoordinationError("the agent is busy; retry later") from None
     except web.HTTPRequestEntityTooLarge:
         return answer({"error": TOO_LONG}, 413)
     except BadMessage as error:

@@ -106,7 +106,7 @@ class Edge:
     async def check(self, request: web.Request) -> web.Response:
         found = self._source.check(request.match_info["check"])
         if found is None:
-            raise web.HTTPNotFound(text="this node has no such check")
+            raise web.HTTPNotFound(text="unknown check on this node")
         return answer(found)
 
     async def status(self, request: web.Request, name: str = "status") -> web.StreamResponse:
@@ -124,7 +124,7 @@ class Edge:
     async def explain(self, request: web.Request) -> web.Response:
         found = self._source.explain(self._group(request).name)
         if found is None:
-            raise web.HTTPServiceUnavailable(text="nothing was decided yet")
+            raise web.HTTPServiceUnavailable(text="the group has not been evaluated yet")
         return answer(found)
 
     async def history(self, request: web.Request) -> web.StreamResponse:
@@ -140,7 +140,7 @@ class Edge:
         async with asyncio.timeout(ASK_S):
             found = await self._source.intent(self._group(request).name, request.match_info["identity"])
         if found is None:
-            raise web.HTTPNotFound(text="there is no such intent (any more)")
+            raise web.HTTPNotFound(text="unknown or expired request")
         return answer(found)
 
     def _group(self, request: web.Request) -> GroupStatus:
@@ -168,8 +168,8 @@ class Edge:
         except CoordinationRefused:
             raise
         except (CoordinationError, TimeoutError) as error:
-            doubt = f"it may be recorded all the same: look with `quorate status {wish.group}` before you repeat it"
-            raise web.HTTPServiceUnavailable(text=f"{str(error) or 'the coordinator did not answer in time'}; {doubt}") from None
+            doubt = f"The request may still have been recorded; check `quorate status {wish.group}` before you retry"
+            raise web.HTTPServiceUnavailable(text=f"{str(error) or 'the coordinator timed out'}. {doubt}") from None
         return answer({"identity": identity, "group": wish.group}, 202)
 
     async def restart(self, request: web.Request) -> web.Response:
@@ -188,7 +188,7 @@ class Edge:
             raise web.HTTPBadRequest(text="expected master and sentence") from None
         groups = self._source.sentinel_event(event.master, _plain(event.sentence))
         if not groups:
-            raise web.HTTPNotFound(text=f"no group here follows a master {_plain(event.master)}")
+            raise web.HTTPNotFound(text=f"no group on this node has the Sentinel master {_plain(event.master)}")
         return answer({"groups": groups})
 
     # -------------------------------------------------------------- events
@@ -253,4 +253,4 @@ def _plain(text: str) -> str:
 
 
 def _no_group() -> web.HTTPNotFound:
-    return web.HTTPNotFound(text="there is no such group")
+    return web.HTTPNotFound(text="unknown group")

@@ -80,4 +80,4 @@ def _address(transport: asyncio.BaseTransport) -> str:
 def _sentence(error: BaseException | None) -> str:
     if isinstance(error, LineTooLong):
         return f"the path or a header is longer than {MAX_LINE_BYTES} bytes"
-    return "there is no such method" if isinstance(error, BadHttpMethod) else "this is no HTTP request"
+    return "unknown HTTP method" if isinstance(error, BadHttpMethod) else "malformed HTTP request"

@@ -12,7 +12,7 @@ async def gate(source: StatusSource, request: web.Request) -> web.Response:
     """200 while the gate is open; else 503, and what blocks it, since when, and what to do."""
     found = next((each for each in source.gates() if each.name == request.match_info["gate"]), None)
     if found is None:
-        raise web.HTTPNotFound(text="there is no such gate in the file that this agent has taken; reload it if yours is newer")
+        raise web.HTTPNotFound(text="unknown gate; if it was added recently, reload this agent's configuration")
     return answer(found, 200 if found.is_open else 503)
 
 

@@ -100,7 +100,7 @@ def _of_check(check: CheckStatus) -> HealthItem:
 def _of_group(group: GroupStatus) -> HealthItem:
     """A group that could not fail over now is degraded at best."""
     status = _LED.get(group.situation, Status.UNKNOWN)
-    sentence = f"{group.situation}: {group.sentence}"
+    sentence = f"{group.sentence} (state: {group.situation})"
     if status is Status.HEALTHY and not group.failover_possible:
-        return HealthItem(group.name, "group", Status.DEGRADED, f"{sentence} No failover now: {'; '.join(group.blocking)}.")
+        return HealthItem(group.name, "group", Status.DEGRADED, f"{sentence}. Failover is not possible: {'; '.join(group.blocking)}")
     return HealthItem(group.name, "group", status, sentence)

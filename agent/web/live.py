@@ -35,7 +35,7 @@ class Live:
     async def answer(self, request: web.Request) -> web.StreamResponse:
         """A line at once and whenever something changed."""
         if len(self._pages) >= MAX_PAGES:
-            raise web.HTTPServiceUnavailable(text=f"{MAX_PAGES} pages listen already: ask for /api/v1/status now and then")
+            raise web.HTTPServiceUnavailable(text=f"too many live connections (the limit is {MAX_PAGES}); poll /api/v1/status instead")
         bell = asyncio.Event()
         bell.set()
         self._pages.add(bell)

@@ -23,5 +23,5 @@ async def asset(request: web.Request) -> web.Response:
     """The file of the page that the path names; the page itself for a path that names none."""
     name = request.match_info.get("name", "status.html")
     if name not in ASSETS:
-        raise web.HTTPNotFound(text="there is nothing at this path")
+        raise web.HTTPNotFound(text="not found")
     return web.Response(body=_content(name), content_type=ASSETS[name], charset="utf-8")

@@ -34,12 +34,12 @@ class PeerEdge:
         """A holder asks for a promise."""
         door = self._door
         if door is None:
-            raise web.HTTPNotFound(text="this agent has no peer key: it promises nothing")
+            raise web.HTTPNotFound(text="this agent has no peer key, so failsafe mode is unavailable")
         sender, receiver, stamp, nonce = (request.headers.get(name, "") for name in (PEER, MEANT, STAMP, NONCE))
         asked = Asked(request.method, request.rel_url.raw_path, sender, receiver, stamp, nonce, await request.read())
         verdict, key = door.judge(asked, request.headers.get(MAC, ""))
         if verdict is Verdict.STRANGER:
-            raise web.HTTPUnauthorized(text="not signed with a peer key that this agent knows, or meant for another node")
+            raise web.HTTPUnauthorized(text="the request is not signed with a known peer key, or is addressed to another node")
         if verdict is Verdict.STALE:
             return _signed(door, asked, key, STALE, b"{}")
         question = _question(asked, request.match_info["group"])

@@ -6,6 +6,7 @@ from aiohttp import web
 
 from agent.reporting.serving import ServesAs
 from agent.toolkit.units import parse_size_bytes
+from agent.toolkit.words import size_text
 from agent.web.api import answer, written
 from agent.web.health import ALL, health_of
 from agent.web.source import StatusSource
@@ -34,7 +35,7 @@ async def group_role(source: StatusSource, request: web.Request) -> web.Response
         raise web.HTTPNotFound(text="expected leader, replica or sync")
     serves = source.serves(name)
     if serves is None:
-        raise web.HTTPNotFound(text="there is no such group")
+        raise web.HTTPNotFound(text="unknown group")
     max_lag_bytes = _max_lag_bytes(request)
     yes = _is(serves, asked, max_lag_bytes)
     if request.method != "GET":
@@ -60,8 +61,8 @@ def _is(serves: ServesAs, asked: str, max_lag_bytes: int | None) -> bool:
 def _facts(serves: ServesAs, yes: bool, max_lag_bytes: int | None) -> dict[str, object]:
     sentence = serves.sentence
     if not yes and serves.replica and max_lag_bytes is not None:
-        behind = "an unknown number of" if serves.lag_bytes is None else str(serves.lag_bytes)
-        sentence = f"{sentence}, {behind} bytes behind; at most {max_lag_bytes} are asked for"
+        lag = "unknown" if serves.lag_bytes is None else size_text(serves.lag_bytes)
+        sentence = f"{sentence}; replication lag is {lag} (requested limit: {size_text(max_lag_bytes)})"
     return {"sentence": sentence, "lag_bytes": serves.lag_bytes}
 
 
@@ -72,7 +73,7 @@ async def health(source: StatusSource, together: Together, request: web.Request)
     async def write() -> Written:
         found = health_of(source.status(), part)
         if found is None:
-            raise web.HTTPNotFound(text=f"no check and no group of this node is part of {part}")
+            raise web.HTTPNotFound(text=f"no check or group on this node belongs to {part}")
         return written(found, 503 if found.status is Status.UNHEALTHY else 200)
 
     return await together.answer(request, f"health {part}", write)

@@ -23,6 +23,7 @@ from agent.configuration.model import ApiTls
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError
 from agent.toolkit.followed_files import FollowedContext
+from agent.toolkit.words import size_text
 from agent.web import alerts, api, gates, page, probes
 from agent.web.access import Access, Need
 from agent.web.connections import Connection
@@ -118,18 +119,18 @@ async def _say_errors(request: web.Request, handler: Handler) -> web.StreamRespo
     except CoordinationRefused as error:
         return _error(409, str(error))
     except (CoordinationError, TimeoutError) as error:
-        return _error(503, str(error) or "the coordinator did not answer in time")
+        return _error(503, str(error) or "the coordinator timed out")
     except QuorateError as error:
         return _error(503, str(error))
     except (ConnectionError, asyncio.CancelledError):
         raise
     except Exception:
         log.exception("request.failed", path=request.path)
-        return _error(500, "the agent made a mistake; its log says which")
+        return _error(500, "internal error; see the agent's log")
 
 
 def _sentence(error: web.HTTPException) -> str:
-    known = {404: "there is nothing at this path", 405: "this method is not for this path", 413: f"more than {MAX_BODY_BYTES} bytes"}
+    known = {404: "not found", 405: "method not allowed", 413: f"the body exceeds {size_text(MAX_BODY_BYTES)}"}
     is_own_word = error.text is not None and not error.text.startswith(f"{error.status}:") and error.status not in {405, 413}
     return (error.text or "") if is_own_word else known.get(error.status, error.reason)
 
@@ -199,15 +200,15 @@ async def serve(app: web.Application, host: str, port: int, tls: ApiTls | None =
         raise QuorateError(_cannot_listen(host, port, error)) from None
     address, bound = server.sockets[0].getsockname()[:2]
     if is_only_here(address) and not is_only_here(host):
-        log.warning("api.only_here", sentence=f"{host} is {address} on this host (/etc/hosts?), so no other one reaches this agent")
+        log.warning("api.only_here", sentence=f"{host} resolves to {address}, so other hosts cannot reach this agent. Check /etc/hosts")
     return Serving(bound, runner, server)
 
 
 def _cannot_listen(host: str, port: int, error: OSError) -> str:
     reasons = {
-        errno.EADDRINUSE: "another program (another agent?) has this port",
-        errno.EADDRNOTAVAIL: "this host has no such address",
-        errno.EACCES: "ports below 1024 need a privilege",
+        errno.EADDRINUSE: "the port is already in use. Check whether another agent is running",
+        errno.EADDRNOTAVAIL: "the address is not assigned to this host",
+        errno.EACCES: "ports below 1024 require CAP_NET_BIND_SERVICE",
     }
     return f"cannot listen on {host} port {port}: {reasons.get(error.errno or 0) or error.strerror or error}"
 
@@ -230,5 +231,5 @@ def tls_context(tls: ApiTls) -> ssl.SSLContext:
 
 def _short(error: OSError) -> str:
     if isinstance(error, ssl.SSLError):
-        return error.reason.replace("_", " ").lower() if error.reason else "it is no PEM file"
-    return error.strerror or "the system refused"
+        return error.reason.replace("_", " ").lower() if error.reason else "not a PEM file"
+    return error.strerror or "operating system error"

@@ -96,7 +96,7 @@ class FollowedTokens:
 
 def load_tokens(path: Path) -> Tokens:
     """The tokens in the file. Raises ConfigurationError with one line for each mistake; never quotes a token."""
-    text = read_private_file(path, MAX_FILE_BYTES, "this is no tokens file")
+    text = read_private_file(path, MAX_FILE_BYTES, "this is not a tokens file")
     try:
         document = read_document(text, {})
     except UnreadableDocument as error:
@@ -107,7 +107,7 @@ def load_tokens(path: Path) -> Tokens:
         problems = tuple(_problems(valid.model.tokens))
     if problems or valid.model is None:
         lines = tuple(f"{path}:{p.line or document.line(p.path)}: {dotted(p.path)}: {p.sentence}" for p in problems)
-        raise ConfigurationError(lines or (f"{path}: holds no tokens",))
+        raise ConfigurationError(lines or (f"{path} contains no tokens",))
     return Tokens(tuple((_digest(entry), Bearer(entry.name, frozenset(entry.roles))) for entry in valid.model.tokens))
 
 
@@ -124,7 +124,7 @@ def _problems(entries: tuple[_Entry, ...]) -> list[Problem]:
         if entry.token is not None and len(entry.token) < SHORTEST_TOKEN:
             found.append(Problem((*place, "token"), f"expected at least {SHORTEST_TOKEN} characters"))
         if entry.name in names:
-            found.append(Problem((*place, "name"), f"{entry.name} is there twice"))
+            found.append(Problem((*place, "name"), f"duplicate name {entry.name}"))
         names.add(entry.name)
     return found
 

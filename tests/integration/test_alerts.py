@@ -139,7 +139,7 @@ async def test_prometheus_and_two_alertmanagers_carry_a_fault_that_is_mended_onc
             lines = [json.loads(line) for line in one.told("n2").splitlines() if "remediation." in line]
             last = next(line for line in reversed(lines) if line["event"] == "remediation.step")
             assert last["sentence"].startswith("JobDown: /bin/sh ended well")
-            assert last["fields"]["why"].startswith("job is unhealthy for n1, n")
+            assert last["fields"]["why"].startswith("job is unhealthy as seen by n1, n")
             assert (last["fields"]["remediation"], last["fields"]["node"], last["fields"]["step"]) == ("job-down", "n2", 2)
 
 
@@ -176,7 +176,7 @@ async def test_a_host_that_says_nothing_any_more_has_its_power_switched_by_anoth
             one.supervisor.start(program)
             run = await eventually_async(one.ended, READY_S)
             assert run is not None
-            assert (run.end, run.sentence) == (Verdict.HELPED, "agent is well again")
+            assert (run.end, run.sentence) == (Verdict.HELPED, "agent is healthy again")
 
 
 async def test_a_node_that_falls_silent_during_its_step_is_given_up(tmp_path: Path) -> None:
@@ -189,6 +189,6 @@ async def test_a_node_that_falls_silent_during_its_step_is_given_up(tmp_path: Pa
         assert one.supervisor.send_signal("n2", signal.SIGSTOP)
         run = await eventually_async(one.ended, READY_S)
         assert run is not None
-        assert (run.end, run.sentence, run.past[0].helped, one.steps) == (Verdict.GIVE_UP, "no step helped", False, ["slow"])
+        assert (run.end, run.sentence, run.past[0].helped, one.steps) == (Verdict.GIVE_UP, "no step fixed the problem", False, ["slow"])
         assert "n2 is silent, so the step command is passed over" in one.told("n1")
         one.supervisor.send_signal("n2", signal.SIGCONT)

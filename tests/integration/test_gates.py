@@ -110,14 +110,15 @@ async def test_the_manuals_script_waits_until_both_regions_are_well(regions: Reg
     job = await regions.start("/bin/sh", regions.folder / "job.sh")
     assert job.stderr is not None
     async with asyncio.timeout(READY_S):
-        assert "ha is closed" in (await job.stderr.readline()).decode()
-        assert "n3 says unhealthy" in (await job.stderr.readline()).decode(), "this node does not run the check itself"
+        assert "closed" in (await job.stderr.readline()).decode()
+        assert "west" in (await job.stderr.readline()).decode()
+        assert "n3 reports unhealthy" in (await job.stderr.readline()).decode(), "this node does not run the check itself"
     await holds_async(lambda: job.returncode is None and not regions.applied, 1.0, "the job waits")
     regions.status["west"] = 200
     async with asyncio.timeout(READY_S):
         out, _ = await job.communicate()
     assert (job.returncode, regions.applied) == (0, True)
-    assert out.decode().startswith("ha is open")
+    assert out.decode().startswith("gate ha has been open")
 
 
 async def test_a_job_that_may_not_wait_is_turned_away(regions: Regions) -> None:

@@ -85,7 +85,7 @@ async def test_the_example_tells_of_both_cloudspaces_and_opens_its_gate(team: Te
     await eventually_async(lambda: team.has_gate(0), 60, "the gate opens")
     code, out = await team.ask("ha-status")
     assert (code, json.loads(out)) == (0, {"enabled": True, **PLACES, "gate_passed": True})
-    assert "4 nodes each" in (await team.ask("status"))[1]
+    assert "4 nodes ready" in (await team.ask("status"))[1]
 
     team.west.remove_node("runners-2-0")
     await eventually_async(lambda: team.has_gate(1), 60, "a node pool below its min_nodes closes the gate")

@@ -60,9 +60,9 @@ async def test_an_outage_is_told_once_and_its_end_once_by_three_nodes_together(t
 
             began, over = people.told()
             assert (began["event"], began["stage"], began["command"]) == ("group.no_writes", "began", "quorate resume cache")
-            assert began["why"] == f"{first}: its service is down; nobody takes over: the group is paused"
+            assert all(part in began["why"] for part in (f"{first}: Redis is down", "paused"))
             assert (over["event"], over["stage"]) == ("group.no_writes", "over")
-            assert over["sentence"].startswith(f"cache takes writes again on {leader}, after ")
+            assert over["sentence"].startswith(f"cache accepts writes again on {leader} ")
             (changed,) = patient.told()
             assert changed["event"] == "leader.changed"
-            assert changed["sentence"].startswith(f"cache: {leader} leads in the place of {first}, after ")
+            assert changed["sentence"].startswith(f"cache: {leader} replaced {first} ")

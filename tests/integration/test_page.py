@@ -80,8 +80,8 @@ async def test_an_agent_that_is_gone_is_no_green_page(browser: Browser, face: Fa
     async with serving(face) as port:
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
         await page.says("h1", "pg-main")
-    await page.says("#silence", "This agent does not answer. What stands below is")
-    assert "does not answer" in str(await page.run("return document.title"))
+    await page.says("#silence", "This agent is unreachable. The data below is")
+    assert "unreachable" in str(await page.run("return document.title"))
 
 
 async def test_an_order_is_asked_twice_and_recorded_with_its_reason(page: Page, face: Face) -> None:
@@ -99,12 +99,12 @@ async def test_a_remediation_that_asks_is_the_next_step(browser: Browser) -> Non
     face, page = Face(runs=(ASKS,)), Page(browser)
     async with serving(face) as port:
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
-        await page.says(".step", "ShopDown: let shop-hangs act on edge1: quorate remediation approve r1")
+        await page.says(".step", "shop-hangs on edge1 (alert ShopDown): quorate remediation approve r1")
         await page.press(".step > button")
         await page.press("#order-go")
         assert face.heard == []
         await page.press("#order-go")
-        await page.says("#order-answer", "It is recorded")
+        await page.says("#order-answer", "Approved")
     (heard,) = face.heard
     assert heard.endswith("agrees to r1")
 
@@ -112,10 +112,10 @@ async def test_a_remediation_that_asks_is_the_next_step(browser: Browser) -> Non
 async def test_the_worst_group_comes_first(page: Page, face: Face) -> None:
     bad = judged(replace(document().groups[0], name="zz", writes=GONE), "pg1")
     face.document = replace(document(), groups=(group(), bad))
-    await page.says("h1", "zz has taken no writes for 42 s")
-    assert str(await page.run("return document.title")) == "✖ zz has taken no writes for 42 s"
+    await page.says("h1", "zz: WRITE OUTAGE for 42 s")
+    assert str(await page.run("return document.title")) == "✖ zz: WRITE OUTAGE for 42 s"
     face.document = document()
-    await page.says("h1", "pg-main takes writes on pg1")
+    await page.says("h1", "pg-main: healthy (primary: pg1)")
     assert await page.run("return document.querySelectorAll('article').length") == 1
 
 
@@ -138,7 +138,7 @@ async def test_checks_of_all_nodes_failing_ones_first_with_their_last_runs_and_l
     there = OtherNode("pg2", 1.0, "0.1", 3, (OtherCheck("disk", "degraded", 90.0, "91 % full"),), "http://127.0.0.1:1/")
     checks = (check_status("pg-alive", status="unhealthy"), check_status("gateway"))
     face.document = replace(document(), checks=checks, others=(there, OtherNode("pg3")))
-    await page.says("#checks", "Nothing is heard of the checks on pg3. 4 healthy on 3 nodes")
+    await page.says("#checks", "results from pg3. 4 healthy on 3 nodes")
     rows = await page.run(
         "return [...document.querySelectorAll('#checks > .lines > li')].map((row) => row.innerText.replace(/\\s+/g, ' '))"
     )
@@ -161,7 +161,7 @@ async def test_who_stands_on_a_button_stays_there_and_hears_each_change_once(pag
         face.document = replace(document(), groups=(group(writes=replace(GONE, for_s=for_s), heirs=(), failover_possible=for_s > 42),))
         await page.says("h1", f"{for_s:.0f} s")
     assert await page.run("return window.said") == 1
-    assert "has taken no writes" in await page.text("#said")
+    assert "WRITE OUTAGE" in await page.text("#said")
     assert await page.run("return document.activeElement.textContent") == "Switch over…"
 
 
@@ -170,7 +170,7 @@ async def test_a_page_that_no_stream_is_left_for_asks_by_itself(browser: Browser
     page = Page(browser)
     async with serving(face) as port:
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
-        await page.says("h1", "takes writes on pg1")
+        await page.says("h1", "primary: pg1")
         face.document = replace(document(), groups=(group(writes=GONE),))
-        await page.says("h1", "has taken no writes")
+        await page.says("h1", "WRITE OUTAGE")
     await asyncio.to_thread(browser.errors)

@@ -125,46 +125,42 @@ async def test_whoever_is_woken_sees_what_is_wrong_and_what_to_do(group: RedisGr
     with Browser(require_part("Chromium")) as browser:
         page, witness = Page(browser, group), next(name for name in group.api if name != first)
         await page.open(witness)
-        await page.shows("well", "good", f"cache takes writes on {first}", "Nothing is to be done", "would take over")
+        await page.shows("well", "good", f"primary: {first}", "No action", "Failover candidate")
 
         group.kill(first)
         second = await group.leader(but=first)
-        await page.shows("just failed over", "good", f"cache takes writes on {second}", f"{second} took over from {first}", "promoted")
+        await page.shows("just failed over", "good", f"primary: {second}", f"{second} replaced {first}", "promoted")
 
         await group.whole()
         await page.order("Pause…", "kernel update")
-        await page.shows("paused", "fair", f"cache takes writes on {second}", "anna", "kernel update", command="quorate resume cache")
+        await page.shows("paused", "fair", f"primary: {second}", "PAUSED", "anna", "kernel update", command="quorate resume cache")
 
         group.kill(second)
-        await page.shows("paused with a dead leader", "bad", "cache has taken no writes for", command="quorate resume cache")
+        await page.shows("paused with a dead leader", "bad", "WRITE OUTAGE", command="quorate resume cache")
 
         await page.order("Resume…", "done")
         await group.leader()
         third = await group.whole()
         last = next(name for name in group.api if name not in {first, third})
         await page.open(last)
-        await page.shows("well again", "good", f"cache takes writes on {third}")
+        await page.shows("well again", "good", f"primary: {third}")
 
         await page.order("Switch over…", "disk swap")
         third = await group.whole()
         last = next(name for name in group.api if name != third)
         await page.open(last)
-        await page.shows("switched over", "good", f"cache takes writes on {third}", f"{third} leads, as was asked", "anna: disk swap")
+        await page.shows("switched over", "good", f"primary: {third}", f"switchover to {third}", "anna: disk swap")
 
         shop.close()
         await page.tells_of_checks("shop", f"on {last} unhealthy", f"on {third} unhealthy")
 
         standby = next(name for name in group.api if name not in {third, last})
         end(group, standby)
-        await page.shows(
-            "a standby is down", "fair", f"cache takes writes on {third}", "not heard", command="systemctl start quorate-agent"
-        )
+        await page.shows("a standby is down", "fair", f"primary: {third}", "unreachable", command="systemctl start quorate-agent")
 
         end(group, third)
-        gone = ", ".join(sorted((standby, third)))
-        await page.shows(
-            "nobody takes writes", "bad", "cache has taken no writes for", f"not heard ({gone})", command="systemctl start quorate-agent"
-        )
+        gone = " and ".join(sorted((standby, third)))
+        await page.shows("nobody takes writes", "bad", "WRITE OUTAGE", f"{gone} are unreachable", command="systemctl start quorate-agent")
 
 
 def end(group: RedisGroup, name: str) -> None:

@@ -232,7 +232,7 @@ def test_a_taker_that_is_replaced_hands_the_debt_on() -> None:
 
 def test_a_holder_that_is_called_steps_down_by_itself() -> None:
     world, _ = forced_out()
-    assert any("a quorum of observers cannot use" in line for line in world.trace)
+    assert any("a quorum of voters" in line for line in world.trace)
     world.run(world.now_s + 12)
     assert_well(world)
 

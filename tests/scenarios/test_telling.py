@@ -14,6 +14,7 @@ from agent.reporting.explanation import build_explanation
 from agent.reporting.group_status import build_group_status, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.status import GroupStatus, Level
+from agent.reporting.verdict import WAIT_FOR_FAILOVER, WAIT_FOR_SYNC_SET
 from tests.scenarios.reading import Step, load_all, play
 
 SERVED = {
@@ -65,7 +66,7 @@ def test_the_status_names_the_cause_and_what_to_do(without_writes: Moments) -> N
             assert verdict.step.command.startswith(("quorate ", "systemctl ")), name
             assert decision.outlook.blocking[0] in verdict.why, name
         else:
-            assert verdict.step.words.startswith("wait: "), name
+            assert verdict.step in (WAIT_FOR_FAILOVER, WAIT_FOR_SYNC_SET), name
 
 
 def test_explain_calls_nobody_the_leader_who_is_none(without_writes: Moments) -> None:
@@ -74,5 +75,5 @@ def test_explain_calls_nobody_the_leader_who_is_none(without_writes: Moments) ->
         for node, why in explanation.rejected:
             member = step.scene.view.members.get(node)
             may_lead = decision.situation not in LEASE_IS_OVER and (member is None or member.state is ServiceState.PRIMARY)
-            assert why != "it is the leader" or may_lead, f"{name}: {node}"
+            assert why != "current leader" or may_lead, f"{name}: {node}"
         assert explanation.heirs or explanation.blocking, name

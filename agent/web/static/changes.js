@@ -1,11 +1,12 @@
-// What happened to a group: when, who, why, how long nobody took writes, and the steps of a failover as a small picture.
+// A group's history: the time, leader, cause and downtime of each event, and a diagram of the steps of a failover.
 
 import { ago, element, within } from "./parts.js";
 
 const SHOWN = 5;
 const FRESH_S = 3600;
 const PAUSES = { paused: "paused", unpaused: "resumed" };
-const WHAT = { formed: "leads the new group", switchover: "leads, as was asked", resumed: "leads again", back: "takes writes again" };
+const WHAT = { formed: "bootstrap on", switchover: "switchover to", back: "write stall on" };
+const STEPS = { vacated: "lease released" };
 const seconds = (value) => `${value.toFixed(value < 10 ? 2 : 0)} s`;
 
 const isPause = (change) => change.reason in PAUSES;
@@ -16,7 +17,13 @@ export function newsOf(changes, wall_s) {
   const last = changes.findLast((change) => !isPause(change));
   if (!last || !isFailover(last) || wall_s - last.ended_wall_s > FRESH_S) return "";
   const when = ago(last.ended_wall_s, wall_s);
-  return `${last.leader} took over from ${last.previous_leader} ${when}, after ${seconds(last.duration_s)} without writes.`;
+  return `${last.leader} replaced ${last.previous_leader} as the leader ${when}, with ${seconds(last.duration_s)} of downtime.`;
+}
+
+// Who paused the group, when and why; empty if the history does not say.
+export function pauseOf(changes, wall_s) {
+  const last = changes.findLast(isPause);
+  return last?.reason === "paused" ? `Paused ${ago(last.ended_wall_s, wall_s)} by ${last.sentence}` : "";
 }
 
 export function changesOf(changes, wall_s) {
@@ -24,14 +31,15 @@ export function changesOf(changes, wall_s) {
 }
 
 export function changesList(changes) {
-  return changes.length ? [element("h2", "Last changes"), within("ol", "changes", ...changes.map(changed))] : [];
+  return changes.length ? [element("h2", "Recent history"), within("ol", "changes", ...changes.map(changed))] : [];
 }
 
 function changed(change) {
   const time = element("time", change.when);
   time.dateTime = time.title = new Date(change.ended_wall_s * 1000).toISOString();
-  const what = PAUSES[change.reason] ?? `${change.leader} ${WHAT[change.reason] ?? "took over"}`;
-  const without = isPause(change) || change.reason === "formed" ? null : element("span", `${seconds(change.duration_s)} without writes`);
+  const event = WHAT[change.reason] ?? (isFailover(change) ? "failover to" : "re-election of");
+  const what = PAUSES[change.reason] ?? `${event} ${change.leader}`;
+  const without = isPause(change) || change.reason === "formed" ? null : element("span", `${seconds(change.duration_s)} of downtime`);
   const steps = isFailover(change) && change.steps?.length > 1 ? picture(change.steps) : null;
   return within("li", null, time, element("strong", what), without, element("span", change.sentence, "small"), steps);
 }
@@ -39,11 +47,11 @@ function changed(change) {
 // Each step is as wide as it took, but never too narrow for its name.
 function picture(steps) {
   const drawn = steps.map((step, number) => {
-    const one = within("li", step.name, element("span", step.name), element("span", seconds(step.at_s)));
+    const one = within("li", step.name, element("span", STEPS[step.name] ?? step.name), element("span", seconds(step.at_s)));
     one.style.flexGrow = String(1000 * Math.max(0, step.at_s - (steps[number - 1]?.at_s ?? 0)));
     return one;
   });
   const list = within("ol", "steps", ...drawn);
-  list.setAttribute("aria-label", "steps, each with the seconds since the last write");
+  list.setAttribute("aria-label", "failover steps, with the time since the last write");
   return list;
 }

@@ -1,4 +1,4 @@
-// The checks of all nodes: first those that need a look, of the others how many there are. How the last runs went, and the last one's log.
+// The checks of all nodes: those that are not healthy, then a count of the rest. A local check expands to its recent runs and last log.
 
 import { element, folded, lasting, section, SYMBOLS, symbol, within } from "./parts.js";
 import { get } from "./source.js";
@@ -36,7 +36,7 @@ export function showChecks(status, again) {
   section("checks", isEmpty ? null : { ill, there, well, words, silent }, () => [
     element("h2", "Checks"),
     within("ul", "lines", ...rows(ill), ...there.map((row) => within("li", null, ...line(row)))),
-    silent.length ? element("p", `Nothing is heard of the checks on ${silent.join(", ")}.`, "fair") : null,
+    silent.length ? element("p", `No recent check results from ${silent.join(", ")}.`, "fair") : null,
     well.length ? folded("healthy checks", words, within("ul", "lines", ...rows(well))) : element("p", words),
   ]);
 }
@@ -61,7 +61,7 @@ function line(row) {
 function own(row, again) {
   const parts = [...line(row), ...(row.report ? [bars(row.report.runs)] : [])];
   const head = within("summary", null, ...parts.flatMap((part) => [part, " "])); // else who hears or copies it has the words in one
-  const made = folded(`check ${row.name}`, head, ...(row.report ? told(row.report) : [element("p", "asking", "small")]));
+  const made = folded(`check ${row.name}`, head, ...(row.report ? told(row.report) : [element("p", "loading", "small")]));
   made.addEventListener("toggle", () => {
     if (!made.open) opened.delete(row.name);
     else if (!opened.has(row.name)) {

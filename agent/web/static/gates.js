@@ -1,4 +1,4 @@
-// The gates, with what keeps each from opening, and the two cloudspaces.
+// The gates with the checks that block them, and the HA pair of Kubernetes clusters.
 
 import { element, section, symbol, within } from "./parts.js";
 
@@ -16,14 +16,18 @@ export function showGates(status) {
 
 function line(gate) {
   const level = LEVELS[gate.state] ?? "unknown";
-  const todo = gate.needs.map((need) => element("span", `${need.name}: ${need.sentence}; ${need.todo}`, "small"));
+  const todo = gate.needs.map((need) => element("span", `${need.name}: ${need.sentence}. ${need.todo}`, "small"));
   const says = element("span", `${gate.state}: ${gate.sentence}`, level);
   return within("li", null, symbol(level), element("strong", gate.name), says, ...todo);
 }
 
 function cloudspaces(ha) {
-  const where = [ha.primary, ha.secondary].filter((place) => place !== null)
-    .map((place) => `${place.cloudspace_name ?? "a cloudspace not seen yet"} (${place.region ?? "region unknown"})`);
-  const nodes = `${ha.effective_nodes_per_cloudspace ?? "an unknown number of"} nodes${ha.enabled ? " each" : ""}`;
-  return [element("p", `${where.join(" and ")}, ${nodes}`), ...ha.differences.map((difference) => element("p", difference, "fair"))];
+  const clusters = [ha.primary, ha.secondary].filter((place) => place !== null).map((place, number) => {
+    const name = place.cloudspace_name ?? `${number ? "secondary" : "primary"} cluster`;
+    const count = ha.available_nodes[number] ?? null;
+    const nodes = count === null ? "node count unknown" : `${count} node${count === 1 ? "" : "s"} ready`;
+    return `${name}${place.region ? ` (${place.region})` : ""}: ${nodes}`;
+  });
+  const summary = `HA ${ha.enabled ? "enabled" : "disabled"}. ${clusters.join(". ")}`;
+  return [element("p", summary), ...ha.differences.map((difference) => element("p", difference, "fair"))];
 }

@@ -1,7 +1,7 @@
-// One failover group: what is the case, what to do, who is next, how everybody is, what happened. In this order, for somebody just woken.
+// One failover group, in the order in which an on-call engineer needs it: state, action, failover candidate, members, history.
 
-import { button, element, folded, lasting, show, symbol, todo, within } from "./parts.js";
-import { changesList, changesOf, newsOf } from "./changes.js";
+import { button, element, folded, lasting, show, size, symbol, todo, within } from "./parts.js";
+import { changesList, changesOf, newsOf, pauseOf } from "./changes.js";
 import { askFor } from "./order.js";
 import { asked } from "./remediations.js";
 
@@ -28,16 +28,18 @@ export function showGroup(group, changes, wall_s, asks) {
   const [verdict, cause] = head.children;
   const { level, sentence, why, step } = verdictOf(group);
   const news = level === "good" || level === "fair" ? newsOf(changes, wall_s) : "";
+  const pause = group.paused ? pauseOf(changes, wall_s) : "";
   const recent = changesOf(changes, wall_s);
   place.className = level;
   show(verdict, [level, sentence], () => [symbol(level), element("span", sentence)]);
   cause.hidden = !why;
   show(cause, why, () => [element("span", asSentence(why, group))]);
-  show(first, [step, level, news, group.warnings?.length, asks.map((run) => run.identity)], () => [
+  show(first, [step, level, news, pause, group.warnings?.length, asks.map((run) => run.identity)], () => [
+    pause ? element("p", pause) : null,
     step.words ? todo(step.words, step.command) : null,
     ...asks.map(asked),
     news ? element("p", news) : null,
-    level === "good" && !asks.length && !group.warnings?.length ? element("p", "Nothing is to be done.", "rest") : null,
+    level === "good" && !asks.length && !group.warnings?.length ? element("p", "No action is needed.", "rest") : null,
   ]);
   const heir = group.failover_possible && group.heirs.length ? heirOf(group) : "";
   const found = problems(group);
@@ -47,14 +49,14 @@ export function showGroup(group, changes, wall_s, asks) {
     ...found.map((problem) => element("p", problem, "bad")),
     ...warnings.map((warning) => element("p", `Warning: ${warning}.`, "fair")),
   ]);
-  const cards = group.members.map((one) => cardOf(one, group.writes));
+  const cards = group.members.map((one) => cardOf(one, group));
   show(members, cards, () => [within("ul", null, ...cards.map(card))]);
   show(past, recent, () => changesList(recent));
   const standbys = group.members.filter((one) => one.role === "standby").map((one) => one.name);
   show(orders, [group.paused, standbys, group.failover_possible, warnings], () => buttons(group));
   const facts = details(group);
   const lines = () => facts.map((fact) => element("p", fact, "small"));
-  show(more, facts, () => [folded(`${group.name} details`, "epoch, lease, votes, fences", ...lines())]);
+  show(more, facts, () => [folded(`${group.name} details`, "epoch, lease, votes, fencing", ...lines())]);
   return place;
 }
 
@@ -65,15 +67,14 @@ function asSentence(text, group) {
 
 function heirOf(group) {
   const [first, ...rest] = group.heirs;
-  const others = rest.length ? `, else ${rest.join(", ")}` : "";
-  if (!group.writes?.taken) return `${first} is to take over${others}.`;
-  return `If ${group.writes.node} died now, ${first} would take over${others}.`;
+  const others = rest.length ? ` (then ${rest.join(", ")})` : "";
+  return `Failover candidate: ${first}${others}`;
 }
 
 function problems(group) {
   const found = [];
   const wait = group.sync_wait;
-  if (wait) found.push(`Commits wait for ${wait.standbys.join(", ")}, silent for ${lasting(wait.silent_s)}.`);
+  if (wait) found.push(`No response from synchronous standby ${wait.standbys.join(", ")} for ${lasting(wait.silent_s)}.`);
   for (const one of group.members) {
     for (const route of one.routes) if (route.state === "conflict") found.push(`${one.name}: ${route.sentence}.`);
     for (const signpost of one.signposts) if (signpost.sentence) found.push(`${one.name}: ${signpost.name}: ${signpost.sentence}.`);
@@ -86,21 +87,27 @@ function healthOf(one, writes) {
   return one.healthy && writes?.taken === false && writes.node === one.name ? writes.sentence : one.problem;
 }
 
-function cardOf(one, writes) {
-  const problem = healthOf(one, writes);
+function roleOf(one, group) {
+  if (one.role !== "standby") return one.role;
+  const role = ["redis", "sentinel"].includes(group.engine) ? "replica" : "standby";
+  return group.sync_set?.includes(one.name) ? `sync ${role}` : role;
+}
+
+function cardOf(one, group) {
+  const problem = healthOf(one, group.writes);
   const pointing = [...one.routes.filter((route) => route.present), ...one.signposts.filter((signpost) => signpost.here)];
   const here = pointing.map((each) => each.name);
-  const bytes = one.lag_bytes > NOTHING_BYTES ? `${one.lag_bytes.toLocaleString("en")} B` : "";
+  const bytes = one.lag_bytes > NOTHING_BYTES ? size(one.lag_bytes) : "";
   const behind = [bytes, one.lag_s >= 1 ? lasting(one.lag_s) : ""].filter(Boolean);
-  const replay = one.replay_lag_bytes > NOTHING_BYTES ? `${(one.replay_lag_bytes / 2 ** 20).toFixed(1)} MiB to replay` : "";
-  const late = [behind.length ? `${behind.join(", ")} behind` : "", replay].filter(Boolean).join("; ");
-  return { name: one.name, role: one.role, problem, error: one.last_error ?? "", late, here: here.join(", ") };
+  const replay = one.replay_lag_bytes > NOTHING_BYTES ? `replay lag ${size(one.replay_lag_bytes)}` : "";
+  const late = [behind.length ? `lag ${behind.join(", ")}` : "", replay].filter(Boolean).join("; ");
+  return { name: one.name, role: one.role, title: roleOf(one, group), problem, error: one.last_error ?? "", late, here: here.join(", ") };
 }
 
 function card(one) {
   const level = one.problem ? "bad" : "good";
   const more = [one.error && `Last error: ${one.error}`, one.late, one.here].filter(Boolean).map((text) => element("span", text, "small"));
-  const who = [element("strong", one.name), element("span", one.role, "role")];
+  const who = [element("strong", one.name), element("span", one.title, "role")];
   return within("li", one.role, symbol(level), ...who, element("span", one.problem || "healthy", level), ...more);
 }
 
@@ -116,25 +123,32 @@ function buttons(group) {
 }
 
 function details(group) {
-  const wishes = group.intents.map((one) => `${one.kind} ${one.node ?? ""} asked by ${one.who}: ${one.why}`);
-  const places = group.members.filter((one) => one.position_text).map((one) => `${one.name} at ${one.position_text}`);
+  const wishes = group.intents.map((one) => `pending ${one.kind}${one.node ? ` to ${one.node}` : ""}, requested by ${one.who}: ${one.why}`);
+  const places = group.members.filter((one) => one.position_text && group.engine !== "service").map((one) => position(one, group.engine));
   const facts = group.sentinels.length ? group.sentinels.map(sentinel) : safeguards(group);
-  return [`${group.situation.replaceAll("_", " ")}: ${group.sentence}`, `epoch ${group.epoch ?? "–"}`, ...facts, ...places, ...wishes];
+  return [`${group.sentence} (state: ${group.situation})`, `epoch ${group.epoch ?? "–"}`, ...facts, ...places, ...wishes];
+}
+
+// As the server itself prints it.
+function position(one, engine) {
+  const [timeline, high, low] = one.position_text.split("/");
+  if (engine === "redis") return `${one.name}: offset ${parseInt(high, 16) * 2 ** 32 + parseInt(low, 16)}`;
+  return `${one.name}: TL ${timeline}, LSN ${high}/${low}`;
 }
 
 function sentinel(one) {
-  return `sentinel ${one.name}${one.tilted ? " in TILT" : ""} ${one.answers ? `names ${one.master}` : "does not answer"}`;
+  return `Sentinel ${one.name}${one.tilted ? " in TILT" : ""} ${one.answers ? `reports master ${one.master}` : "is unreachable"}`;
 }
 
 function safeguards(group) {
   const { failsafe, fences } = group;
-  const promises = failsafe.active ? `, by ${failsafe.promises} promises of ${failsafe.needed} needed` : "";
-  const absence = fences.kernel_problem ? ` (no kernel lease: ${fences.kernel_problem})` : "";
+  const promises = failsafe.active ? ` in failsafe mode (${failsafe.promises} acknowledgements, ${failsafe.needed} required)` : "";
+  const absence = fences.kernel_problem ? ` (no kernel fence: ${fences.kernel_problem})` : "";
   return [
-    group.lease_remaining_s === null ? "the lease is another node's" : `this node's lease${promises}`,
-    `${group.durability}${group.sync_set === null ? "" : ` (${group.sync_set.join(", ") || "nobody"})`}`,
-    `votes down ${group.votes.filter((vote) => vote.counts).length} of ${group.votes_needed ?? "–"} needed`,
-    `fences ${fences.standing.join(", ") || "none"}${absence}`,
-    ...(failsafe.absence ? [`no failsafe: ${failsafe.absence}`] : []),
+    group.lease_remaining_s === null ? "this node does not hold the lease" : `this node holds the lease${promises}`,
+    `${group.durability}${group.sync_set === null ? "" : ` (sync set: ${group.sync_set.join(", ") || "empty"})`}`,
+    `failover votes ${group.votes.filter((vote) => vote.counts).length} of ${group.votes_needed ?? "–"} required`,
+    `fencing ${fences.standing.join(", ") || "none"}${absence}`,
+    ...(failsafe.absence ? [`failsafe mode unavailable (${failsafe.absence})`] : []),
   ];
 }

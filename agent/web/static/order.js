@@ -1,11 +1,11 @@
-// An operator's order: asked twice, with who and why. The token stays in this page's memory and goes nowhere else.
+// The dialog for an operator's request, which is confirmed twice and recorded with a reason. The token is kept only in memory.
 
 import { answered } from "./source.js";
 
 const QUESTIONS = {
-  switchover: (name) => [`Switch ${name} over`, "Its clients are cut off for a moment. No committed write is lost.", "Switch over"],
-  pause: (name) => [`Pause ${name}`, "Until it is resumed nothing fails over, whatever happens.", "Pause"],
-  resume: (name) => [`Resume ${name}`, "From now on quorate acts again.", "Resume"],
+  switchover: (name) => [`Switch ${name} over`, "Clients will be disconnected briefly. No committed write is lost.", "Switch over"],
+  pause: (name) => [`Pause ${name}`, "Automatic failover will be off until you resume the group.", "Pause"],
+  resume: (name) => [`Resume ${name}`, "Automatic failover will be turned back on.", "Resume"],
 };
 const POLL_MS = 500;
 const PATIENCE_MS = 120000;
@@ -22,10 +22,10 @@ function ask({ title, question, go, targets = [], why, send }) {
   part("answer").textContent = "";
   part("go").textContent = `${go}…`;
   part("go").disabled = false;
-  part("leave").textContent = "Leave it";
+  part("leave").textContent = "Cancel";
   part("to").hidden = targets.length === 0;
   part("why").hidden = !why;
-  form.elements.node.replaceChildren(new Option("the best", ""), ...targets.map((name) => new Option(name)));
+  form.elements.node.replaceChildren(new Option("best candidate", ""), ...targets.map((name) => new Option(name)));
   dialog.showModal();
 }
 
@@ -38,10 +38,10 @@ export function askFor(kind, group) {
 }
 
 export function askToApprove(run) {
-  const question = `${run.alert}: ${run.sentence}. Before each step everything is looked at once more.`;
+  const question = `${run.alert}: ${run.sentence}. All conditions are checked again before each step.`;
   const send = async () => {
     await post(`/api/v1/remediations/${encodeURIComponent(run.identity)}/approve`, {});
-    return "It is recorded; the run goes on.";
+    return "Approved. The run continues.";
   };
   ask({ title: `Approve ${run.remediation} on ${run.node}`, question, go: "Approve", why: false, send });
 }
@@ -79,10 +79,10 @@ async function carryOut(kind, group) {
   const path = `/api/v1/intents/${encodeURIComponent(group)}/${encodeURIComponent(identity)}`;
   const end = Date.now() + PATIENCE_MS;
   while (Date.now() < end) {
-    part("answer").textContent = "It is recorded; the leader decides about it.";
+    part("answer").textContent = "The request was submitted. Waiting for the leader.";
     const found = await answered(fetch(path, { headers: headers() }));
-    if (found.outcome) return `${found.outcome}: ${found.sentence}`;
+    if (found.outcome) return found.outcome === "expired" ? found.sentence : `${found.outcome}: ${found.sentence}`;
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
-  return "Nothing came of it yet.";
+  return "The request has not finished yet. Check the status of the group.";
 }

@@ -1,4 +1,4 @@
-// What every part of the page is made of. Text goes in by textContent only, never as HTML: it comes from servers and people.
+// Building blocks of the web UI. Text is inserted with textContent only, never as HTML, because it comes from servers and users.
 
 export function element(tag, text, className) {
   const made = document.createElement(tag);
@@ -17,6 +17,11 @@ export function lasting(seconds) {
   if (seconds < 120) return `${seconds.toFixed(0)} s`;
   if (seconds < 7200) return `${(seconds / 60).toFixed(0)} min`;
   return seconds < 172800 ? `${(seconds / 3600).toFixed(0)} h` : `${(seconds / 86400).toFixed(0)} days`;
+}
+
+export function size(bytes) {
+  const [unit, factor] = [["GiB", 2 ** 30], ["MiB", 2 ** 20], ["KiB", 2 ** 10]].find(([, least]) => bytes >= least) ?? [];
+  return unit ? `${(bytes / factor).toFixed(1)} ${unit}` : `${bytes} B`;
 }
 
 export const ago = (then_s, now_s) => `${lasting(Math.max(0, now_s - then_s))} ago`;
@@ -82,6 +87,6 @@ export function copied(command) {
 
 // What to do, and what to type for it.
 export function todo(words, command, ...more) {
-  const said = `${words.charAt(0).toUpperCase()}${words.slice(1)}${command ? ":" : "."}`;
+  const said = `${words}${command ? ":" : "."}`;
   return within("div", "step", element("p", said), command ? copied(command) : null, ...more);
 }

@@ -1,9 +1,10 @@
-// What is done about alerts: the runs that are open, and what a person has to agree to.
+// Remediation runs: those in progress, those that wait for approval, and those that ended recently.
 
 import { ago, button, element, folded, section, symbol, todo, within } from "./parts.js";
 import { askToApprove } from "./order.js";
 
 const ENDED = { helped: "good", "not needed": "good", "dry run": "fair", "gave up": "bad" };
+const LABELS = { open: "pending", asks: "approval needed", helped: "fixed" };
 const DAY_S = 86400;
 
 // Those that wait for a person, as the next step of whoever looks.
@@ -11,7 +12,8 @@ export const asking = (runs) => runs.filter((run) => run.state === "asks");
 
 export function asked(run) {
   const approve = button("Approve…", () => askToApprove(run));
-  const made = todo(`${run.alert}: let ${run.remediation} act on ${run.node}`, `quorate remediation approve ${run.identity}`, approve);
+  const words = `Approval needed for ${run.remediation} on ${run.node} (alert ${run.alert})`;
+  const made = todo(words, `quorate remediation approve ${run.identity}`, approve);
   made.classList.add("fair");
   return made;
 }
@@ -26,15 +28,16 @@ export function showRemediations(runs, wall_s, asks) {
     element("h2", "Remediations"),
     ...asks.map(asked),
     within("ul", "lines", ...open.map(line)),
-    ended.length ? folded("ended remediations", `${ended.length} ended today`, within("ul", "lines", ...ended.map(line))) : null,
+    ended.length ? folded("ended remediations", `${ended.length} finished today`, within("ul", "lines", ...ended.map(line))) : null,
   ]);
 }
 
 function line(run) {
   const level = ENDED[run.state] ?? "fair";
-  const by = run.approved_by ? element("span", `${run.approved_by} agreed`, "small") : null;
+  const by = run.approved_by ? element("span", `approved by ${run.approved_by}`, "small") : null;
+  const state = element("span", LABELS[run.state] ?? run.state, level);
   return within(
-    "li", null, symbol(level), element("strong", `${run.remediation} on ${run.node}`), element("span", run.state, level),
+    "li", null, symbol(level), element("strong", `${run.remediation} on ${run.node}`), state,
     element("span", `${run.alert}, ${run.when}`, "small"), element("span", run.sentence, "small"), by,
   );
 }

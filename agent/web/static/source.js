@@ -1,4 +1,4 @@
-// Where the page's data comes from: its agent, and nobody else. It says when there is something new; where it does not, the page asks.
+// Fetches the web UI's data, only from its own agent. The agent announces changes on an event stream; without one, the page polls.
 
 const TIMEOUT_MS = 5000;
 const ASK_MS = 1000; // between two questions while the agent does not say when

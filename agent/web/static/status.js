@@ -1,4 +1,4 @@
-// The page of one agent. It begins with the one thing that somebody who was just woken has to know.
+// Entry point of an agent's web UI. The group in the worst state comes first.
 
 import { element, lasting, LEVELS, show, SYMBOLS, worst } from "./parts.js";
 import { follow, get } from "./source.js";
@@ -46,13 +46,13 @@ function showGroups(status, asks) {
 
 function showNode(status) {
   const problems = [...status.state_problems];
-  if (!status.coordination.up) problems.unshift(`${status.node} does not hear the coordinator: ${status.coordination.description}`);
-  if (status.watchdog && !status.watchdog.alive) problems.unshift("the watchdog does not answer: nothing here may take writes");
+  if (!status.coordination.up) problems.unshift(`${status.node} cannot reach the coordinator (${status.coordination.description})`);
+  if (status.watchdog && !status.watchdog.alive) problems.unshift("The watchdog is not responding, so this node cannot be the primary");
   const others = status.others.filter((node) => node.version && node.version !== status.version);
   const versions = [`quorate ${status.version}`, ...others.map((node) => `${node.version} on ${node.name}`)].join(", ");
   show(document.getElementById("node"), [status.node, versions, problems], () => [
     ...problems.map((problem) => element("p", `${problem}.`, "bad")),
-    element("p", `as ${status.node} sees it · ${versions}`, "small"),
+    element("p", `as seen by ${status.node} · ${versions}`, "small"),
   ]);
 }
 
@@ -93,7 +93,7 @@ function showSilence(problem) {
   document.body.classList.toggle("old", Boolean(problem));
   if (!problem) return;
   show(document.getElementById("silent"), problem, () => [element("span", `${problem}. `)]);
-  const age = answeredAt === null ? "" : `What stands below is ${lasting((Date.now() - answeredAt) / 1000)} old.`;
+  const age = answeredAt === null ? "" : `The data below is ${lasting((Date.now() - answeredAt) / 1000)} old.`;
   document.getElementById("age").textContent = age;
   showTab("unknown", problem);
 }
@@ -108,7 +108,7 @@ async function look() {
     Promise.all([...status.groups.map(refreshHistory), refreshRuns(), refreshReports(status)]).then(() => showStatus(last));
     return !status.groups.every(isTold);
   } catch (error) {
-    showSilence(error instanceof TypeError || error.name === "TimeoutError" ? "This agent does not answer" : error.message);
+    showSilence(error instanceof TypeError || error.name === "TimeoutError" ? "This agent is unreachable" : error.message);
     return true;
   }
 }

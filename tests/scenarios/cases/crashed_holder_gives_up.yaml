@@ -13,4 +13,4 @@ then:
             record.sequence: 41
             record.state: vacated
             record.heir: null
-            record.cause: its service crashed
+            record.cause: the service crashed

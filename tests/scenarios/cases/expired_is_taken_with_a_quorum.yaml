@@ -17,4 +17,4 @@ then:
         - TakeLease:
             record.epoch: 8
             votes: [[pg2, 700], [pg3, 55]]
-            record.cause: the lease of pg1 ran out; 2 voters call it down
+            record.cause: "the lease of pg1 expired, and 2 voters reported it as down"

@@ -3,6 +3,6 @@ expect:
   situation: following
   rules: []
   commands: []
-  reason: another node leads; the local service follows it
+  reason: this node is a standby of the leader
   possible: true
   heirs: [pg2, pg3]

@@ -4,4 +4,4 @@ expect: {situation: hung, rules: [], commands: [], wakes_within: 0.1s}
 then:
   - at: 0.1s
     given: {tenure: {sent: 0.1s ago}}
-    expect: {situation: hung, rules: [fence-hung], commands: [{FenceService: {cause: it did not respond for 5 s, hands_over: true}}]}
+    expect: {situation: hung, rules: [fence-hung], commands: [{FenceService: {cause: the service did not respond for 5 s, hands_over: true}}]}

@@ -1,6 +1,6 @@
 about: The agent finds itself late. It fences first and asks afterwards; it does not renew.
 given: {node: pg1, tenure: {sent: 5.2s ago}, lease: {moved: 5.2s ago}}
-expect: {situation: late, rules: [fence-late], commands: [{FenceService: {cause: the lease ran out}}], reason: "The own lease is over and the service may take writes: fence first, ask afterwards."}
+expect: {situation: late, rules: [fence-late], commands: [{FenceService: {cause: the lease expired}}], reason: "This node's lease has expired and the service may still accept writes. Fence it immediately."}
 then:
   - at: 0.1s
     given: {in_flight: [FenceService]}

@@ -4,4 +4,4 @@ expect: {situation: leading, never: [FinishIntent]}
 then:
   - at: 0.1s
     given: {tenure: {attempts: []}}
-    expect: {commands: [{FinishIntent: {outcome: expired, sentence: Timed out after 60 s. The group is not paused. Check with quorate status}}]}
+    expect: {commands: [{FinishIntent: {outcome: expired, sentence: "timed out after 60 s. The group is not paused. See: quorate status"}}]}

@@ -7,5 +7,5 @@ expect:
     - FinishIntent:
         outcome: expired
         sentence: >-
-          Timed out after 60 s. The group IS paused, but the watchdog on pg1 is still armed, so do not stop that agent.
-          Check with quorate status
+          timed out after 60 s. The group IS paused, but the watchdog on pg1 is still armed, so do not stop that agent.
+          See: quorate status

@@ -3,11 +3,11 @@ given:
   node: pg1
   service: {state: standby}
   outcomes: {PromoteService: {ok: false, failures: 3, ended: 0.1s ago}}
-expect: {situation: promoting, rules: [fence-failed-promotion], commands: [{FenceService: {cause: its promotion keeps failing}}]}
+expect: {situation: promoting, rules: [fence-failed-promotion], commands: [{FenceService: {cause: promotion keeps failing}}]}
 then:
   - at: 0.2s
     given: {service: {state: down, since: 0.1s ago}, outcomes: {FenceService: {ended: 0s ago}}}
     expect:
       situation: crashed
       rules: [give-up]
-      commands: [{VacateLease: {record.cause: its promotion keeps failing}}]
+      commands: [{VacateLease: {record.cause: promotion keeps failing}}]

@@ -4,7 +4,7 @@ expect: {situation: promoting, rules: [], commands: []}
 then:
   - at: 10s
     given: {tenure: {sent: 0s ago}, lease: {moved: 0s ago}}
-    expect: {situation: promoting, rules: [fence-failed-promotion], commands: [{FenceService: {cause: its service took no writes for 10 s}}]}
+    expect: {situation: promoting, rules: [fence-failed-promotion], commands: [{FenceService: {cause: the service did not accept writes for 10 s}}]}
   - at: 10.1s
     given: {lease: {promotions: [[7, pg1, 4, 3, 3000]]}}
     expect: {rules: [], commands: []}

@@ -6,4 +6,4 @@ then:
     given: {tenure: {sent: 0s ago}, lease: {moved: 0s ago}}
     expect: {situation: promoting, rules: [], commands: [], wakes_within: 0.1s}
   - at: 10s
-    expect: {situation: promoting, rules: [fence-failed-promotion], commands: [{FenceService: {cause: its service took no writes for 10 s}}]}
+    expect: {situation: promoting, rules: [fence-failed-promotion], commands: [{FenceService: {cause: the service did not accept writes for 10 s}}]}

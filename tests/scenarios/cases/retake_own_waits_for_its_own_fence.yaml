@@ -12,4 +12,4 @@ then:
     expect:
       situation: crashed
       rules: [give-up]
-      commands: [{VacateLease: {record.state: vacated, record.cause: quorate killed its service because its lease ran out, record.sequence: 41}}]
+      commands: [{VacateLease: {record.state: vacated, record.cause: quorate killed its service because the lease expired, record.sequence: 41}}]

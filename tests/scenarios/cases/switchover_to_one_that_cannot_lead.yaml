@@ -3,11 +3,11 @@ given: {node: pg1, intents: [{kind: switchover, to: pg3}], members: {pg3: {posit
 expect:
   situation: leading
   rules: [finish-intent]
-  commands: [{FinishIntent: {outcome: refused, sentence: "pg3 cannot lead: it is 4900 bytes behind the last known position; max_lag is 1000"}}]
+  commands: [{FinishIntent: {outcome: refused, sentence: "pg3 is not eligible: replication lag of 4.8 KiB exceeds max_lag of 1000 B"}}]
 then:
   - at: 0.1s
     given: {intents: [{kind: switchover, to: pg1}]}
-    expect: {situation: leading, rules: [finish-intent], commands: [{FinishIntent: {outcome: refused, sentence: pg1 leads already}}]}
+    expect: {situation: leading, rules: [finish-intent], commands: [{FinishIntent: {outcome: refused, sentence: pg1 is already the leader}}]}
   - at: 0.2s
     given: {intents: [{kind: switchover, to: pg9}]}
-    expect: {situation: leading, rules: [finish-intent], commands: [{FinishIntent: {sentence: "pg9 cannot lead: it is no member of the group"}}]}
+    expect: {situation: leading, rules: [finish-intent], commands: [{FinishIntent: {sentence: "pg9 is not eligible: not a member of the group"}}]}

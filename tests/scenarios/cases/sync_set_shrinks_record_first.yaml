@@ -7,7 +7,7 @@ expect: {situation: leading, rules: [], commands: [], wakes_within: 1s}
 then:
   - at: 2.6s
     given: {tenure: {sent: 0.1s ago}}
-    expect: {situation: waiting, rules: [], commands: [], reason: "commits wait for pg2, silent so far: after 3 s of silence the set shrinks"}
+    expect: {situation: waiting, rules: [], commands: [], reason: "no response from synchronous standby pg2 (commits wait up to 3 s)"}
   - at: 3s
     given: {tenure: {sent: 0.1s ago}}
     expect: {situation: waiting, rules: [], commands: []}

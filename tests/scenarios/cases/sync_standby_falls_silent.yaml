@@ -9,7 +9,7 @@ expect: {situation: leading, rules: [], commands: []}
 then:
   - at: 1s
     given: {tenure: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sync: true, heard: 1.2s ago}]}}
-    expect: {situation: waiting, rules: [], commands: [], reason: "commits wait for pg2, silent so far: after 3 s of silence the set shrinks"}
+    expect: {situation: waiting, rules: [], commands: [], reason: "no response from synchronous standby pg2 (commits wait up to 3 s)"}
   - at: 2.81s
     given: {tenure: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sync: true, heard: 3.01s ago}]}}
     expect: {situation: waiting, rules: [], commands: []}

@@ -10,4 +10,4 @@ then:
     expect:
       situation: crashed
       rules: [give-up]
-      commands: [{VacateLease: {record.cause: "its fences are missing: watchdog"}}]
+      commands: [{VacateLease: {record.cause: "required fencing is not available: watchdog"}}]

@@ -1,6 +1,6 @@
 about: The leader's service crashed and its agent gave up. The best standby stops receiving, says its final position, and takes the lease.
 given:
-  lease: {state: vacated, moved: 0.1s ago, cause: its service crashed}
+  lease: {state: vacated, moved: 0.1s ago, cause: the service crashed}
   members: {pg3: {stopped_for_epoch: 7, upstream: none}}
   observation: {writable: false}
 expect:
@@ -20,6 +20,6 @@ then:
             record.state: held
             record.heir: null
             record.sync_set: null
-            record.cause: "pg1 gave up: its service crashed"
+            record.cause: PostgreSQL crashed on pg1
             over.index: 900
             votes: []

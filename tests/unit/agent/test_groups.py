@@ -49,21 +49,21 @@ def test_a_group_that_is_paused_or_changes_its_leader_is_left_alone() -> None:
 
 
 async def test_a_group_of_sentinels_is_asked_in_the_same_way() -> None:
-    assert groups(None, cache=Followed(is_restless=True)).busy("pg1") == "group cache: Sentinel changes its master"
+    assert groups(None, cache=Followed(is_restless=True)).busy("pg1") == "Sentinel is failing over group cache"
     assert groups(None, cache=Followed(is_restless=True)).busy("pg2") == ""
     cache = Followed()
     assert groups(None, cache=cache).led_by("pg1") == ("cache", "pg-main")
-    assert await groups(None, cache=cache).switch_over("cache", "pg2") == "pg2 does not lead cache"
+    assert await groups(None, cache=cache).switch_over("cache", "pg2") == "pg2 is not the leader of cache"
     assert not cache.asked
-    assert await groups(None, cache=cache).switch_over("cache", "pg1") == "another node was asked to lead cache"
+    assert await groups(None, cache=cache).switch_over("cache", "pg1") == "requested a switchover of cache"
     assert cache.asked == [(IntentKind.SWITCHOVER, None, "a remediation", "an alert about pg1")]
 
 
 async def test_all_that_a_node_leads_may_go_elsewhere(tmp_path: Path) -> None:
     store, cache = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock()), Followed()
     try:
-        assert await groups(store, cache=cache).switch_over("all", "pg2") == "pg2 leads nothing"
-        assert await groups(store, cache=cache).switch_over("all", "pg1") == "another node was asked to lead cache, pg-main"
+        assert await groups(store, cache=cache).switch_over("all", "pg2") == "pg2 is not the leader of any group"
+        assert await groups(store, cache=cache).switch_over("all", "pg1") == "requested a switchover of cache, pg-main"
         assert (len(cache.asked), len((await store.read(intent_key("pg-main", ""), 5)).entries)) == (1, 1)
     finally:
         await store.close()
@@ -72,14 +72,14 @@ async def test_all_that_a_node_leads_may_go_elsewhere(tmp_path: Path) -> None:
 async def test_only_the_leader_is_asked_to_leave_and_the_groups_rules_decide(tmp_path: Path) -> None:
     store = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
     try:
-        assert await groups(store).switch_over("pg-main", "pg2") == "pg2 does not lead pg-main"
+        assert await groups(store).switch_over("pg-main", "pg2") == "pg2 is not the leader of pg-main"
         assert not (await store.read(intent_key("pg-main", ""), 5)).entries
-        assert await groups(store).switch_over("pg-main", "pg1") == "another node was asked to lead pg-main"
+        assert await groups(store).switch_over("pg-main", "pg1") == "requested a switchover of pg-main"
         (entry,) = (await store.read(intent_key("pg-main", ""), 5)).entries.values()
         intent = decode(StoredIntent, entry.value)
         assert intent is not None
         assert (intent.kind.value, intent.why) == ("switchover", "an alert about pg1")
-        with pytest.raises(CoordinationRefused, match="group other has no lease"):
+        with pytest.raises(CoordinationRefused, match="lease of group other"):
             await groups(store).switch_over("other", "pg1")
     finally:
         await store.close()

@@ -55,14 +55,14 @@ def test_the_first_that_answers(closed_port: int) -> None:
 
 
 def test_nobody_answers(closed_port: int) -> None:
-    with pytest.raises(NobodyAnswered, match=r"no agent answers \(n1: Connection refused; n2: Connection refused\)"):
+    with pytest.raises(NobodyAnswered, match=r"any agent \(n1: Connection refused; n2: Connection refused\)"):
         client(closed_port, closed_port).get("/livez")
     with pytest.raises(NobodyAnswered, match="n1: Connection refused"):
         client(closed_port).post("/api/v1/intents", WISH)
 
 
 def test_an_agent_that_says_no_is_believed_when_no_other_says_yes() -> None:
-    with running(Face()) as port, pytest.raises(Refused, match="n1 says: there is no such group"):
+    with running(Face()) as port, pytest.raises(Refused, match="n1 .*unknown group"):
         client(port).get("/api/v1/explain/nope")
 
 
@@ -86,7 +86,7 @@ def test_a_write_that_was_refused_or_is_unknown_is_not_sent_again() -> None:
         client(one, two).post("/api/v1/intents", WISH)
     with saying(b"") as silent, running(other) as two, pytest.MonkeyPatch.context() as patch:
         patch.setattr(api_client, "ANSWER_S", 0.3)
-        with pytest.raises(NobodyAnswered, match="it may have been done"):
+        with pytest.raises(NobodyAnswered, match="may have been carried out"):
             client(silent, two).post("/api/v1/intents", WISH)
     assert not other.intents
 
@@ -96,7 +96,7 @@ def test_a_write_that_was_refused_or_is_unknown_is_not_sent_again() -> None:
 @pytest.mark.parametrize("data", [b"", b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n{", b"HTTP/1.1 200 OK\r\nX-"])
 def test_a_server_that_drips_holds_nobody(data: bytes, drips: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api_client, "ANSWER_S", 0.3)
-    with saying(data, drips) as port, pytest.raises(NobodyAnswered, match="no answer"):
+    with saying(data, drips) as port, pytest.raises(NobodyAnswered, match="no response|timed out"):
         client(port).get("/livez")
 
 
@@ -107,7 +107,7 @@ def test_garbage_is_no_answer() -> None:
 
 def test_an_answer_without_end_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api_client, "MAX_ANSWER_BYTES", 10)
-    with running(Face()) as port, pytest.raises(NobodyAnswered, match="too long"):
+    with running(Face()) as port, pytest.raises(NobodyAnswered, match="too large"):
         client(port).get("/api/v1/status")
 
 
@@ -116,7 +116,7 @@ def test_the_token_is_shown(tmp_path: Path, closed_port: int, monkeypatch: pytes
     token_file.write_text(f"{OPERATOR}\n")
     with running(Face(), Access(tokens())) as port:
         configuration = load_configuration(write_config(tmp_path, port, closed_port, closed_port))
-        with pytest.raises(Refused, match="a token with the role operator is needed"):
+        with pytest.raises(Refused, match="role operator"):
             client_of(configuration, "pg1", None).post("/api/v1/intents", WISH)
         assert client_of(configuration, "pg1", token_file).post("/api/v1/intents", WISH).status == 202
         monkeypatch.setenv("QUORATE_TOKEN", OPERATOR)

@@ -66,12 +66,12 @@ def test_a_check_that_does_not_end_is_ended(quorate: Run, config: Path, monkeypa
     monkeypatch.setattr(check_commands, "GRACE_S", -1.9)
     ran = quorate("check", "--config", config, "--node", "pg1")
     assert ran.code == 3
-    assert "did not end within 0.1 s" in ran.out
+    assert "within 0.1 s" in ran.out
 
 
 @pytest.mark.parametrize(
     ("name", "sentence"),
-    [("anwers", "there is no check anwers"), ("silent", "silent does not run on pg1 but on pg2; say which with --node")],
+    [("anwers", "unknown check anwers"), ("silent", "runs on pg2, not on pg1")],
 )
 def test_a_check_that_is_not_ours(name: str, sentence: str, quorate: Run, config: Path) -> None:
     ran = quorate("check", name, "--config", config, "--node", "pg1")
@@ -82,4 +82,4 @@ def test_a_check_that_is_not_ours(name: str, sentence: str, quorate: Run, config
 def test_no_check_at_all_is_unknown(quorate: Run, config: Path) -> None:
     config.write_text(config.read_text().replace("on: [pg1]", "on: [pg2]"))
     ran = quorate("check", "--config", config, "--node", "pg1")
-    assert (ran.code, ran.out) == (3, "no check runs on this node\n")
+    assert (ran.code, ran.out) == (3, "no checks are configured for this node\n")

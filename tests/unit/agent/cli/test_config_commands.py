@@ -20,14 +20,14 @@ runner = CliRunner()
 
 def test_check_prints_one_line_for_a_right_file() -> None:
     result = runner.invoke(app, ["check", FILE])
-    assert (result.exit_code, result.stdout) == (0, f"{FILE}: right: 3 nodes, 4 checks, 1 group\n")
+    assert (result.exit_code, result.stdout) == (0, f"{FILE} is valid (3 nodes, 4 checks, 1 group)\n")
 
 
 @pytest.mark.parametrize("file", SHIPPED, ids=lambda file: str(file.relative_to(CONFIG)))
 def test_every_file_that_quorate_ships_is_right_without_a_caution(file: Path) -> None:
     result = runner.invoke(app, ["check", str(file)])
     assert (result.exit_code, result.stderr) == (0, "")
-    assert result.stdout.startswith(f"{file}: right: ")
+    assert result.stdout.startswith(f"{file} is valid")
 
 
 @pytest.mark.parametrize("command", ["check", "show"])

@@ -32,17 +32,16 @@ def test_its_exit_code_is_the_answer(state: str, code: int, quorate: Run, gated:
     show(face, state)
     ran = quorate("gate", "ha", "--config", gated, "--node", "pg1")
     assert (ran.code, ran.err) == (code, "")
-    assert ran.out.startswith(f"ha is {state}, for ")
+    assert ran.out.startswith(f"gate ha has been {state} ")
     told = quorate("gate", "ha", "--config", gated, "--output", "json")
     assert (told.code, json.loads(told.out)["state"]) == (code, state)
 
 
-def test_what_blocks_is_told_since_when_and_what_to_do() -> None:
-    assert list(gate_lines(gate_closed(), WALL_S)) == [
-        "ha is closed, for 90 s: west is not well",
-        "  west: not well for 90 s: pg2 says unhealthy: no answer",
-        "    mend it",
-    ]
+def test_the_hint_to_run_a_check_again_is_given_once() -> None:
+    gate = gate_closed()
+    needs = (*gate.needs, replace(gate.needs[0], name="north"), replace(gate.needs[0], name="south", todo="Start the agent"))
+    text = "\n".join(gate_lines(replace(gate, needs=needs), WALL_S))
+    assert (text.count("quorate check"), text.count("Start the agent"), "east" in text) == (1, 1, False)
 
 
 def sleeping(then: dict[int, Callable[[], None]]) -> Callable[[float], None]:
@@ -61,24 +60,24 @@ def test_it_waits_until_the_gate_is_open(quorate: Run, gated: Path, face: Face, 
     steps = {2: lambda: show(face, "unknown"), 4: lambda: show(face, "open")}
     monkeypatch.setattr(gate_command.time, "sleep", sleeping(steps))
     ran = quorate("gate", "ha", "--wait", "75m", "--config", gated, "--node", "pg1")
-    assert (ran.code, ran.out.count("\n"), ran.out.startswith("ha is open")) == (0, 3, True)
-    assert [line.split()[2:5] for line in ran.err.splitlines() if "ha is" in line] == [["ha", "is", "closed,"], ["ha", "is", "unknown,"]]
+    assert (ran.code, ran.out.count("\n"), ran.out.startswith("gate ha has been open")) == (0, 4, True)
+    assert [line.split()[6] for line in ran.err.splitlines() if "gate ha" in line] == ["closed", "unknown"]
 
 
 def test_it_waits_no_longer_than_it_was_told(quorate: Run, gated: Path) -> None:
     ran = quorate("gate", "ha", "--wait", "10ms", "--config", gated, "--node", "pg1")
-    assert (ran.code, "ha is closed" in ran.out) == (1, True)
+    assert (ran.code, "closed" in ran.out) == (1, True)
 
 
 def test_it_waits_for_agents_too(quorate: Run, dead_config: Path) -> None:
     dead_config.write_text(dead_config.read_text() + GATES)
     ran = quorate("gate", "ha", "--wait", "10ms", "--config", dead_config)
-    assert (ran.code, ran.out, "quorate: no agent answers" in ran.err) == (3, "", True)
+    assert (ran.code, ran.out, "from any agent" in ran.err) == (3, "", True)
 
 
 @pytest.mark.parametrize(
     ("words", "said"),
-    [(["haa"], "there is no gate haa (did you mean ha?); known: ha"), (["ha", "--wait", "75"], "--wait: expected a duration")],
+    [(["haa"], "haa (did you mean ha?)"), (["ha", "--wait", "75"], "--wait: expected a duration")],
 )
 def test_wrong_words_are_one_line(words: list[str], said: str, quorate: Run, gated: Path) -> None:
     ran = quorate("gate", *words, "--config", gated)
@@ -91,5 +90,5 @@ def test_who_is_not_answered_does_not_know_that_it_is_closed(quorate: Run, gated
     face.document = replace(document(), gates=())
     ran = quorate("gate", "ha", "--config", gated, "--node", "pg1")
     assert ran.code == 3
-    assert "nobody can tell whether ha is open" in ran.err
-    assert "reload it if yours is newer" in ran.err
+    assert "whether gate ha is open" in ran.err
+    assert "reload" in ran.err

@@ -20,4 +20,4 @@ def test_it_prints_what_the_agent_says(quorate: Run, config: Path) -> None:
 
 def test_without_the_section_it_is_wrong_usage(quorate: Run, config: Path) -> None:
     ran = quorate("ha-status", "--config", config)
-    assert (ran.code, ran.err) == (64, "quorate: the configuration has no section ha\n")
+    assert (ran.code, ran.err) == (64, "quorate: the configuration has no ha section\n")

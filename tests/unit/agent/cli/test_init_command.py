@@ -25,7 +25,7 @@ def test_another_tools_file_becomes_a_configuration(quorate: Run, tmp_path: Path
     source, output = tmp_path / "patroni.yml", tmp_path / "etc" / "quorate.yaml"
     source.write_text(PATRONI)
     ran = quorate("init", "--from", source, "--member", "pg2=192.0.2.12", "--output", output, "--yes")
-    assert (ran.code, ran.out) == (0, f"{output}: written\n")
+    assert (ran.code, ran.out) == (0, f"wrote {output}\n")
     assert f"{source}: tags: " in ran.err
     assert "hunter2" not in ran.err + output.read_text()
     password = output.with_name("replication.password")
@@ -38,10 +38,10 @@ def test_what_stood_there_is_kept_and_a_second_run_changes_nothing(quorate: Run,
     source.write_text(PATRONI)
     output.write_text("nodes: {}\n")
     words = ("init", "--from", source, "--output", output, "--yes")
-    assert quorate(*words).out == f"{output}: written; as it was: {output}.1\n"
+    assert quorate(*words).out == f"wrote {output} (backup of the previous version: {output}.1)\n"
     assert (tmp_path / "quorate.yaml.1").read_text() == "nodes: {}\n"
     before = {file: file.read_bytes() for file in tmp_path.iterdir()}
-    assert quorate(*words).out == f"{output}: stays as it is\n"
+    assert quorate(*words).out == f"{output} is unchanged\n"
     assert {file: file.read_bytes() for file in tmp_path.iterdir()} == before
 
 
@@ -50,8 +50,8 @@ def test_what_is_left_to_do_is_told_and_is_exit_1(quorate: Run, tmp_path: Path) 
     source.write_text("node_name=a\nconninfo='host=192.0.2.11'\n")
     ran = quorate("init", "--from", source, "--output", output, "--yes")
     assert ran.code == 1
-    assert "left to do: " in ran.err
-    assert "data_dir: this key is missing" in ran.err
+    assert "action required: " in ran.err
+    assert ".data_dir: " in ran.err
 
 
 def test_a_file_that_cannot_be_read_leaves_nothing(quorate: Run, tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ def test_a_postgres_beside_has_nothing_to_do_with_sentinels_file(quorate: Run, t
     source = tmp_path / "sentinel.conf"
     source.write_text("sentinel monitor cache 192.0.2.31 6379 2\n")
     ran = quorate("init", "--from", source, "--output", tmp_path / "quorate.yaml", "--yes", "--apply")
-    assert (ran.code, ran.out) == (0, f"{tmp_path}/quorate.yaml: written\n")
+    assert (ran.code, ran.out) == (0, f"wrote {tmp_path}/quorate.yaml\n")
 
 
 @pytest.mark.parametrize(

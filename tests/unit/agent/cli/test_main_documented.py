@@ -114,4 +114,4 @@ def test_the_smallest_file_is_right(quorate: Run, tmp_path: Path) -> None:
     file = tmp_path / "quorate.yaml"
     file.write_text(re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)[0], encoding="utf-8")
     ran = quorate("config", "check", file)
-    assert (ran.code, ran.out) == (0, f"{file}: right: 1 node, 1 check, 0 groups\n")
+    assert (ran.code, ran.out) == (0, f"{file} is valid (1 node, 1 check, 0 groups)\n")

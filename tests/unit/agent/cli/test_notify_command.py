@@ -40,13 +40,13 @@ notifications:
     config.write_text(config.read_text() + section.format(port=port))
     common = ("--config", config, "--node", "pg1")
     ran = quorate("notify", "test", "ops", *common)
-    assert (ran.code, ran.out, ran.err) == (0, f"ops: webhook at 127.0.0.1:{port} took it: it answered 200\n", "")
+    assert (ran.code, ran.out, ran.err) == (0, f"ops: delivered to webhook at 127.0.0.1:{port} (HTTP 200)\n", "")
     ran = quorate("notify", "test", *common)
-    assert (ran.code, ran.out.splitlines()[1]) == (1, f"pulse: webhook at 127.0.0.1:{port} did NOT take it: it answered 403")
-    assert ran.err == "quorate: not everybody would be told: pulse\n"
-    assert quorate("notify", "test", "op", *common).err == "quorate: there is no channel op (did you mean ops?); known: ops, pulse\n"
+    assert (ran.code, ran.out.splitlines()[1]) == (1, f"pulse: NOT delivered to webhook at 127.0.0.1:{port} (HTTP 403)")
+    assert ran.err.endswith(" for pulse\n")
+    assert "op (did you mean ops?)" in quorate("notify", "test", "op", *common).err
 
 
 def test_without_any_it_says_where_to_begin(quorate: Run, config: Path) -> None:
     ran = quorate("notify", "test", "--config", config, "--node", "pg1")
-    assert (ran.code, ran.err) == (64, f"quorate: {config} has no notifications: docs/notifications.md begins with some\n")
+    assert (ran.code, "docs/notifications.md" in ran.err) == (64, True)

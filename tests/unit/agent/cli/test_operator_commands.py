@@ -30,7 +30,7 @@ def at_a_terminal(monkeypatch: pytest.MonkeyPatch, typed: str) -> None:
 def test_a_switchover_is_recorded_and_followed_to_its_end(quorate: Run, config: Path, face: Face) -> None:
     ran = quorate("switchover", "pg-main", "--to", "pg2", "--reason", "kernel update", "--config", config, "--node", "pg1")
     assert (ran.code, ran.out) == (0, "done: pg2 leads\n")
-    assert "switchover of pg-main is recorded at pg1 as i1" in ran.err
+    assert "to pg1 (ID i1)" in ran.err
     (intent,) = face.intents.values()
     assert (intent.kind, intent.node, intent.why) == (IntentKind.SWITCHOVER, "pg2", "kernel update")
     assert "@" in intent.who
@@ -53,7 +53,7 @@ def test_pause_and_resume(kind: str, quorate: Run, config: Path, face: Face) -> 
 def test_refused_is_a_no(outcome: IntentOutcome, quorate: Run, config: Path, face: Face) -> None:
     face.ends_as = (outcome, "the group is paused: resume it first")
     ran = quorate("switchover", "pg-main", "--config", config)
-    assert (ran.code, ran.out) == (1, f"{outcome.value}: the group is paused: resume it first\n")
+    assert (ran.code, ran.out.removeprefix("refused: ")) == (1, "the group is paused: resume it first\n")
     told = json.loads(quorate("switchover", "pg-main", "--config", config, "--output", "json").out)
     assert (told["outcome"], told["identity"], told["kind"]) == (outcome.value, "i2", "switchover")
 
@@ -71,7 +71,7 @@ def test_progress_is_shown_while_it_waits(quorate: Run, config: Path, face: Face
     monkeypatch.setattr(operator_commands.time, "sleep", poll)
     ran = quorate("switchover", "pg-main", "--config", config)
     assert (ran.code, ran.out, len(polls)) == (0, "done: pg2 leads\n", 2)
-    assert ran.err.count("leader pg1, epoch 3: leading") == 1, "each change once"
+    assert ran.err.count("leader: pg1, epoch 3") == 1, "each change once"
 
 
 def test_waiting_has_an_end(quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -79,7 +79,7 @@ def test_waiting_has_an_end(quorate: Run, config: Path, face: Face, monkeypatch:
     monkeypatch.setattr(operator_commands, "WAIT_S", 0.5)
     ran = quorate("pause", "pg-main", "--config", config)
     assert ran.code == 3
-    assert "has not ended" in ran.err
+    assert "did not finish" in ran.err
 
 
 def test_it_has_an_end_also_when_each_question_takes_long(quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -107,8 +107,8 @@ def test_a_person_is_asked(quorate: Run, config: Path, face: Face, monkeypatch: 
     at_a_terminal(monkeypatch, "n\n")
     ran = quorate("switchover", "pg-main", "--config", config)
     assert (ran.code, ran.out) == (1, "")
-    assert "Switch pg-main over to the best other member?" in ran.err
-    assert "nothing was done" in ran.err
+    assert "Switch pg-main over to the best" in ran.err
+    assert "cancelled" in ran.err
     assert not face.intents
     at_a_terminal(monkeypatch, "y\n")
     assert quorate("switchover", "pg-main", "--config", config).code == 0
@@ -126,7 +126,7 @@ def test_a_person_who_leaves_is_no_yes(quorate: Run, config: Path, face: Face, m
 def test_only_a_member_can_lead(quorate: Run, config: Path, face: Face) -> None:
     ran = quorate("switchover", "pg-main", "--to", "pg3", "--config", config)
     assert ran.code == 64
-    assert "--to pg3: no member of pg-main" in ran.err
+    assert "pg3 is not a member" in ran.err
     assert not face.intents
 
 

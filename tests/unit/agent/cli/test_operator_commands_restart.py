@@ -22,7 +22,7 @@ def standing_by(face: Face, name: str) -> None:
 def test_a_standby_is_started_anew(quorate: Run, config: Path, face: Face) -> None:
     standing_by(face, "pg1")
     ran = quorate("restart", "pg-main", "pg1", "--reason", "max_connections", "--config", config, "--node", "pg1")
-    assert (ran.code, ran.out) == (0, "done: the service of pg1 was restarted and stands by\n")
+    assert (ran.code, "pg1 was restarted" in ran.out) == (0, True)
     (heard,) = face.heard
     assert heard.startswith("restart of pg-main by ")
     assert heard.endswith(": max_connections")
@@ -33,7 +33,7 @@ def test_in_a_pause_it_is_done_by_hand(quorate: Run, config: Path, face: Face) -
     face.document = replace(face.document, groups=tuple(replace(group, paused=True) for group in face.document.groups))
     ran = quorate("restart", "pg-main", "--config", config, "--node", "pg1")
     assert ran.code == 1
-    assert "restart the service by hand, and it comes back as it was" in ran.err
+    assert "is paused" in ran.err
     assert not face.heard
 
 
@@ -43,7 +43,7 @@ def test_who_never_stands_by_is_no_success(quorate: Run, config: Path, face: Fac
     face.document = replace(face.document, groups=tuple(replace(group, restart_wanted="ann") for group in face.document.groups))
     ran = quorate("restart", "pg-main", "pg1", "--config", config, "--node", "pg1")
     assert ran.code == 3
-    assert "for pg1 to come back" in ran.err
+    assert "for pg1 to stream again" in ran.err
 
 
 def test_a_strange_member_is_a_usage_error(quorate: Run, config: Path) -> None:

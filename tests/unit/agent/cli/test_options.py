@@ -23,7 +23,7 @@ def test_the_own_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_an_unknown_group_is_told_its_nearest_name(tmp_path: Path) -> None:
     configuration = load_configuration(write_config(tmp_path, 1, 2, 3))
     refuse_unknown("group", "pg-main", configuration.groups)
-    with pytest.raises(UsageError, match=r"there is no group pg-mian.*pg-main"):
+    with pytest.raises(UsageError, match=r"group pg-mian.*pg-main"):
         refuse_unknown("group", "pg-mian", configuration.groups)
 
 

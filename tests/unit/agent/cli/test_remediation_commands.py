@@ -20,30 +20,30 @@ remediations:
 def test_what_was_done_is_listed_and_what_asks_is_agreed_to(quorate: Run, config: Path) -> None:
     ran = quorate("remediation", "list", "--config", config, "--node", "pg1")
     assert (ran.code, ran.err) == (0, "")
-    assert "asks: a person has to agree (quorate remediation approve r1)" in ran.out
+    assert all(part in ran.out for part in ("approval needed", "quorate remediation approve r1"))
     assert json.loads(quorate("remediation", "list", "--config", config, "--node", "pg1", "--output", "json").out)[0]["identity"] == "r1"
-    assert quorate("remediation", "approve", "r1", "--config", config, "--node", "pg1").out == "recorded\n"
+    assert quorate("remediation", "approve", "r1", "--config", config, "--node", "pg1").out == "approved\n"
     assert quorate("remediation", "approve", "../r1", "--config", config).code == 64
 
 
 def test_all_of_them_are_paused_and_go_on(quorate: Run, config: Path) -> None:
-    for word, said in (("pause", "paused: no step begins"), ("resume", "resumed")):
+    for word, said in (("pause", "remediations are paused"), ("resume", "remediations are resumed")):
         assert quorate("remediation", word, "--reason", "storage work", "--config", config, "--node", "pg1").out.startswith(said)
 
 
 def test_a_run_is_one_line() -> None:
     run = RemediationStatus("r1", "shop-hangs", "edge1", "ShopDown", "helped", "shop is well again", 10.0)
-    assert line_of(run, 130.0) == "r1  shop-hangs on edge1, ShopDown 2 min ago: helped: shop is well again"
+    assert line_of(run, 130.0) == "r1  shop-hangs on edge1 (alert ShopDown, 2 min ago), fixed: shop is well again"
 
 
 @pytest.mark.parametrize(
     ("labels", "said"),
     [
-        ({"alertname": "ShopDown"}, "ShopDown calls for shop-hangs on pg1\n"),
-        ({"alertname": "Other"}, "nothing: no remediation matches any of 1 firing alerts\n"),
+        ({"alertname": "ShopDown"}, "ShopDown would trigger shop-hangs on pg1\n"),
+        ({"alertname": "Other"}, "no remediation matches"),
         (
             {"alertname": "DiskFull", "instance": "web9:9100"},
-            "DiskFull calls for disk-full, but its label instance (web9:9100) names no node",
+            "disk-full was not started for DiskFull because its label instance (web9:9100)",
         ),
     ],
 )
@@ -56,8 +56,6 @@ def test_a_saved_message_can_be_tried(labels: dict[str, str], said: str, quorate
 
 def test_a_file_that_is_no_message_is_one_line(quorate: Run, config: Path, tmp_path: Path) -> None:
     message = tmp_path / "alert.json"
-    assert (
-        quorate("remediation", "try", message, "--config", config).err == f"quorate: {message} cannot be read: No such file or directory\n"
-    )
+    assert quorate("remediation", "try", message, "--config", config).err == f"quorate: cannot read {message}: No such file or directory\n"
     message.write_text("hello")
-    assert "expected the JSON of Alertmanager's webhook" in quorate("remediation", "try", message, "--config", config).err
+    assert "in JSON" in quorate("remediation", "try", message, "--config", config).err

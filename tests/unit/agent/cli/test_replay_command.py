@@ -36,9 +36,9 @@ def folder(same: DecisionRecord, tmp_path: Path) -> Path:
 def test_the_same_is_exit_0(quorate: Run, folder: Path) -> None:
     ran = quorate("replay", folder / "00000001-pg-main.json")
     assert (ran.code, ran.err) == (0, "")
-    assert all(word in ran.out for word in ("00000001-pg-main.json", "2023-11-14 22:13:20", "leading", "renew", "RenewLease", "the same"))
-    assert "Renew when it is due" in ran.out
-    assert ran.out.endswith("1 replayed, 0 decided otherwise\n")
+    assert all(word in ran.out for word in ("00000001-pg-main.json", "2023-11-14 22:13:20", "leading", "renew", "RenewLease", "same"))
+    assert "Renew the lease" in ran.out
+    assert ran.out.endswith("1 replayed, 0 different\n")
 
 
 def test_a_folder_is_all_its_records_and_a_difference_is_exit_1(quorate: Run, folder: Path) -> None:
@@ -46,7 +46,7 @@ def test_a_folder_is_all_its_records_and_a_difference_is_exit_1(quorate: Run, fo
     assert (ran.code, ran.err) == (1, "")
     assert f"{folder}/00000002-pg-main.json: situation: recorded crashed, now leading\n" in ran.out
     assert f"{folder}/00000002-pg-main.json: commands: recorded none, now RenewLease, SetSyncNames\n" in ran.out
-    assert ran.out.endswith("2 replayed, 1 decided otherwise\n")
+    assert ran.out.endswith("2 replayed, 1 different\n")
 
 
 def test_as_json(quorate: Run, folder: Path) -> None:
@@ -101,7 +101,7 @@ def test_one_that_cannot_be_read_does_not_keep_the_others_from_being_replayed(qu
 
 def test_an_empty_folder_or_none_at_all_is_wrong_usage(quorate: Run, tmp_path: Path) -> None:
     assert quorate("replay", tmp_path).code == 64
-    assert f"there is no record in {tmp_path}" in quorate("replay", tmp_path).err
+    assert f"found in {tmp_path}" in quorate("replay", tmp_path).err
     assert quorate("replay").code == 64
 
 

@@ -37,12 +37,12 @@ def test_both_conventions(words: list[str], master: str) -> None:
 
 def test_the_second_says_where_the_master_goes() -> None:
     said = told(["m", "observer", "start", "192.0.2.1", "6379", "192.0.2.2", "6380"])
-    assert said == ("m", "Sentinel (observer) moves m from 192.0.2.1:6379 to 192.0.2.2:6380")
+    assert said == ("m", "Sentinel (observer) is moving m from 192.0.2.1:6379 to 192.0.2.2:6380")
 
 
 @pytest.mark.parametrize("words", [[], ["+odown"], ["a", "b"], ["a"] * 6, ["a"] * 8])
 def test_anything_else_is_wrong_usage(words: list[str]) -> None:
-    with pytest.raises(UsageError, match="the arguments that Sentinel gives"):
+    with pytest.raises(UsageError, match="EVENT TEXT"):
         told(words)
 
 
@@ -52,4 +52,4 @@ def test_without_an_agent_it_is_to_be_run_again(event: str, tmp_path: Path, caps
     file = tmp_path / "f.yaml"
     file.write_text(FILE.format(port=free_port()))
     assert run(["sentinel-event", "--config", str(file), "--node", "r1", event, "master m 192.0.2.1 6379"]) == 1
-    assert "no agent answers (r1: " in capsys.readouterr().err
+    assert "any agent (r1: " in capsys.readouterr().err

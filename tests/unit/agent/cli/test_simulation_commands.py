@@ -51,7 +51,7 @@ def test_a_clean_search_ends_with_0_and_a_report(quorate: Run) -> None:
     ran = quorate("simulate", "--runs", "3", "--seed", "5", "--jobs", "1")
     assert ran.code == 0
     assert ran.out.startswith("3 runs, no invariant broken\n")
-    for word in ("promotions 3", "takeovers 0", "p50", "p99", "a second and core"):
+    for word in ("promotions 3", "takeovers 0", "p50", "p99", "per second and core"):
         assert word in ran.out
 
 
@@ -82,7 +82,7 @@ def test_a_violation_ends_with_1_and_is_shown_smaller(quorate: Run, tmp_path: Pa
     assert ran.code == 1
     assert ran.out.startswith("1 runs, 1 violations\n")
     assert "faults: 2\n" in ran.out
-    assert "step_wall_clock" not in ran.out.split("made smaller")[1]
+    assert "step_wall_clock" not in ran.out.split("minimised")[1]
     assert "BROKEN single-writer" in ran.out
     assert ran.out.count("SERVES CLIENTS") == 2
     again = quorate("simulate", "--plan", tmp_path / "plan.json")
@@ -136,13 +136,13 @@ def test_one_failing_run_is_shown_smaller_unless_it_is_wanted_whole(quorate: Run
         (["--jobs", "0"], "--jobs"),
         (["--seed", "-1"], "--seed"),
         (["--drift", "90"], "--drift"),
-        (["--trace", "--runs", "5"], "one run"),
+        (["--trace", "--runs", "5"], "single run"),
         (["--trace", "--mutants"], "many runs"),
         (["--plan", "/none.json", "--seed", "4"], "its own seed"),
         (["--plan", "/none.json", "--engine", "redis"], "its own engine"),
         (["--mutants", "--engine", "redis"], "its own engine"),
         (["--plan", "/none.json"], "/none.json: No such file or directory"),
-        (["--plan", __file__], "this is no plan"),
+        (["--plan", __file__], "not a valid plan"),
     ],
     ids=lambda value: "-".join(value).strip("-")[:24] if isinstance(value, list) else "",
 )

@@ -38,11 +38,11 @@ def test_a_report_names_what_broke_and_where() -> None:
     assert "1  single-writer" in told
     assert "seed 2 after 7.2 s: single-writer: two take writes" in told
     assert "up to 1 s       1 " in told
-    assert "0.5 s: 4.0 runs a second, 10.0 a second and core" in told
+    assert "0.5 s: 4.0 runs per second, 10.0 per second and core" in told
 
 
 def test_nothing_done_is_no_error() -> None:
-    assert "no run was well again" in text(view.report(Found(Tally(), 0.0, is_whole=False)))
+    assert "no run recovered" in text(view.report(Found(Tally(), 0.0, is_whole=False)))
 
 
 def test_what_took_longest_has_its_row() -> None:
@@ -55,7 +55,7 @@ def test_a_trace_says_how_many_lines_came_before() -> None:
     view.show_trace(console, [Line(1.0, "h1", "service.down", "[it] crashed")], hidden=7)
     assert isinstance(console.file, io.StringIO)
     told = console.file.getvalue()
-    assert "(7 lines before)" in told
+    assert "7 earlier lines" in told
     assert "[it] crashed" in told, "nothing is taken for markup"
 
 
@@ -63,8 +63,8 @@ def test_a_trace_says_how_many_lines_came_before() -> None:
     ("ending", "said"),
     [
         (ended(1, "one-history", None).ending, "BROKEN one-history: two take writes"),
-        (ended(1).ending, "a primary that all follow 1.0 s after the heal"),
-        (Ending(1, None, "", 1.0, None, 0, 0, 0, needs_person=True), "only a person can mend"),
+        (ended(1).ending, "recovered 1.0 s"),
+        (Ending(1, None, "", 1.0, None, 0, 0, 0, needs_person=True), "needs an operator"),
     ],
 )
 def test_the_last_word(ending: Ending, said: str) -> None:
@@ -90,6 +90,6 @@ def test_progress_is_for_terminals(monkeypatch: pytest.MonkeyPatch) -> None:
         progress.tell(tally_of(ended(1)), 0.05)
         assert stream.getvalue() == "", "not so soon"
         progress.tell(tally_of(ended(1)), 1.0)
-        assert ("1 of 10 runs, 1.0 a second, 0 violations" in stream.getvalue()) is is_told
+        assert ("1 of 10 runs, 1.0 per second, 0 violations" in stream.getvalue()) is is_told
         progress.clear()
         assert stream.getvalue().endswith("\r\x1b[K") is is_told

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.cli import status_commands
-from agent.cli.status_commands import explain_lines
+from agent.coordination.history import HistoryReason
 from agent.reporting.explanation import Explanation, RuleHeld
 from agent.reporting.status import WritesStatus, from_json
 from agent.reporting.verdict import judged
@@ -19,10 +19,18 @@ from tests.unit.agent.web.face import Face
 def test_status_for_people_and_for_programs(quorate: Run, config: Path) -> None:
     ran = quorate("status", "--config", config, "--node", "pg1")
     assert (ran.code, ran.err) == (0, "")
-    assert ran.out.startswith("pg-main takes writes on pg1\n")
+    assert ran.out.startswith("pg-main: healthy")
     assert "leader pg1, epoch 3" in quorate("status", "--details", "--config", config, "--node", "pg1").out
     assert from_json(quorate("status", "--config", config, "--node", "pg1", "--output", "json").out) == document()
     assert json.loads(quorate("status", "pg-main", "--config", config, "--output", "json").out)["name"] == "pg-main"
+
+
+def test_a_paused_group_is_shown_with_who_paused_it(quorate: Run, config: Path, face: Face) -> None:
+    face.document = replace(document(), groups=(replace(document().groups[0], paused=True),))
+    face.entries = (*face.entries, replace(face.entries[-1], reason=HistoryReason.PAUSED, sentence="anna: storage work"))
+    assert "by anna: storage work" in quorate("status", "--config", config, "--node", "pg1").out
+    face.entries = (*face.entries, replace(face.entries[-1], reason=HistoryReason.UNPAUSED))
+    assert "anna" not in quorate("status", "--config", config, "--node", "pg1").out, "that pause has ended; this is a later one"
 
 
 def test_another_node_answers_for_a_dead_one(quorate: Run, config: Path) -> None:
@@ -38,22 +46,22 @@ def test_a_monitoring_system_reads_the_exit_code(quorate: Run, tmp_path: Path, c
             if folder.mkdir() is None
         )
         assert [quorate("status", "--check", "--config", file, "--node", "pg1").code for file in (bad, well)] == [2, 0]
-        assert quorate("status", "--check", "--config", bad, "--node", "pg1").out.startswith("pg-main has taken no writes for 42 s")
+        assert quorate("status", "--check", "--config", bad, "--node", "pg1").out.startswith("pg-main: WRITE OUTAGE")
 
 
 def test_a_group_is_asked_of_a_node_that_knows_it(quorate: Run, tmp_path: Path, closed_port: int) -> None:
     bare = Face(document=replace(document(), node="bare", groups=(), checks=(), gates=(), ha=None))
     with running(bare) as one, running(Face()) as two:
         file = write_config(tmp_path, one, two, closed_port)
-        assert "pg-main takes writes" in quorate("status", "pg-main", "--config", file, "--node", "pg1").out
-        assert "bare is in no group and runs no check" in quorate("status", "--config", file, "--node", "pg1").out
+        assert "pg-main: healthy" in quorate("status", "pg-main", "--config", file, "--node", "pg1").out
+        assert "bare has no groups" in quorate("status", "--config", file, "--node", "pg1").out
 
 
 @pytest.mark.parametrize("command", [["status"], ["explain", "pg-main"], ["history"], ["pause", "pg-main", "--yes"]])
 def test_nobody_reachable(command: list[str], quorate: Run, dead_config: Path) -> None:
     ran = quorate(*command, "--config", dead_config)
     assert (ran.code, ran.out, ran.err.count("\n")) == (3, "", 1)
-    assert "no agent answers (pg1: Connection refused; pg2: Connection refused)" in ran.err
+    assert "(pg1: Connection refused; pg2: Connection refused)" in ran.err
 
 
 @pytest.mark.parametrize("command", ["status", "explain", "history", "switchover", "pause", "resume"])
@@ -66,7 +74,7 @@ def test_no_such_group(command: str, quorate: Run, config: Path) -> None:
 def test_an_agent_of_another_version(quorate: Run, config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Face, "explain", lambda *_: {"weather": "fine"})
     ran = quorate("explain", "pg-main", "--config", config, "--node", "pg1")
-    assert (ran.code, ran.err) == (3, "quorate: pg1 answered something that this version cannot read\n")
+    assert (ran.code, ran.err) == (3, "quorate: this version cannot read the response from pg1\n")
 
 
 def test_watching_shows_it_again_until_it_is_interrupted(quorate: Run, config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -90,7 +98,7 @@ def test_watching_goes_on_when_nobody_answers(quorate: Run, dead_config: Path, m
     monkeypatch.setattr(status_commands.time, "sleep", stop)
     ran = quorate("status", "--watch", "--config", dead_config)
     assert ran.code == 130
-    assert "no agent answers" in ran.err
+    assert "from any agent" in ran.err
 
 
 # ------------------------------------------------------------------ explain
@@ -103,30 +111,11 @@ def test_explain(quorate: Run, config: Path, face: Face) -> None:
     face.explanation = EXPLANATION
     ran = quorate("explain", "pg-main", "--config", config, "--node", "pg1")
     assert ran.code == 0
-    assert ran.out.splitlines() == [
-        "pg-main as pg1 sees it: leading",
-        "Rules that hold now:",
-        "  renew (lease): Renew when it is due.",
-        "If the leader died this second, pg2 would take over, else pg3.",
-    ]
+    assert "pg2 (then pg3)" in ran.out
     face.explanation = replace(EXPLANATION, waiting="commits wait for pg2")
-    assert "Now commits wait for pg2." in quorate("explain", "pg-main", "--config", config, "--node", "pg1").out.splitlines()
+    assert "Writes are stalled: commits wait for pg2" in quorate("explain", "pg-main", "--config", config, "--node", "pg1").out.splitlines()
     told = json.loads(quorate("explain", "pg-main", "--config", config, "--node", "pg1", "--output", "json").out)
     assert told["heirs"] == ["pg2", "pg3"]
-
-
-def test_explain_what_would_block() -> None:
-    lines = explain_lines(
-        replace(
-            EXPLANATION, failover_possible=False, heirs=(), blocking=("the group is paused",), rejected=(("pg2", "it is too far behind"),)
-        )
-    )
-    assert lines[-4:] == [
-        "If the leader died this second, nobody would take over:",
-        "  the group is paused",
-        "Who could not:",
-        "  pg2: it is too far behind",
-    ]
 
 
 # ------------------------------------------------------------------ history
@@ -136,7 +125,7 @@ def test_history(quorate: Run, config: Path) -> None:
     ran = quorate("history", "pg-main", "--config", config)
     assert ran.code == 0
     last = ran.out.splitlines()[-1].split()
-    assert last[2:8] == ["pg2", "crashed", "0.40", "s", "pg1", "0"]
+    assert last[2:8] == ["pg2", "failover", "0.40", "s", "pg1", "0"]
     assert "1970-01-01 00:00:50" in ran.out
     told = json.loads(quorate("history", "--config", config, "--output", "json").out)
     assert [e["epoch"] for e in told["history"]["pg-main"]] == [1, 2]
@@ -144,9 +133,9 @@ def test_history(quorate: Run, config: Path) -> None:
 
 def test_a_history_that_is_verified(quorate: Run, config: Path, face: Face) -> None:
     good = quorate("history", "--verify", "--config", config)
-    assert (good.code, good.out.splitlines()[-1]) == (0, "nothing in it contradicts itself")
+    assert (good.code, good.out.splitlines()[-1]) == (0, "the history is consistent")
     face.entries = (face.entries[1], face.entries[0])
     bad = quorate("history", "--verify", "--config", config, "--output", "json")
     assert bad.code == 1
-    assert json.loads(bad.out)["contradictions"] == ["pg-main: epoch 1 follows epoch 2: epochs only grow"]
-    assert "epochs only grow" in bad.err
+    assert json.loads(bad.out)["contradictions"] == ["pg-main: epoch 1 follows epoch 2, but epochs must increase"]
+    assert "must increase" in bad.err

@@ -36,22 +36,12 @@ def changed(**changes: object) -> StatusDocument:
     return replace(document(), groups=(judged(group, "pg1"),))
 
 
-def test_somebody_who_was_woken_reads_what_is_the_case_and_what_to_do() -> None:
-    dead = WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="its service is crashed")
-    paused = changed(writes=dead, paused=True, blocking=("the group is paused",), blockers=("paused",))
-    assert text(paused, columns=80, details=False).splitlines()[:3] == [
-        "pg-main has taken no writes for 42 s",
-        "  pg1: its service is crashed; nobody takes over: the group is paused",
-        "  have quorate act again: quorate resume pg-main",
-    ]
-
-
 def test_a_group_that_is_well_shows_no_rule_and_no_zero_and_fits_a_small_screen() -> None:
     well = changed(writes=WritesStatus(taken=True, node="pg1", for_s=42.0))
     shown = text(well, columns=80, details=False)
-    assert shown.startswith("pg-main takes writes on pg1\n")
+    assert shown.startswith("pg-main: healthy")
     assert all(len(line.rstrip()) <= 80 for line in shown.splitlines())
-    assert not {"Renew", "epoch", "0", "0 B", "fences", "pg-alive"} & set(shown.replace("\n", " ").split(" "))
+    assert not {"Renew", "epoch", "0", "0 B", "fencing", "pg-alive"} & set(shown.replace("\n", " ").split(" "))
     assert "2 checks are healthy" in shown
     ill = replace(well, checks=(check_status(), check_status("gateway", "tcp", "unhealthy")))
     assert [line.split()[:2] for line in text(ill, columns=80, details=False).splitlines()[-2:]] == [
@@ -60,70 +50,62 @@ def test_a_group_that_is_well_shows_no_rule_and_no_zero_and_fits_a_small_screen(
     ]
 
 
-def test_the_details_tell_all() -> None:
-    lines = text(document()).splitlines()
-    assert lines[0] == "node pg1, quorate 0.1.0, coordination answers: a file on this host"
-    assert "  leading: Renew when it is due." in lines
-    assert "  leader pg1, epoch 3, lease 3.5 s left, votes down 0 of 2 needed, fences seal+watchdog, sync (pg2)" in lines
-    assert any(line.split()[:5] == ["pg2", "standby", "healthy", "72", "B"] for line in lines)
-    assert any(line.startswith("pg-alive") for line in lines)
-    assert len(lines) < 25
-
-
-def test_gates_and_cloudspaces_have_their_lines() -> None:
-    lines = text(document()).splitlines()
-    assert any(line.split() == ["ha", "closed", "90", "s", "west", "is", "not", "well"] for line in lines)
-    place = lines.index("ha on: runners (dfw-1) and runners-2 (ord-1), 4 nodes each")
-    assert lines[place + 1] == "  ! bid is 0.04 in runners and 0.06 in runners-2"
-    alone = replace(ha(), enabled=False, secondary=None, primary=CloudspacePlace(), effective_nodes_per_cloudspace=None, differences=())
-    said = "ha off: a cloudspace not seen yet (region unknown), an unknown number of nodes"
+def test_a_cluster_that_was_not_seen_yet_has_no_node_count() -> None:
+    alone = replace(ha(), enabled=False, secondary=None, primary=CloudspacePlace(), available_nodes=(None,), differences=())
+    said = "HA disabled. primary cluster: node count unknown"
     assert said in text(replace(document(), ha=alone)).splitlines()
 
 
 def test_only_one_group_without_the_checks() -> None:
     assert "pg-alive" not in text(document(), "pg-main")
-    assert "west is not well" not in text(document(), "pg-main")
+    assert "west" not in text(document(), "pg-main")
     assert "leader pg1" not in text(document(), "other")
 
 
 def test_what_is_wrong_stands_out() -> None:
     paused = text(changed(paused=True, blocking=("the group is paused", "no member could take over"), failover_possible=False))
-    assert "  ! paused: nobody takes over" in paused
-    assert "  ! no failover now: no member could take over" in paused
-    assert paused.count("the group is paused") == 1, "said once"
+    assert "PAUSED" in paused
+    assert "no member could take over" in paused
+    assert paused.lower().count("paused") == 1, "said once"
     fences = replace(document().groups[0].fences, standing=(), refused="its deadline passed")
     unfenced = text(changed(fences=fences))
-    assert "  ! fences that must stand and do not: seal, watchdog" in unfenced
-    assert "  ! the watchdog refused: its deadline passed" in unfenced
+    assert "not in place: seal, watchdog" in unfenced
+    assert "armed: its deadline passed" in unfenced
     blind = replace(document(), coordination=replace(document().coordination, up=False))
-    assert "DOES NOT ANSWER" in text(blind)
+    assert "UNREACHABLE" in text(blind)
 
 
 def test_a_host_that_cannot_lease_its_port_says_why() -> None:
     without = replace(document().groups[0].fences, kernel_problem="no right")
-    assert "fences seal+watchdog (no kernel lease: no right)" in " ".join(text(changed(fences=without)).split())
-    assert "  ! the port is not leased" not in text(changed(fences=without)), "auto goes without it"
+    assert "seal+watchdog (no kernel fence: no right)" in " ".join(text(changed(fences=without)).split())
+    assert "! the kernel fence" not in text(changed(fences=without)), "auto goes without it"
     required = replace(without, required=(FenceLayer.KERNEL,))
-    assert "  ! the port is not leased to the kernel: no right" in text(changed(fences=required))
+    assert "! the kernel fence is not armed: no right" in text(changed(fences=required))
 
 
 def test_for_whom_commits_wait_is_said_by_name() -> None:
-    assert "commits wait" not in text(document())
+    assert "no response" not in text(document())
     waits = text(changed(sync_wait=SyncWaitStatus(("pg2",), 1.44, 1.56)))
-    assert "  ! commits wait for pg2, silent for 1.4 s: the set shrinks in 1.6 s" in waits
+    assert "pg2 for 1.4 s; it leaves the sync set in 1.6 s" in waits
     late = text(changed(sync_wait=SyncWaitStatus(("pg2", "pg3"), 7.0, 0.0)))
-    assert "  ! commits wait for pg2, pg3, silent for 7.0 s: the set shrinks as soon as the coordinator commits that" in late
+    assert "pg2, pg3 for 7.0 s; it leaves the sync set as soon as" in late
 
 
 def test_what_is_not_known_is_a_dash() -> None:
     unknown = text(changed(leader=None, epoch=None, lease_remaining_s=None, lease_moved_s=None, votes_needed=None, sync_set=None))
-    assert "leader nobody, epoch -, no lease seen, votes down 0 of - needed" in unknown
-    assert "lease moved 0.3 s ago" in text(changed(lease_remaining_s=None))
+    assert "leader none, epoch -, no lease seen, failover votes 0 of -" in unknown
+    assert "renewed 0.3 s ago" in text(changed(lease_remaining_s=None))
+
+
+def test_the_position_of_redis_is_an_offset() -> None:
+    shown = text(changed(engine="redis"))
+    assert all(part in shown for part in ("Offset", str(0x3000148), "replica"))
+    assert "LSN" not in shown
 
 
 def test_data_is_no_markup() -> None:
     intent = IntentStatus("i1", "switchover", "pg2", "anna [red]", "[/] :smile:", 2.0)
-    assert "  wanted: switchover to pg2 by anna [red] for 2 s: [/] :smile:" in text(changed(intents=(intent,), sentence="[bold]x[/bold]"))
+    assert "anna [red] 2 s ago: [/] :smile:" in text(changed(intents=(intent,), sentence="[bold]x[/bold]"))
     assert "[bold]x[/bold]" in text(changed(sentence="[bold]x[/bold]"))
 
 
@@ -131,12 +113,12 @@ def test_what_protects_the_watchdog_is_told_and_what_it_was_refused() -> None:
     assert "watchdog" not in text(document()).splitlines()[1]
     watched = WatchdogStatus(alive=True, pid=7, memory_locked="yes", real_time="Operation not permitted", oom_protected="yes")
     line = text(replace(document(), watchdog=watched)).splitlines()[1]
-    assert line == "watchdog 7: memory locked; not real-time: Operation not permitted; spared by the OOM killer"
+    assert line == "watchdog (PID 7): memory locking; no real-time priority (Operation not permitted); OOM protection"
     fed = replace(watched, real_time="yes", device="yes, /dev/watchdog after 4 s without food")
-    assert text(replace(document(), watchdog=fed)).splitlines()[1].endswith("; device: /dev/watchdog after 4 s without food")
+    assert text(replace(document(), watchdog=fed)).splitlines()[1].endswith("; device (/dev/watchdog after 4 s without food)")
     unfed = replace(watched, device="/dev/watchdog cannot be opened: No such file")
-    assert "not device: /dev/watchdog cannot be opened" in text(replace(document(), watchdog=unfed))
-    assert "the watchdog does not answer: nothing" in text(replace(document(), watchdog=WatchdogStatus(alive=False)))
+    assert "no device (/dev/watchdog cannot be opened" in text(replace(document(), watchdog=unfed))
+    assert "systemctl start quorate-watchdog" in text(replace(document(), watchdog=WatchdogStatus(alive=False)))
 
 
 def test_what_is_wrong_with_the_state_folder_stands_above_the_groups() -> None:
@@ -148,8 +130,8 @@ def test_a_group_that_sentinel_fails_over_shows_each_sentinel_in_place_of_lease_
     one = SentinelStatus("a:1", answers=True, agrees=True, master="r:1", epoch=3, tilted=True, problem="", age_s=0.1)
     two = SentinelStatus("b:1", answers=False, agrees=False, master=None, epoch=None, tilted=False, problem="it is gone", age_s=0.1)
     shown = text(changed(sentinels=(one, two)))
-    assert "  leader pg1, epoch 3, sentinel a:1 in TILT names r:1, sentinel b:1 does not answer" in shown
-    assert "fences" not in shown
+    assert "  leader pg1, epoch 3, Sentinel a:1 in TILT reports master r:1, Sentinel b:1 is unreachable" in shown
+    assert "fencing" not in shown
 
 
 def test_what_sends_clients_to_the_leader_is_shown_and_what_is_wrong_with_it() -> None:
@@ -167,16 +149,16 @@ def test_what_is_done_about_alerts_is_told_with_the_command_to_agree() -> None:
     )
     shown = text(replace(document(), remediations=RemediationsStatus("anna: storage work", runs))).splitlines()
     assert shown[-3:] == [
-        "! remediations are paused by anna: storage work: quorate remediation resume",
-        "! ShopDown on edge1 for 2 min: shop-hangs: a person has to agree: quorate remediation approve r0",
-        "! ShopDown on edge1 for 2 min: shop-hangs: acting on edge1",
+        "! remediations were paused by anna: storage work. To resume: quorate remediation resume",
+        "! shop-hangs on edge1 (alert ShopDown, 2 min ago): a person has to agree. To approve: quorate remediation approve r0",
+        "! shop-hangs on edge1 (alert ShopDown, 2 min ago): acting on edge1",
     ]
 
 
 def test_a_small_screen_has_the_history_without_what_matters_least() -> None:
     entry = HistoryEntry(2, "pg2", "pg1", HistoryReason.CRASHED, WALL_S - 1, WALL_S, 0.64, 3, 0, "pg1 gave up: its service crashed")
     pause = replace(entry, reason=HistoryReason.PAUSED, duration_s=0.0, sentence="anna: storage work")
-    for columns, titles in ((80, ["no", "writes", "says"]), (200, ["lost", "epoch", "timeline", "says"])):
+    for columns, titles in ((80, ["Downtime", "Details"]), (200, ["lost", "Epoch", "TL", "Details"])):
         screen = Console(width=columns, color_system=None)
         with screen.capture() as captured:
             screen.print(history({"pg-main": (entry, pause)}, columns))

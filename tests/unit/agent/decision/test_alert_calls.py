@@ -39,9 +39,9 @@ def test_a_label_names_a_node_by_its_name_or_address(instance: str, node: str) -
 @pytest.mark.parametrize(
     ("labels", "words"),
     [
-        ({}, "(empty) names no node"),
-        ({"instance": "pg1.example.test:9100"}, "names no node"),
-        ({"instance": "db.example.test:9100"}, "names edge1 and pg2"),
+        ({}, "(empty) matches no node"),
+        ({"instance": "pg1.example.test:9100"}, "matches no node"),
+        ({"instance": "db.example.test:9100"}, "both edge1 and pg2"),
     ],
 )
 def test_a_label_that_names_none_or_two_calls_for_nothing(labels: dict[str, str], words: str) -> None:

@@ -40,7 +40,7 @@ def test_text_is_bounded_and_stays_text() -> None:
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        (b"", "the JSON of"),
+        (b"", "in JSON"),
         (b"[]", "an object with `alerts`"),
         (body(alerts={}), "an object with `alerts`"),
         (body(alerts=[{"status": "firing"}]), "to have `labels`"),

@@ -37,22 +37,22 @@ def test_the_longer_log_goes_before_priority_and_the_later_timeline_before_the_l
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        ({"group": {"members": {"pg1": {}, "pg2": {}, "pg3": {"priority": 0}}}}, "it is configured never to be chosen"),
-        ({"group": {"members": {"pg1": {}, "pg2": {}, "pg3": {"nofailover": True}}}}, "it is configured never to be chosen"),
-        ({"members": {"pg3": "none"}}, "its agent is not heard"),
-        ({"members": {"pg3": {"heard": "4s ago"}}}, "its agent is not heard"),
-        ({"members": {"pg3": {"state": "starting"}}}, "its service is starting"),
+        ({"group": {"members": {"pg1": {}, "pg2": {}, "pg3": {"priority": 0}}}}, "nofailover or priority 0"),
+        ({"group": {"members": {"pg1": {}, "pg2": {}, "pg3": {"nofailover": True}}}}, "nofailover or priority 0"),
+        ({"members": {"pg3": "none"}}, "unreachable"),
+        ({"members": {"pg3": {"heard": "4s ago"}}}, "unreachable"),
+        ({"members": {"pg3": {"state": "starting"}}}, "starting"),
         ({"members": {"pg3": {"problem": "its disk is full"}}}, "its disk is full"),
-        ({"lease": {"sync_set": ["pg2"]}}, "it is not in the sync set: an acknowledged write could be missing there"),
-        ({"members": {"pg3": {"position": "none"}}}, "its position is not known"),
-        ({"members": {"pg3": {"stopped_for_epoch": 6}}}, "its final position for epoch 7 is not known yet"),
-        ({"members": {"pg3": {"position": [3, 3999]}}}, "it is 1001 bytes behind the last known position; max_lag is 1000"),
+        ({"lease": {"sync_set": ["pg2"]}}, "synchronous"),
+        ({"members": {"pg3": {"position": "none"}}}, "position"),
+        ({"members": {"pg3": {"stopped_for_epoch": 6}}}, "final position for epoch 7"),
+        ({"members": {"pg3": {"position": [3, 3999]}}}, "1001 B exceeds max_lag of 1000 B"),
     ],
 )
 def test_who_must_not_be_chosen_is_named_with_the_reason(change: Mapping[str, Any], reason: str) -> None:
     ranking = ranked(change)
     assert ranking.order == ("pg2",)
-    assert ranking.rejected["pg3"] == reason
+    assert reason in ranking.rejected["pg3"]
 
 
 def test_lag_counts_from_where_the_holder_was_heard_last() -> None:
@@ -140,7 +140,7 @@ def test_who_gave_up_comes_last_whatever_it_has() -> None:
 def test_prospects_are_all_but_the_leader_before_anybody_stopped() -> None:
     prospects = context({"node": "pg1"}).prospects
     assert prospects.order == ("pg2", "pg3")
-    assert prospects.rejected == {"pg1": "it is the leader"}
+    assert prospects.rejected == {"pg1": "current leader"}
 
 
 def test_the_leader_itself_sees_its_standbys_nearer_than_their_heartbeats() -> None:

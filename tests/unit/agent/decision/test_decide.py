@@ -11,6 +11,7 @@ from agent.decision.command import DropVips, FenceService, PromoteService, Resou
 from agent.decision.context import WITHOUT_MEMORY, Context
 from agent.decision.decide import Decision
 from agent.decision.memory import Memory
+from agent.decision.rules import TABLE
 from agent.decision.situation import Situation
 from agent.engines.rules import ENGINES, decide
 from agent.toolkit.instant import Instant
@@ -107,11 +108,11 @@ def moments_between(now: Instant, wake_up: Instant, extra_ns: list[int]) -> list
 
 def test_the_reason_is_the_first_row_that_is_more_than_busy() -> None:
     late = scene({"node": "pg1", "tenure": {"sent": "9s ago"}, "in_flight": ["RenewLease"]})
-    assert decide(Memory(), late.view, late.now).reason.startswith("The own lease is over")
+    assert decide(Memory(), late.view, late.now).reason == next(rule.sentence for rule in TABLE if rule.name == "fence-late")
     quiet = scene()
-    assert decide(Memory(), quiet.view, quiet.now).reason == "another node leads; the local service follows it"
+    assert decide(Memory(), quiet.view, quiet.now).reason == Situation.FOLLOWING.sentence
     busy = scene({"in_flight": ["FollowLeader"]})
-    assert decide(Memory(), busy.view, busy.now).reason == "another node leads; the local service follows it"
+    assert decide(Memory(), busy.view, busy.now).reason == Situation.FOLLOWING.sentence
 
 
 def test_a_situation_is_remembered_since_it_began() -> None:

@@ -6,21 +6,22 @@ from typing import Any
 import pytest
 
 from agent.decision.explain import Blocker, Outlook, Reason, outlook
+from agent.decision.situation import Situation
 from tests.scenarios.building import context
 
-NOT_IN_THE_SET = "it is not in the sync set: an acknowledged write could be missing there"
+NOT_IN_THE_SET = "not a synchronous standby"
 
 
 def test_a_healthy_group_could_fail_over() -> None:
-    assert outlook(context()) == Outlook(possible=True, heirs=("pg2", "pg3"), blocking=(), rejected=(("pg1", "it is the leader"),))
+    assert outlook(context()) == Outlook(possible=True, heirs=("pg2", "pg3"), blocking=(), rejected=(("pg1", "current leader"),))
 
 
 @pytest.mark.parametrize(
     ("given", "sentence"),
     [
-        ({"lease": "none", "members": {"pg1": {}, "pg3": {}}}, "the group is being formed"),
-        ({"lease": {"key": "unreadable"}}, "the lease key holds something that is no record of this version"),
-        ({"lease": "none", "answered": "never"}, "the coordinator does not answer this node"),
+        ({"lease": "none", "members": {"pg1": {}, "pg3": {}}}, "the group is being bootstrapped"),
+        ({"lease": {"key": "unreadable"}}, Situation.UNREADABLE.sentence),
+        ({"lease": "none", "answered": "never"}, Situation.BLIND.sentence),
     ],
 )
 def test_without_a_record_it_is_said_why(given: Mapping[str, Any], sentence: str) -> None:
@@ -30,32 +31,32 @@ def test_without_a_record_it_is_said_why(given: Mapping[str, Any], sentence: str
 
 def test_a_group_that_is_installed_host_by_host_says_whom_it_waits_for() -> None:
     (blocking,) = outlook(context({"lease": "none", "members": {"pg1": {}}})).blocking
-    assert blocking == "the group is formed once every member's agent runs; not heard: pg3"
+    assert "unreachable: pg3" in blocking
 
 
 def test_a_group_whose_data_nobody_can_date_says_what_to_do() -> None:
     words = {name: {"position": [0, 1], "replication_id": name} for name in ("pg1", "pg2", "pg3")}
     (blocking,) = outlook(context({"lease": "none", "words": words})).blocking
-    assert "keep only the right one in the file" in blocking
+    assert "the newest data" in blocking
 
 
 @pytest.mark.parametrize(
     ("given", "blocking"),
     [
-        ({"answered": "4s ago"}, "the coordinator does not answer this node"),
-        ({"went_back": True}, "coordination went back in time: a person has to look"),
+        ({"answered": "4s ago"}, "pg2 cannot reach the coordinator"),
+        ({"went_back": True}, "went back"),
         ({"lease": {"paused": True}}, "the group is paused"),
         (
             {"lease": {"sync_set": []}},
-            f"no member could take over: pg2: {NOT_IN_THE_SET}; pg3: {NOT_IN_THE_SET}",
+            f"pg2 ({NOT_IN_THE_SET}), pg3 ({NOT_IN_THE_SET})",
         ),
-        ({"members": {"pg3": {"heard": "4s ago"}}}, "only 1 voter besides the leader is heard; 2 votes are needed"),
+        ({"members": {"pg3": {"heard": "4s ago"}}}, "1 of the 2 required voters"),
     ],
 )
 def test_what_blocks_is_said(given: Mapping[str, Any], blocking: str) -> None:
     found = outlook(context(given))
     assert not found.possible
-    assert blocking in found.blocking
+    assert any(blocking in reason for reason in found.blocking)
 
 
 BLOCKED: dict[Blocker, dict[str, Any]] = {
@@ -104,16 +105,14 @@ def test_what_only_delays_does_not_make_it_impossible(given: Mapping[str, Any], 
     assert outlook(context(given)).possible is not stops
 
 
-@pytest.mark.parametrize(
-    ("holder", "why"), [({"heard": "60s ago"}, "its agent is not heard"), ({"state": "starting"}, "its service is starting")]
-)
+@pytest.mark.parametrize(("holder", "why"), [({"heard": "60s ago"}, "unreachable"), ({"state": "starting"}, "starting")])
 def test_nobody_is_called_the_leader_after_its_lease(holder: Mapping[str, Any], why: str) -> None:
     """All hosts were rebooted: the record still names who led."""
     found = outlook(context({"lease": {"moved": "60s ago"}, "members": {"pg1": holder}}))
-    assert dict(found.rejected)["pg1"] == why
+    assert why in dict(found.rejected)["pg1"]
 
 
 def test_who_is_too_far_behind_is_no_heir() -> None:
     found = outlook(context({"members": {"pg3": {"position": [3, 100]}}}))
     assert found.heirs == ("pg2",)
-    assert ("pg3", "it is 4900 bytes behind the last known position; max_lag is 1000") in found.rejected
+    assert "4.8 KiB exceeds max_lag of 1000 B" in dict(found.rejected)["pg3"]

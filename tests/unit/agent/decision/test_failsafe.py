@@ -189,19 +189,19 @@ def test_a_voter_that_is_cut_off_promises_by_what_it_read_last() -> None:
     ("changes", "reason"),
     [
         ({"node": "pg1"}, "own name"),
-        ({"has_namesake": True}, "another agent has this node's name"),
+        ({"has_namesake": True}, "another agent"),
         ({"leads": True}, "holds a lease itself"),
-        ({"highest_epoch": 8}, "epoch 8 has begun"),
+        ({"highest_epoch": 8}, "epoch 8"),
         ({"went_back": True}, "went back"),
-        ({"record": replace(RECORD, epoch=6)}, "another holder or epoch"),
-        ({"record": replace(RECORD, holder="pg3")}, "another holder or epoch"),
-        ({"record": replace(RECORD, holder="pg3"), "hears": False}, "another holder or epoch"),
-        ({"record": replace(RECORD, state=LeaseState.VACATED)}, "given up"),
-        ({"record": replace(RECORD, state=LeaseState.VACATED, debts=(Debt(6, "pg3", 1.0),)), "hears": False}, "given up"),
-        ({"lost": True}, "lost its state folder"),
+        ({"record": replace(RECORD, epoch=6)}, "different leader or epoch"),
+        ({"record": replace(RECORD, holder="pg3")}, "different leader or epoch"),
+        ({"record": replace(RECORD, holder="pg3"), "hears": False}, "different leader or epoch"),
+        ({"record": replace(RECORD, state=LeaseState.VACATED)}, "released"),
+        ({"record": replace(RECORD, state=LeaseState.VACATED, debts=(Debt(6, "pg3", 1.0),)), "hears": False}, "released"),
+        ({"lost": True}, "state directory"),
         ({"takeover_is_out": True}, "takeover"),
         ({"vote_is_out": True}, "vote"),
-        ({"called_unusable_since": NOW.after(-10.1)}, "unusable for longer than patience"),
+        ({"called_unusable_since": NOW.after(-10.1)}, "patience"),
     ],
 )
 def test_what_forbids_a_promise(changes: dict[str, object], reason: str) -> None:
@@ -215,7 +215,7 @@ def test_patience_is_not_over_yet() -> None:
 def test_no_promise_for_commits_that_wait_for_a_standby_which_is_well() -> None:
     """(A leader lived on by a witness' promises, cut off from Consul and from its standby: nothing was acknowledged any more.)"""
     waiting = replace(QUESTION, awaits=("pg2",))
-    assert "that is well" in rules.why_not_promise(waiting, replace(FREE, standbys=frozenset({"pg2"})), NOW)
+    assert "healthy standby" in rules.why_not_promise(waiting, replace(FREE, standbys=frozenset({"pg2"})), NOW)
     assert rules.why_not_promise(waiting, replace(FREE, standbys=frozenset({"pg3"})), NOW) == ""
     assert rules.why_not_promise(waiting, replace(FREE, standbys=frozenset({"pg2"}), hears=False), NOW) == ""
 

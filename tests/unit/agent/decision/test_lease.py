@@ -264,7 +264,7 @@ def test_attempts_are_bounded() -> None:
     tenure = HOLDING
     for number in range(MAX_ATTEMPTS):
         tenure = with_attempt(tenure, attempt(8 + number, number))
-    with pytest.raises(ValueError, match="read back"):
+    with pytest.raises(ValueError, match="too many"):
         with_attempt(tenure, attempt(999, 999))
 
 

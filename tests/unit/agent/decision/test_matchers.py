@@ -39,7 +39,7 @@ def test_what_is_no_matcher(text: str) -> None:
     if text == "a==~":
         assert parse_matcher(text) == Matcher("a", "=", "=~")
         return
-    with pytest.raises(BadMatcher, match=r"expected|wants a pattern"):
+    with pytest.raises(BadMatcher, match=r"expected|regular expression"):
         parse_matcher(text)
 
 

@@ -58,8 +58,8 @@ def test_a_lost_lock_is_taken_again_over_what_was_read() -> None:
 @pytest.mark.parametrize(
     ("given", "cause"),
     [
-        (VACANT, "pg1 gave up: it crashed"),
-        ({"votes": {"pg2": "down", "pg3": "down"}}, "the lease of pg1 ran out; 2 voters call it down"),
+        (VACANT, "pg1 released the lease because it crashed"),
+        ({"votes": {"pg2": "down", "pg3": "down"}}, "the lease of pg1 expired, and 2 voters reported it as down"),
     ],
 )
 def test_a_takeover_says_why(given: Mapping[str, Any], cause: str) -> None:

@@ -39,29 +39,29 @@ def test_when_everything_holds_it_begins() -> None:
 @pytest.mark.parametrize(
     ("case", "verdict", "words"),
     [
-        (seen(is_active=False), Verdict.OVER, "the alert is over"),
+        (seen(is_active=False), Verdict.OVER, "resolved"),
         (seen(is_suppressed=True), Verdict.OVER, "silenced"),
-        (seen(is_active=None), Verdict.WAIT, "no Alertmanager says"),
-        (seen(unhealthy={"shop": frozenset({"pg1"})}), Verdict.WAIT, "shop is not found unhealthy by enough nodes"),
+        (seen(is_active=None), Verdict.WAIT, "no Alertmanager"),
+        (seen(unhealthy={"shop": frozenset({"pg1"})}), Verdict.WAIT, "to confirm that shop"),
         (seen(healthy=frozenset()), Verdict.WAIT, "spare is not healthy"),
         (seen(busy="main is paused"), Verdict.WAIT, "main is paused"),
-        (seen(under_way=1), Verdict.WAIT, "another run is under way"),
-        (seen(nodes_in_question=2), Verdict.GIVE_UP, "not one host's fault"),
-        (seen(past=(past(100),)), Verdict.WAIT, "not long enough ago: 800 s"),
+        (seen(under_way=1), Verdict.WAIT, "another run"),
+        (seen(nodes_in_question=2), Verdict.GIVE_UP, "2 nodes"),
+        (seen(past=(past(100),)), Verdict.WAIT, "800 s"),
         (seen(past=(past(1000),)), Verdict.BEGIN, ""),
-        (seen(past=(past(1000, helped=False),)), Verdict.WAIT, "not long enough ago: 800 s"),
+        (seen(past=(past(1000, helped=False),)), Verdict.WAIT, "800 s"),
         (seen(past=(past(100, node="pg1"),)), Verdict.BEGIN, ""),
-        (seen(past=tuple(past(20000 + n) for n in range(3))), Verdict.GIVE_UP, "its budget is used up: 3 runs"),
+        (seen(past=tuple(past(20000 + n) for n in range(3))), Verdict.GIVE_UP, "budget of 3 runs"),
         (seen(past=tuple(past(90000 + n) for n in range(9))), Verdict.BEGIN, ""),
-        (seen(past=tuple(past(9000, name=f"r{n}") for n in range(6))), Verdict.GIVE_UP, "the budget of all remediations"),
-        (spec(mode=Mode.DRY_RUN), Verdict.TELL, "it would begin now"),
-        (spec(mode=Mode.ASK), Verdict.ASK, "a person has to agree"),
-        (spec(confirm={"shop": THERE}), Verdict.WAIT, "shop is not found unhealthy"),
-        (ran(arrived=NOW.after(-601)), Verdict.GIVE_UP, "could not begin within 600 s"),
-        (replace(seen(unhealthy={}), run=replace(RUN, arrived=NOW.after(-601))), Verdict.OVER, "was not found unhealthy"),
-        (ran(next_step=1, step_ended=NOW.after(-10)), Verdict.WAIT, "has to settle"),
+        (seen(past=tuple(past(9000, name=f"r{n}") for n in range(6))), Verdict.GIVE_UP, "budget of 6 runs"),
+        (spec(mode=Mode.DRY_RUN), Verdict.TELL, "would start"),
+        (spec(mode=Mode.ASK), Verdict.ASK, "approval"),
+        (spec(confirm={"shop": THERE}), Verdict.WAIT, "to confirm that shop"),
+        (ran(arrived=NOW.after(-601)), Verdict.GIVE_UP, "600 s"),
+        (replace(seen(unhealthy={}), run=replace(RUN, arrived=NOW.after(-601))), Verdict.OVER, "too few nodes"),
+        (ran(next_step=1, step_ended=NOW.after(-10)), Verdict.WAIT, "take effect"),
         (ran(next_step=1, step_ended=NOW.after(-61), arrived=NOW.after(-900)), Verdict.BEGIN, ""),
-        (ran(next_step=2, step_ended=NOW.after(-61)), Verdict.GIVE_UP, "no step helped"),
+        (ran(next_step=2, step_ended=NOW.after(-61)), Verdict.GIVE_UP, "no step"),
     ],
 )
 def test_one_thing_that_is_not_so_decides(case: Situation, verdict: Verdict, words: str) -> None:
@@ -73,13 +73,16 @@ def test_one_thing_that_is_not_so_decides(case: Situation, verdict: Verdict, wor
 def test_after_a_step_a_check_that_is_well_again_means_that_it_helped() -> None:
     after = ran(next_step=1, step_ended=NOW.after(-61))
     well = {"shop": frozenset({"pg1"})}
-    assert judge(replace(after, seen=replace(SEEN, unhealthy={}, well=well))) == (Verdict.HELPED, "shop is well again")
+    assert judge(replace(after, seen=replace(SEEN, unhealthy={}, well=well))) == (Verdict.HELPED, "shop is healthy again")
     assert judge(replace(after, seen=replace(SEEN, is_active=False)))[0] is Verdict.HELPED
     assert judge(replace(after, seen=replace(SEEN, unhealthy={})))[0] is Verdict.WAIT, "nobody says so: they may be silent"
     there = replace(SPEC, confirm={"shop": THERE})
     assert judge(replace(after, spec=there, seen=replace(SEEN, unhealthy=well, well={"shop": frozenset({"edge1"})})))[0] is Verdict.HELPED
     late = replace(after, run=replace(after.run, step_ended=NOW.after(-661)))
-    assert judge(replace(late, seen=replace(SEEN, unhealthy={}))) == (Verdict.GIVE_UP, "nobody can tell whether the last step helped")
+    assert judge(replace(late, seen=replace(SEEN, unhealthy={}))) == (
+        Verdict.GIVE_UP,
+        "cannot determine whether the last step fixed the problem",
+    )
 
 
 def test_a_person_who_agreed_lets_it_begin() -> None:

@@ -80,13 +80,13 @@ MASTER, STALE, EMPTY = [0, 1], [0, 52], [0, 0]
     ("words", "founder", "why"),
     [
         ({"pg1": (MASTER, "a", True), "pg2": (STALE, "b", False)}, "pg1", ""),
-        ({"pg1": (MASTER, "a", True), "pg2": (STALE, "b", True)}, None, "that of pg1 or pg2: keep only the right one in the file"),
-        ({"pg1": (MASTER, "a", False), "pg2": (STALE, "b", False)}, None, "the newest, that of pg1 or pg2"),
+        ({"pg1": (MASTER, "a", True), "pg2": (STALE, "b", True)}, None, "whether pg1 or pg2"),
+        ({"pg1": (MASTER, "a", False), "pg2": (STALE, "b", False)}, None, "whether pg1 or pg2"),
         ({"pg1": (MASTER, "a", False), "pg2": (STALE, "a", False)}, "pg2", ""),
         ({"pg1": (EMPTY, "", True), "pg2": (STALE, "b", False)}, "pg2", ""),
         ({"pg1": (EMPTY, "", True), "pg2": (EMPTY, "", True)}, "pg1", ""),
         ({"pg1": ([2, 9], "a", False), "pg2": ([3, 1], "b", False)}, "pg2", ""),
-        ({"pg1": (EMPTY, "", False), "pg2": (EMPTY, "", False), "pg3": (MASTER, "c", True)}, None, "that of pg3, which may not lead"),
+        ({"pg1": (EMPTY, "", False), "pg2": (EMPTY, "", False), "pg3": (MASTER, "c", True)}, None, "pg3 has the newest data, but"),
     ],
 )
 def test_offsets_decide_only_within_one_replication_id(words: Mapping[str, Any], founder: str | None, why: str) -> None:

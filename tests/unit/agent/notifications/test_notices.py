@@ -19,18 +19,18 @@ AGAIN = replace(DOWN, stage=Stage.OVER, level=Level.GOOD, sentence="main takes w
 
 def test_the_first_line_is_the_worst_and_the_second_says_what_to_do() -> None:
     message = message_of("m1", "pg2", WALL_S, "http://192.0.2.12:8480/", (WEB, DOWN))
-    assert title_of(message) == "main has taken no writes for 42 s (and 1 more)"
+    assert title_of(message) == "[CRITICAL] main has taken no writes for 42 s (and 1 more)"
     assert text_of(message, WALL_S + 1).splitlines() == [
-        "main has taken no writes for 42 s: pg1: its service is down",
-        "To do: have quorate act again: quorate resume main",
-        "web is unhealthy: nobody answers",
+        "[CRITICAL] main has taken no writes for 42 s: pg1: its service is down",
+        "have quorate act again: quorate resume main",
+        "[WARNING] web is unhealthy: nobody answers",
         "http://192.0.2.12:8480/",
     ]
 
 
 def test_what_comes_late_says_when_it_was() -> None:
     lines = text_of(message_of("m1", "pg2", WALL_S, "", (AGAIN,)), WALL_S + 900).splitlines()
-    assert lines == ["08:00 UTC: main takes writes again", "This comes late, after 15 min."]
+    assert lines == ["[RESOLVED] (08:00 UTC) main takes writes again", "This notification was delayed by 15 min."]
 
 
 def test_what_waited_together_is_one_message_with_the_last_word_on_each() -> None:

@@ -98,7 +98,7 @@ async def test_a_channel_that_fails_is_told_by_the_others(one: Noting, people: R
         await one.notifier.take(file(people, "notification.failed", more))
         await one.clock.advance_until(people.told)
         (notice,) = people.told()
-        assert notice["sentence"] == "pg1 could not send its last message by sms"
+        assert notice["subject"] == "sms on pg1"
         assert notice["command"] == "quorate notify test sms"
         assert list(one.notifier.problems) == ["sms"]
 

@@ -21,13 +21,13 @@ def test_it_says_who_lives_and_the_worst_that_it_sees() -> None:
     ill = replace(well, name="cache", verdict=Verdict(Level.BAD, "cache has taken no writes for 42 s", "r1: its service is down"))
     assert pulse_body(replace(document(), groups=(well, ill))) == {
         "version": 1,
-        "text": "pg1: cache has taken no writes for 42 s: r1: its service is down",
-        "title": "pg1: cache has taken no writes for 42 s: r1: its service is down",
+        "text": "pg1: cache has taken no writes for 42 s; r1: its service is down",
+        "title": "pg1: cache has taken no writes for 42 s; r1: its service is down",
         "level": "bad",
         "node": "pg1",
         "time": "2027-01-15T08:00:00Z",
     }
-    assert pulse_body(replace(document(), groups=()))["text"] == "pg1: it is in no group"
+    assert pulse_body(replace(document(), groups=()))["text"] == "pg1: no groups are configured"
 
 
 async def test_it_goes_on_whatever_the_other_side_says() -> None:
@@ -36,7 +36,7 @@ async def test_it_goes_on_whatever_the_other_side_says() -> None:
         pulse = Pulse("pulse", WebhookWay(Webhook(url=SecretStr(watch.url)), "pg1"), 0.05, ShiftedClock(), Metrics(), document)
         beating = asyncio.create_task(pulse.run())
         await eventually_async(lambda: len(watch.bodies) > 2)
-        refused = f"webhook at 127.0.0.1:{watch.port}: it answered 500: ok"
+        refused = f"webhook at 127.0.0.1:{watch.port}: HTTP 500: ok"
         await eventually_async(lambda: pulse.problem == refused, what=refused)  # an answer that is later than one period is none
         watch.status = 200
         await eventually_async(lambda: watch.taken and not pulse.problem)

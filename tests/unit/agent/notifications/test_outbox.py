@@ -59,12 +59,12 @@ async def test_what_is_refused_waits_on_disk_and_comes_as_one_after_a_restart(tm
         for subject in ("one", "two"):
             outbox.put(message(clock, subject))
         await eventually_async(lambda: len(people.bodies) > 1)
-        assert outbox.problem == f"webhook at 127.0.0.1:{people.port}: it answered 500: ok"
+        assert outbox.problem == f"webhook at 127.0.0.1:{people.port}: HTTP 500: ok"
     clock.shift_s, people.status = 600, 200
     async with sending(tmp_path, clock, people) as outbox:
         await eventually_async(lambda: people.taken)
         assert subjects(people) == [["one", "two"]]
-        assert people.taken[0]["text"].endswith("This comes late, after 10 min.")
+        assert people.taken[0]["text"].endswith("delayed by 10 min.")
         assert outbox.problem == ""
     async with sending(tmp_path, clock, people) as outbox:
         outbox.put(message(clock, "three"))
@@ -89,7 +89,7 @@ async def test_too_many_come_as_one_and_an_outage_comes_all_the_same(tmp_path: P
         for subject in ("one", "two", "three"):
             outbox.put(message(clock, subject))
             await eventually_async(lambda subject=subject: subjects(people)[-1:] == [[subject]])  # type: ignore[misc]
-        assert people.taken[-1]["text"].endswith("These are many messages: what else happens comes as one, within 60 min.")
+        assert people.taken[-1]["text"].endswith("as one message within 60 min.")
         for subject in ("four", "five"):
             outbox.put(message(clock, subject))
         outbox.put(message(clock, "main", Level.BAD))

@@ -57,7 +57,7 @@ def test_whoever_told_it_tells_the_end_or_another_one_if_that_is_gone() -> None:
     mine, theirs = (Known(node, WALL_S - 100) for node in ("pg1", "pg2"))
     over = told({well: 10.0}, {well.key: (mine, at(0))})
     assert over is not None
-    assert (said(over), over.notices[0].sentence, over.known) == ([("main", "over")], "main takes writes again, after 90 s without", {})
+    assert (said(over), over.notices[0].sentence, over.known) == ([("main", "over")], "main takes writes again after 90 s of downtime", {})
     assert told({well: 9.9}, {well.key: (mine, at(0))}) is None
     assert told({well: 10.0}, {well.key: (theirs, at(0))}) is None
     assert said(told({well: 10.0}, {well.key: (theirs, at(0))}, living=("pg1",))) == [("main", "over")]

@@ -40,8 +40,8 @@ async def test_a_webhook_gets_json_for_its_node_with_the_headers_of_a_file(tmp_p
     (tmp_path / "headers").write_text("\ufeffAuthorization: Bearer hunter2\r\n", encoding="utf-8")
     async with receiving() as people:
         said = await say(hook(f"{people.url}/{{node}}", headers_file=tmp_path / "headers"))
-        assert said == Said(f"webhook at 127.0.0.1:{people.port}", is_taken=True, sentence="it answered 200", mark="webhook")
-        assert people.taken[0]["text"] == "main takes &lt;no&gt; writes: pg1 is down"
+        assert said == Said(f"webhook at 127.0.0.1:{people.port}", is_taken=True, sentence="HTTP 200", mark="webhook")
+        assert people.taken[0]["text"] == "[CRITICAL] main takes &lt;no&gt; writes: pg1 is down"
         assert {"Authorization": "Bearer hunter2", "Content-Type": "application/json"}.items() <= people.asked_with[0].items()
         assert people.paths == ["/hooks/hunter2/pg2"]
 
@@ -60,10 +60,10 @@ async def test_its_address_may_stand_in_a_file(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("status", "text", "sentence"),
     [
-        (500, "no_service", "it answered 500: no_service"),
-        (404, "nothing at /hooks/hunter2", "it answered 404"),
-        (302, "", "it answered 302, which leads elsewhere: write the address where it leads"),
-        (500, "x" * (2 << 20), f"it answered 500: {'x' * 199}…"),
+        (500, "no_service", "HTTP 500: no_service"),
+        (404, "nothing at /hooks/hunter2", "HTTP 404"),
+        (302, "", "HTTP 302, a redirect. Configure the URL that it redirects to"),
+        (500, "x" * (2 << 20), f"HTTP 500: {'x' * 199}…"),
     ],
     ids=["500", "quotes the address", "redirect", "huge"],
 )
@@ -78,10 +78,10 @@ async def test_what_refuses_says_why(status: int, text: str, sentence: str) -> N
 async def test_what_never_answers_or_speaks_nonsense_ends_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(notice_ways, "WEBHOOK_S", 0.2)
     async with hung() as silent, answering(b"\x00garbage\r\n\r\n") as mad:
-        assert (await hook(f"http://127.0.0.1:{silent}/hunter2").post({}, 0.2)).sentence == "it gave no answer within 0.2 s"
+        assert (await hook(f"http://127.0.0.1:{silent}/hunter2").post({}, 0.2)).sentence.endswith("0.2 s")
         assert not (await say(hook(f"http://127.0.0.1:{mad}/hunter2"))).is_taken
     with refused() as port:
-        assert (await say(hook(f"http://127.0.0.1:{port}/hunter2"))).sentence.startswith("it cannot be reached: ")
+        assert (await say(hook(f"http://127.0.0.1:{port}/hunter2"))).sentence.count("reach") == 1
 
 
 @asynccontextmanager
@@ -123,14 +123,14 @@ async def test_each_address_of_a_file_says_for_itself_whether_it_took_it(tmp_pat
             lines = ("# who is on call", to(people), "", to(broken), f"json://hunter2:hunter2@127.0.0.1:{port}/", "nonsense://hunter2")
             said = await urls(tmp_path, "\ufeff" + "\r\n".join(lines)).send(MESSAGE, WALL_S)
         assert [(each.known_as, each.is_taken, each.sentence) for each in said] == [
-            ("json (line 2)", True, "took it"),
-            ("json (line 4)", False, "answered 500"),
-            ("json (line 5)", False, "cannot be reached"),
-            ("nonsense (line 6)", False, "Apprise does not know this form of address"),
+            ("json (line 2)", True, "accepted"),
+            ("json (line 4)", False, "HTTP 500"),
+            ("json (line 5)", False, "connection failed"),
+            ("nonsense (line 6)", False, "Apprise does not support this URL"),
         ]
         assert "hunter2" not in repr(said)
-        assert (people.taken[0]["title"], people.taken[0]["type"]) == ("main takes <no> writes", "failure")
-        assert people.taken[0]["message"] == "main takes <no> writes: pg1 is down"
+        assert (people.taken[0]["title"], people.taken[0]["type"]) == ("[CRITICAL] main takes <no> writes", "failure")
+        assert people.taken[0]["message"] == "[CRITICAL] main takes <no> writes: pg1 is down"
         again = await AppriseWay(tmp_path / "ops.urls").send(MESSAGE, WALL_S, frozenset({said[0].mark}))
         assert [each.known_as for each in again] == [each.known_as for each in said[1:]]
 
@@ -154,7 +154,7 @@ async def test_one_that_hangs_is_ended_whole(tmp_path: Path, monkeypatch: pytest
     monkeypatch.setattr(notice_ways, "APPRISE_S", 2.0)
     async with hung() as port:
         said = await say(urls(tmp_path, f"json://127.0.0.1:{port}/hunter2?rto=600"))
-        assert (said.known_as, said.sentence) == ("Apprise", "Apprise took longer than 2 s and was ended")
+        assert (said.known_as, said.sentence) == ("Apprise", "Apprise timed out after 2 s and was killed")
     children = Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children")
     await eventually_async(lambda: "apprise_child" not in "".join(_words(pid) for pid in children.read_text().split()))
 

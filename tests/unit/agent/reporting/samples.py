@@ -6,6 +6,7 @@ from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, O
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Sight, Tenure, Terms
 from agent.decision.transaction import Entry
 from agent.decision.view import CoordinationView, FenceView, LeaseView, MemberView, ServiceState, ServiceView, View
+from agent.reporting.gate_status import RERUN
 from agent.reporting.group_status import build_group_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.status import (
@@ -134,10 +135,15 @@ def check_status(name: str = "pg-alive", kind: str = "postgres", status: str = "
 
 def gate_closed() -> GateStatus:
     blocking = NeedStatus(
-        "west", "not well", blocks=True, since_wall_s=WALL_S - 90, sentence="pg2 says unhealthy: no answer", todo="mend it"
+        "west",
+        "not well",
+        blocks=True,
+        since_wall_s=WALL_S - 90,
+        sentence="pg2 reports unhealthy: no answer",
+        todo=f"{RERUN} on pg2: quorate check west",
     )
     needs = (blocking, NeedStatus("east", "well", blocks=False, since_wall_s=WALL_S - 900))
-    return GateStatus("ha", "closed", WALL_S - 90, "west is not well", needs=needs)
+    return GateStatus("ha", "closed", WALL_S - 90, "west is unhealthy", needs=needs)
 
 
 def ha() -> HaStatus:
@@ -148,6 +154,7 @@ def ha() -> HaStatus:
         gate_passed=False,
         effective_nodes_per_cloudspace=4,
         differences=("bid is 0.04 in runners and 0.06 in runners-2",),
+        available_nodes=(5, 4),
     )
 
 

@@ -18,6 +18,9 @@ class Lines:
     def info(self, event: str, **fields: object) -> None:
         self.lines.append((event, fields))
 
+    def warning(self, event: str, **fields: object) -> None:
+        self.lines.append((event, {**fields, "level": "warning"}))
+
 
 @pytest.fixture
 def log() -> Lines:
@@ -89,8 +92,16 @@ async def test_a_slow_listener_loses_the_oldest_and_harms_nobody(audit: EventLog
 
 def test_listeners_are_bounded_and_their_places_come_free(audit: EventLog) -> None:
     listeners = [audit.listen() for _ in range(MAX_LISTENERS)]
-    with pytest.raises(TooManyListeners, match="16 listeners"):
+    with pytest.raises(TooManyListeners, match="limit is 16"):
         audit.listen()
     with listeners[0]:
         pass
     audit.listen()
+
+
+def test_a_warning_is_an_event_that_is_logged_at_its_own_level() -> None:
+    log = Lines()
+    audit = EventLog(StillClock(), log)
+    event = audit.warn(EventKind.SERVICE_DIED, "pg-main", 3, "it crashed")
+    assert audit.recent() == (event,)
+    assert [(name, fields["level"]) for name, fields in log.lines] == [("service.died", "warning")]

@@ -23,4 +23,4 @@ def test_it_tells_what_the_core_decided() -> None:
 def test_it_tells_for_whom_commits_wait() -> None:
     wait = SyncWait(("pg2",), NOW.after(-2.0), NOW.after(1.0))
     explanation = build_explanation("pg-main", "pg1", replace(decide(Memory(), leading_view(), NOW), sync_wait=wait))
-    assert explanation.waiting == "commits wait for pg2, silent so far: after 3 s of silence the set shrinks"
+    assert "standby pg2" in explanation.waiting

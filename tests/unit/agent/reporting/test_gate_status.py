@@ -23,15 +23,15 @@ def status(**west: ToldCheck) -> GateStatus:
 
 def test_what_blocks_stands_first_with_since_when_and_what_to_do() -> None:
     closed = status(n1=DOWN, n2=DOWN, n3=WELL)
-    assert (closed.state, closed.since_wall_s, closed.sentence) == ("closed", WALL_S - 30, "west/main is not well")
+    assert (closed.state, closed.since_wall_s, closed.sentence) == ("closed", WALL_S - 30, "west/main is unhealthy")
     assert closed.needs == (
         NeedStatus(
             "west/main",
             "not well",
             blocks=True,
             since_wall_s=WALL_S - 30,
-            sentence="n1 says unhealthy: nobody answers; n2 says unhealthy: nobody answers",
-            todo="mend what the check finds; on n1, `quorate check west` asks again",
+            sentence="n1 reports unhealthy: nobody answers; n2 reports unhealthy: nobody answers",
+            todo="To re-run the check on n1: quorate check west",
         ),
         NeedStatus("east", "well", blocks=False, since_wall_s=WALL_S - 90),
     )
@@ -39,17 +39,17 @@ def test_what_blocks_stands_first_with_since_when_and_what_to_do() -> None:
 
 def test_who_is_silent_is_named() -> None:
     unknown = status(n2=WELL)
-    assert (unknown.state, unknown.is_open, unknown.needs[0].sentence) == ("unknown", False, "n1 is not heard; n3 is not heard")
-    assert unknown.needs[0].todo == "see that the agent of n1 and n3 runs and reaches the coordinator"
+    assert (unknown.state, unknown.is_open, unknown.needs[0].sentence) == ("unknown", False, "n1 is unreachable; n3 is unreachable")
+    assert "n1 and n3" in unknown.needs[0].todo
 
 
 def test_the_hold_is_told() -> None:
     young = ToldCheck(Status.HEALTHY, 18, "")
     holds = status(n1=WELL, n2=young)
     assert (holds.state, holds.opens_in_s) == ("closed", 42)
-    assert holds.sentence == "all that it needs is well; it opens if that lasts another 42 s"
+    assert "opens in 42 s" in holds.sentence
     opened = status(n1=WELL, n2=WELL)
-    assert (opened.is_open, opened.since_wall_s, opened.sentence) == (True, WALL_S - 30, "all that it needs is well")
+    assert (opened.is_open, opened.since_wall_s, opened.sentence) == (True, WALL_S - 30, "all required checks are healthy")
 
 
 @pytest.mark.parametrize(("seconds", "said"), [(0.4, "0 s"), (119, "119 s"), (120, "2 min"), (7199, "120 min"), (7200, "2 h")])

@@ -49,6 +49,9 @@ OVER = record()
 
 
 class Quiet:
+    def warning(self, event: str, **fields: object) -> None:
+        """No log is read here."""
+
     def info(self, event: str, **fields: object) -> None:
         """No log is read here."""
 
@@ -129,8 +132,8 @@ async def test_a_new_situation_is_an_event(told: Told) -> None:
     told.turn(situation=Situation.SILENT)
     first, second = told.events
     assert first[:2] == second[:2] == (EventKind.SITUATION_CHANGED, 3)
-    assert first[2].startswith("following: ")
-    assert second[2].startswith("following -> silent: ")
+    assert first[2].endswith("(state: following)")
+    assert second[2].endswith("(state: following -> silent)")
     assert told.last().group == "pg-main"
     assert told.last().fields == {"boot_s": 100.0}
 
@@ -144,8 +147,8 @@ async def test_a_coordinator_that_falls_silent_and_answers_again_is_told_once_ea
         answered = None if age_s is None else now.after(-age_s)
         told.chronicle.decided(replace(seen, coordination=replace(seen.coordination, answered=answered)), decision, now)
     assert [event for event in told.events if event[0] is not EventKind.SITUATION_CHANGED] == [
-        (EventKind.COORDINATION_LOST, 3, "the coordinator has not answered for 3.1 s"),
-        (EventKind.COORDINATION_FOUND, 3, "the coordinator answers again"),
+        (EventKind.COORDINATION_LOST, 3, "the coordinator has been unreachable for 3.1 s"),
+        (EventKind.COORDINATION_FOUND, 3, "the coordinator is reachable again"),
     ]
 
 
@@ -187,7 +190,7 @@ async def test_routine_is_none(told: Told, command: Command) -> None:
 
 async def test_a_failure_of_anything_is_an_event(told: Told) -> None:
     told.end(RenewLease(3, OVER), sentence="it does not answer", error=CoordinationError("x"))
-    assert told.events == [(EventKind.COMMAND_FAILED, None, "RenewLease: it does not answer")]
+    assert told.events == [(EventKind.COMMAND_FAILED, None, "RenewLease failed: it does not answer")]
     assert told.last().group is None, "before the first turn nothing is known of the group"
 
 
@@ -244,7 +247,7 @@ async def test_an_epoch_is_written_by_who_leads_when_it_takes_writes(told: Told)
     assert (entry.sentence, entry.timeline, entry.lost_bytes) == ("they vote", 2, None)
     changed = [event for event in told.audit.recent() if event.kind is EventKind.LEADER_CHANGED]
     assert [(event.epoch, event.sentence) for event in changed] == [
-        (4, "pg2 leads in the place of pg1, after 2.3 s without writes: they vote")
+        (4, "pg2 replaced pg1 as the leader after 2.3 s of downtime (they vote)")
     ]
 
 
@@ -377,7 +380,7 @@ async def test_a_history_that_cannot_be_written_is_told(told: Told) -> None:
     told.end(order)
     told.leads(promotes())
     await eventually_async(lambda: not told.chronicle._writing, 5)
-    assert (EventKind.COMMAND_FAILED, 4, "history of epoch 4 was not written: nobody is there") in told.events
+    assert (EventKind.COMMAND_FAILED, 4, "could not write the history of epoch 4: nobody is there") in told.events
 
 
 async def test_the_history_waits_until_the_service_is_seen_to_take_writes(told: Told) -> None:
@@ -478,4 +481,4 @@ async def test_a_switchover_is_history_with_who_and_why(told: Told) -> None:
     told.end(order)
     told.leads(promotes())
     (entry,) = await told.history()
-    assert entry.sentence == "they vote; anna: kernel update"
+    assert entry.sentence == "they vote, requested by anna: kernel update"

@@ -86,18 +86,18 @@ def test_members_then_witnesses_with_their_roles() -> None:
 @pytest.mark.parametrize(
     ("seen", "problem"),
     [
-        (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), moved=NOW.after(-60)), "its agent is not heard"),
-        (member("pg2", ServiceState.DOWN, 1), "its service is down"),
-        (member("pg2", ServiceState.PRIMARY, 1), "it takes writes and is not the leader"),
-        (member("pg2", ServiceState.STANDBY, 1, "pg3"), "it does not follow pg1"),
-        (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), receiving=False), "it receives nothing from pg1"),
+        (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), moved=NOW.after(-60)), "agent is unreachable"),
+        (member("pg2", ServiceState.DOWN, 1), "PostgreSQL is down"),
+        (member("pg2", ServiceState.PRIMARY, 1), "accepts writes but is not the leader"),
+        (member("pg2", ServiceState.STANDBY, 1, "pg3"), "not replicating from pg1"),
+        (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), receiving=False), "not streaming from pg1"),
         (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), receiving=False, replays_late=True), ""),
         (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), problem="its disk is full"), "its disk is full"),
-        (member("pg1", ServiceState.HUNG, 1), "it holds the lease and its service is hung"),
-        (with_vip(member("pg1", ServiceState.PRIMARY, 1), present=False), "vip 192.0.2.100 is not raised"),
+        (member("pg1", ServiceState.HUNG, 1), "holds the lease, but PostgreSQL is not responding"),
+        (with_vip(member("pg1", ServiceState.PRIMARY, 1), present=False), "vip 192.0.2.100 is not assigned"),
         (with_vip(member("pg1", ServiceState.PRIMARY, 1), present=True, rival="x", sentence="two answer"), "two answer"),
-        (with_vip(member("pg2", ServiceState.STANDBY, 1, "pg1"), present=True), "it has vip 192.0.2.100 and is not the leader"),
-        (replace(member("edge1", ServiceState.UNKNOWN, 1), moved=NOW.after(-60)), "its agent is not heard"),
+        (with_vip(member("pg2", ServiceState.STANDBY, 1, "pg1"), present=True), "has vip 192.0.2.100 but is not the leader"),
+        (replace(member("edge1", ServiceState.UNKNOWN, 1), moved=NOW.after(-60)), "agent is unreachable"),
     ],
 )
 def test_a_problem_is_said(seen: MemberView, problem: str) -> None:
@@ -111,8 +111,8 @@ def test_a_member_with_other_terms_than_the_leader_is_named() -> None:
         return member_of(replace(view, lease=lease(replace(record(), shared="ours"))), "pg2").problem
 
     assert problem_of("new", "ours") == "", "what it had before will do"
-    assert "give it the same file and reload" in problem_of("new", "older")
-    assert "upgrade it" in problem_of()
+    assert "reload" in problem_of("new", "older")
+    assert "Upgrade" in problem_of()
 
 
 def test_an_address_is_well_where_the_leader_is_and_nowhere_else() -> None:
@@ -128,7 +128,7 @@ def test_a_member_that_was_never_heard_of_is_listed() -> None:
     status = member_of(replace(view, members={"pg1": view.members["pg1"]}), "pg2")
     assert (status.state, status.problem, status.position_text, status.heartbeat_age_s) == (
         ServiceState.UNKNOWN,
-        "never heard of",
+        "agent has never been seen",
         None,
         None,
     )

@@ -13,6 +13,7 @@ from agent.reporting.group_watch import GroupWatch
 from agent.reporting.lag import KEPT
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level
+from agent.reporting.verdict import WAIT_FOR_FAILOVER
 from agent.toolkit.instant import observer_elapsed_s
 from tests.unit.agent.reporting.samples import NOW, WALL_S, document, leading_view, lease, record
 
@@ -65,7 +66,7 @@ def test_the_status_has_its_verdict_and_how_late_each_standby_is() -> None:
     watch.look(view, None, NOW, WALL_S)
     group = watch.judge(document().groups[0], view, ("pg2",), NOW)
     assert group.verdict is not None
-    assert group.verdict.sentence == "pg-main takes writes on pg1"
+    assert "primary: pg1" in group.verdict.sentence
     assert {member.name: member.lag_s for member in group.members} == {"pg1": None, "pg2": 0.4, "edge1": None}
     level = {**view.members, "pg2": replace(view.members["pg2"], position=Position(2, 0x3000148), state=ServiceState.STANDBY)}
     assert [member.lag_s for member in watch.judge(group, replace(view, members=level), (), NOW).members] == [None, 0.0, None]
@@ -89,7 +90,7 @@ def test_a_primary_that_refuses_writes_is_critical_on_every_node(published: str,
     watch.look(view, None, NOW, WALL_S)
     group = watch.judge(document().groups[0], view, ("pg2",), NOW)
     assert group.verdict is not None
-    assert (group.verdict.level, "takes over" in group.verdict.step.words) == (Level.BAD, cause == "other")
+    assert (group.verdict.level, group.verdict.step == WAIT_FOR_FAILOVER) == (Level.BAD, cause == "other")
     text = Metrics().exposition(replace(document(), groups=(group,)))[0].decode()
     assert 'quorate_group_writable{group="pg-main"} 0.0' in text
     assert re.findall(r'quorate_group_writes_refused\{cause="(\w+)",group="pg-main"\} 1.0', text) == [cause]

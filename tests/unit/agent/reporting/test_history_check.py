@@ -22,13 +22,13 @@ def test_a_good_history_has_none() -> None:
 @pytest.mark.parametrize(
     ("entries", "sentence"),
     [
-        ((FORMED, BACK), "between epoch 1 and epoch 3 nothing is written"),
-        ((CRASHED, FORMED), "epochs only grow"),
-        ((FORMED, replace(CRASHED, previous_leader="pg3")), "epoch 1 says pg1"),
-        ((CRASHED, replace(BACK, timeline=3)), "they only grow"),
-        ((CRASHED, replace(BACK, reason=HistoryReason.FORMED, previous_leader=None)), "formed a group that was there"),
-        ((replace(FORMED, previous_leader="pg2"),), "names a leader before it"),
-        ((replace(FORMED, epoch=0),), "epochs begin at 1"),
+        ((FORMED, BACK), "between epoch 1 and epoch 3"),
+        ((CRASHED, FORMED), "epochs must increase"),
+        ((FORMED, replace(CRASHED, previous_leader="pg3")), "pg1 led epoch 1"),
+        ((CRASHED, replace(BACK, timeline=3)), "timelines must increase"),
+        ((CRASHED, replace(BACK, reason=HistoryReason.FORMED, previous_leader=None)), "already existed"),
+        ((replace(FORMED, previous_leader="pg2"),), "names a previous leader"),
+        ((replace(FORMED, epoch=0),), "start at 1"),
         ((replace(CRASHED, duration_s=-1.0),), "took -1.0 s"),
     ],
 )

@@ -26,7 +26,7 @@ def test_a_leader_whose_lease_is_over_is_nothing(late_s: float) -> None:
     fresh = replace(view, service=replace(view.service, seen=NOW.after(late_s)))
     serves = serves_as(fresh, NOW.after(late_s))
     assert not serves.leader
-    assert "no lease that lasts" in serves.sentence
+    assert "no valid lease" in serves.sentence
 
 
 def test_a_primary_without_a_lease_is_nothing() -> None:
@@ -36,7 +36,7 @@ def test_a_primary_without_a_lease_is_nothing() -> None:
 def test_old_facts_are_no_facts() -> None:
     view = leading_view()
     for service in (replace(view.service, seen=NOW.after(-3.1)), replace(view.service, seen=None)):
-        assert serves_as(replace(view, service=service), NOW).sentence == "nobody has looked at the service lately"
+        assert "checked recently" in serves_as(replace(view, service=service), NOW).sentence
 
 
 def test_a_streaming_standby_is_a_replica_and_sync_when_in_the_set() -> None:

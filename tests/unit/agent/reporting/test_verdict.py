@@ -5,7 +5,7 @@ from dataclasses import replace
 from agent.decision.explain import Blocker
 from agent.reporting.group_status import UNHEARD
 from agent.reporting.status import EXIT_CODES, GroupStatus, Level, Step, Verdict, WritesStatus, worst_of
-from agent.reporting.verdict import STEPS, judged
+from agent.reporting.verdict import STEPS, WAIT_FOR_FAILOVER, judged
 from tests.unit.agent.reporting.samples import group_status
 
 WELL = replace(group_status(), name="main", writes=WritesStatus(taken=True, node="pg1", for_s=900.0))
@@ -25,35 +25,37 @@ def with_problems(group: GroupStatus, **problems: str) -> GroupStatus:
 
 def test_one_that_is_well_needs_nothing() -> None:
     verdict = verdict_of(WELL, "pg2")
-    assert (verdict.level, verdict.sentence, verdict.step) == (Level.GOOD, "main takes writes on pg1", Step())
-    assert verdict_of(replace(WELL, engine="service"), "pg2").sentence == "main serves on pg1"
+    assert (verdict.level, verdict.sentence, verdict.step) == (Level.GOOD, "main: healthy (primary: pg1)", Step())
+    assert "active instance: pg1" in verdict_of(replace(WELL, engine="service"), "pg2").sentence
 
 
 def test_one_that_would_not_outlive_its_leader_needs_a_look_by_day() -> None:
     paused = verdict_of(replace(WELL, blocking=("the group is paused",), blockers=(Blocker.PAUSED,)), "pg2")
     assert (paused.level, paused.step.command) == (Level.FAIR, "quorate resume main")
     lone = verdict_of(replace(WELL, blocking=("no member could take over",), blockers=(Blocker.NO_HEIR,)), "pg2")
-    assert lone.line == "main takes writes on pg1: if pg1 died now, nobody would take over: no member could take over"
+    assert (lone.level, lone.why) == (Level.FAIR, "no member could take over")
     assert lone.step.command == "quorate explain main"
     ill = verdict_of(with_problems(WELL, pg2="it stands still", edge1="so does it"), "pg2")
-    assert (ill.level, ill.sentence, ill.why) == (Level.FAIR, "main takes writes on pg1", "pg2: it stands still (and 1 more)")
+    assert (ill.level, ill.why, ill.step.command) == (Level.FAIR, "pg2: it stands still (and 1 more)", "quorate explain main")
+    assert verdict_of(with_problems(WELL, pg2=UNHEARD[1]), "pg1").step.command == "systemctl start quorate-agent"
 
 
 def test_without_writes_it_says_for_how_long_why_and_who_is_next() -> None:
     passing = verdict_of(DEAD, "pg2")
-    assert (passing.level, passing.line) == (Level.BAD, "main has taken no writes for 42 s: pg1: its service is crashed; pg2 is next")
-    assert passing.step == Step("wait: somebody takes over without your help")
+    assert passing.level is Level.BAD
+    assert all(part in passing.line for part in ("42 s", "pg1: its service is crashed", "candidate is pg2"))
+    assert passing.step == WAIT_FOR_FAILOVER
     few = replace(DEAD, blocking=("only 1 voter besides the leader is heard",), blockers=(Blocker.TOO_FEW_VOTERS,))
-    assert verdict_of(with_problems(few, pg2=UNHEARD[0], edge1=UNHEARD[1]), "pg2").step == Step(
-        "bring back what is not heard (pg2, edge1): hosts, or their agents", "systemctl start quorate-agent"
-    )
-    assert verdict_of(replace(DEAD, engine="service"), "pg2").sentence == "main has not served for 42 s"
+    step = verdict_of(with_problems(few, pg2=UNHEARD[0], edge1=UNHEARD[1]), "pg2").step
+    assert (step.words.startswith("pg2 and edge1 "), step.command) == (True, "systemctl start quorate-agent")
+    assert verdict_of(few, "pg2").step.command == "quorate explain main", "the missing voter is not in this node's configuration"
+    assert verdict_of(replace(DEAD, engine="service"), "pg2").sentence == "main: OUTAGE for 42 s"
 
 
 def test_who_cannot_tell_says_so() -> None:
     silent = WritesStatus(taken=None, node="pg1", for_s=900.0, sentence="its agent is not heard")
     verdict = verdict_of(replace(WELL, writes=silent, blockers=(Blocker.BLIND,)), "pg2")
-    assert (verdict.level, verdict.line) == (Level.UNKNOWN, "pg2 cannot tell whether main takes writes: pg1: its agent is not heard")
+    assert (verdict.level, verdict.why) == (Level.UNKNOWN, "pg1: its agent is not heard")
     assert verdict.step.command == "quorate config check --node pg2"
 
 

@@ -37,13 +37,13 @@ def test_the_leader_knows_it_of_its_own_service() -> None:
     full = replace(view, service=replace(view.service, refuses_writes="the disk of /data is full"))
     assert seen(full) == (False, "pg1", "the disk of /data is full")
     taken, _, why = seen(view, SyncWait(("pg2",), NOW.after(-1.0), NOW.after(2.0)))
-    assert (taken, why.startswith("commits wait for pg2")) == (False, True)
+    assert (taken, "standby pg2" in why) == (False, True)
     assert seen(replace(view, service=ServiceView(ServiceState.CRASHED)))[:2] == (False, "pg1")
 
 
 def test_others_believe_their_own_look_and_what_its_agent_tells_of_it() -> None:
     assert seen(follower()) == (True, "pg1", "")
-    assert seen(follower(members=leader_says(ServiceState.CRASHED))) == (False, "pg1", "its service is crashed")
+    assert seen(follower(members=leader_says(ServiceState.CRASHED))) == (False, "pg1", "PostgreSQL has crashed")
     assert seen(follower(members=leader_says(ServiceState.PRIMARY, "its disk is full"))) == (False, "pg1", "its disk is full")
     assert seen(follower(observation=look(writable=False))) == (False, "pg1", "pg1 does not answer")
 
@@ -65,13 +65,13 @@ def test_without_a_leader_nobody_takes_them_unless_somebody_says_so() -> None:
     assert lease.record is not None
     vacated = replace(lease, record=replace(lease.record, state=LeaseState.VACATED))
     gone = follower(lease=vacated, members={}, observation=None)
-    assert seen(gone) == (False, None, "nobody leads")
+    assert seen(gone) == (False, None, "no member holds the lease")
     assert seen(replace(gone, members=leader_says(ServiceState.PRIMARY)))[:2] == (True, "pg1")
 
 
 def test_before_the_first_lease_a_silent_member_may_serve_its_clients() -> None:
     unformed = follower(lease=replace(leading_view().lease, record=None), members={}, observation=None)
-    assert seen(unformed) == (None, "pg1", "its agent is not heard")
+    assert seen(unformed) == (None, "pg1", "agent is unreachable")
 
 
 def at(second: float) -> Instant:
@@ -96,6 +96,6 @@ def test_one_that_never_saw_anybody_counts_from_its_first_look() -> None:
 
 def test_an_agent_that_saw_its_service_die_says_when_that_was() -> None:
     writes = step(None, Sighting("pg1", at(1), taken=True))
-    writes = step(writes, Sighting("pg1", at(4), "its service is crashed", at(3), taken=False))
+    writes = step(writes, Sighting("pg1", at(4), "PostgreSQL has crashed", at(3), taken=False))
     assert writes.since == at(3)
     assert step(writes, Sighting("pg2", at(6), taken=True)).gap == (at(3), at(6))

@@ -120,7 +120,7 @@ async def test_without_a_tokens_file_nobody_else_may(headers: dict[str, str]) ->
     assert not face.intents
 
 
-@pytest.mark.parametrize(("uid", "sentence"), [(54321, "user 54321 may not"), (None, "cannot be told")])
+@pytest.mark.parametrize(("uid", "sentence"), [(54321, "uid 54321"), (None, "cannot identify")])
 async def test_another_user_of_this_host_may_not(uid: int | None, sentence: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def says(*_: object) -> int | None:
         return uid

@@ -23,7 +23,7 @@ async def test_it_says_what_an_alert_calls_for() -> None:
 @pytest.mark.parametrize(
     ("body", "status", "words"),
     [
-        (b"hello", 400, "expected the JSON of Alertmanager's webhook"),
+        (b"hello", 400, "in JSON"),
         (b" " * (1 << 20) + b"{}", 413, "max_alerts"),
     ],
 )

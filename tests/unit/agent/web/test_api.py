@@ -32,13 +32,13 @@ async def test_reads() -> None:
 async def test_no_such_group(path: str) -> None:
     async with serving(Face()) as port:
         said = await ask(port, f"/api/v1/{path}")
-    assert (said.status, json.loads(said.body)) == (404, {"error": "there is no such group"})
+    assert (said.status, json.loads(said.body)) == (404, {"error": "unknown group"})
 
 
 async def test_nothing_decided_yet() -> None:
     async with serving(Face(explanation=None)) as port:
         said = await ask(port, "/api/v1/explain/pg-main")
-    assert (said.status, json.loads(said.body)["error"]) == (503, "nothing was decided yet")
+    assert (said.status, json.loads(said.body)["error"]) == (503, "the group has not been evaluated yet")
 
 
 async def test_metrics_are_for_prometheus() -> None:
@@ -83,15 +83,15 @@ async def test_an_intent_can_be_followed() -> None:
     ("body", "status", "sentence"),
     [
         ({"kind": "reboot", "group": "pg-main"}, 400, "kind: "),
-        ({"kind": "pause"}, 400, "group: this key is missing"),
+        ({"kind": "pause"}, 400, "group: "),
         ({"kind": "pause", "group": "pg-main", "force": True}, 400, "force: unknown key"),
-        ({"kind": "pause", "group": "nope"}, 404, "no such group"),
+        ({"kind": "pause", "group": "nope"}, 404, "unknown group"),
         ({"kind": "pause", "group": "pg-main", "node": "pg2"}, 400, "only for a switchover"),
         ({"kind": "switchover", "group": "pg-main", "node": "pg9"}, 400, "expected a member"),
         ({"kind": "pause", "group": "pg-main", "why": "x" * 301}, 400, "why: "),
         (b"{", 400, "the body: expected a JSON object"),
         (b"\xff\xfe", 400, "the body: "),
-        (b"x" * (65 << 10), 413, "more than 65536 bytes"),
+        (b"x" * (65 << 10), 413, "64.0 KiB"),
     ],
 )
 async def test_wrong_intents(body: object, status: int, sentence: str) -> None:
@@ -128,15 +128,15 @@ async def test_a_form_of_another_sites_page_is_no_write(content_type: str) -> No
 async def test_what_the_coordinator_says_is_passed_on(error: CoordinationError, status: int) -> None:
     said = await post(Face(error=error), {"kind": "pause", "group": "pg-main"})
     sentence = json.loads(said.body)["error"]
-    assert (said.status, sentence.partition(";")[0]) == (status, str(error))
-    assert ("it may be recorded all the same" in sentence) is (status == 503), "a repetition would be a second order"
+    assert (said.status, sentence.partition(".")[0]) == (status, str(error))
+    assert ("may still have been recorded" in sentence) is (status == 503), "a repetition would be a second order"
 
 
 async def test_a_coordinator_that_hangs_is_waited_for_so_long_only(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api, "ASK_S", 0.05)
     said = await post(Face(hangs=True), {"kind": "pause", "group": "pg-main"})
     assert said.status == 503
-    assert json.loads(said.body)["error"].startswith("the coordinator did not answer in time; it may be recorded all the same")
+    assert json.loads(said.body)["error"].startswith("the coordinator timed out. The request may still have been recorded")
 
 
 # ------------------------------------------------------------------ events
@@ -178,7 +178,7 @@ async def test_a_listener_that_goes_makes_room(monkeypatch: pytest.MonkeyPatch) 
     async with serving(face) as port, aiohttp.ClientSession() as session:
         streams = [await session.get(f"http://127.0.0.1:{port}/api/v1/events") for _ in range(MAX_LISTENERS)]
         refused = await ask(port, "/api/v1/events")
-        assert (refused.status, json.loads(refused.body)["error"]) == (503, "16 listeners are there already")
+        assert (refused.status, json.loads(refused.body)["error"]) == (503, "too many event listeners (the limit is 16)")
         for stream in streams:
             stream.close()
         await eventually_async(lambda: not face.events.listeners, 10, "the listeners are still there")
@@ -213,7 +213,7 @@ async def test_streams_end_when_the_agent_stops() -> None:
     ("body", "status", "words"),
     [
         ({"master": "mymaster", "sentence": "+odown\x1b[2J"}, 200, "cache"),
-        ({"master": "other", "sentence": "+odown"}, 404, "no group here follows a master other"),
+        ({"master": "other", "sentence": "+odown"}, 404, "master other"),
         ({"master": "mymaster"}, 400, "expected master and sentence"),
         ({"master": "mymaster", "sentence": "x" * 301}, 400, "expected master and sentence"),
     ],

@@ -44,9 +44,9 @@ async def test_whoever_has_few_connections_is_served_however_many_others_hold(mo
     [
         (b"GET /" + b"secret" * 2000 + b" HTTP/1.1\r\nHost: x\r\n\r\n", "the path or a header is longer than 8190 bytes"),
         (b"GET / HTTP/1.1\r\nHost: x\r\nX-Long: " + b"secret" * 2000 + b"\r\n\r\n", "the path or a header is longer than 8190 bytes"),
-        (b"SECRET / HTTP/1.1\r\nHost: x\r\n\r\n", "there is no such method"),
-        (b"\x16\x03\x01secret\r\n\r\n", "there is no such method"),
-        (b"GET / HTTP/1.1\r\nse cret\r\n\r\n", "this is no HTTP request"),
+        (b"SECRET / HTTP/1.1\r\nHost: x\r\n\r\n", "unknown HTTP method"),
+        (b"\x16\x03\x01secret\r\n\r\n", "unknown HTTP method"),
+        (b"GET / HTTP/1.1\r\nse cret\r\n\r\n", "malformed HTTP request"),
     ],
 )
 async def test_what_is_no_request_is_one_sentence_without_an_echo(

@@ -38,6 +38,6 @@ async def test_what_is_not_configured_is_not_there() -> None:
     async with serving(Face(document=replace(document(), gates=(), ha=None))) as port:
         said = [await ask(port, path) for path in ("/gates/ha", "/ha-status")]
     assert [(each.status, each.body) for each in said] == [
-        (404, b'{"error":"there is no such gate in the file that this agent has taken; reload it if yours is newer"}'),
+        (404, b'{"error":"unknown gate; if it was added recently, reload this agent\'s configuration"}'),
         (404, b'{"error":"ha is not configured"}'),
     ]

@@ -52,7 +52,7 @@ def test_no_failover_possible_is_degraded_and_says_why() -> None:
     health = health_of(with_situation("leading", "the group is paused"), LEADS)
     assert health is not None
     assert health.status is Status.DEGRADED
-    assert "No failover now: the group is paused." in health.checks[0].sentence
+    assert "not possible: the group is paused" in health.checks[0].sentence
     assert status_of(with_situation("crashed", "nobody"), LEADS) is Status.UNHEALTHY
 
 

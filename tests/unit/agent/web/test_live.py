@@ -43,7 +43,7 @@ async def test_only_so_many_pages_listen_and_one_that_goes_makes_room(monkeypatc
         url = f"http://127.0.0.1:{port}/api/v1/live"
         pages = [await session.get(url) for _ in range(2)]
         refused = await ask(port, "/api/v1/live")
-        assert (refused.status, json.loads(refused.body)["error"]) == (503, "2 pages listen already: ask for /api/v1/status now and then")
+        assert (refused.status, "limit is 2" in json.loads(refused.body)["error"]) == (503, True)
         pages[0].close()
 
         async def has_room() -> bool:

@@ -54,13 +54,13 @@ async def test_what_a_load_balancer_asks(serves: ServesAs, path: str, status: in
 async def test_a_replica_that_is_too_far_behind_says_so() -> None:
     async with serving(Face(as_what=FOLLOWS)) as port:
         said = await ask(port, "/groups/pg-main/replica?lag=99B")
-    assert "100 bytes behind; at most 99" in json.loads(said.body)["sentence"]
+    assert "100 B (requested limit: 99 B)" in json.loads(said.body)["sentence"]
 
 
 @pytest.mark.parametrize(
     ("path", "status", "sentence"),
     [
-        ("/groups/nope/leader", 404, "no such group"),
+        ("/groups/nope/leader", 404, "unknown group"),
         ("/groups/pg-main/boss", 404, "leader, replica or sync"),
         ("/groups/pg-main/replica?lag=much", 400, "lag: expected a size"),
         ("/groups/pg-main/replica?lag=%F0%9F%92%A5", 400, "lag: expected a size"),
@@ -100,7 +100,7 @@ async def test_a_part_that_has_checks_is_answered(kind: str, part: str) -> None:
 
 @pytest.mark.parametrize(
     ("path", "sentence"),
-    [("/health/weather", "no check and no group of this node is part of weather"), ("/health/database", "part of database")],
+    [("/health/weather", "belongs to weather"), ("/health/database", "belongs to database")],
 )
 async def test_parts_of_health_that_are_not_there(path: str, sentence: str) -> None:
     async with serving(Face(document=replace(document(), checks=()))) as port:

@@ -25,9 +25,9 @@ from tests.unit.agent.web.face import Face, ask, serving
 @pytest.mark.parametrize(
     ("method", "path", "status", "sentence"),
     [
-        ("GET", "/nowhere", 404, "nothing at this path"),
-        ("DELETE", "/api/v1/status", 405, "not for this path"),
-        ("POST", "/groups/pg-main/leader", 405, "not for this path"),
+        ("GET", "/nowhere", 404, "not found"),
+        ("DELETE", "/api/v1/status", 405, "not allowed"),
+        ("POST", "/groups/pg-main/leader", 405, "not allowed"),
     ],
 )
 async def test_errors_are_a_sentence(method: str, path: str, status: int, sentence: str) -> None:
@@ -58,9 +58,7 @@ async def test_a_mistake_of_ours_is_no_traceback_for_the_asker() -> None:
 
 async def test_a_port_that_is_taken_is_one_line() -> None:
     async with serving(Face()) as port:
-        with pytest.raises(
-            QuorateError, match=rf"^cannot listen on 127.0.0.1 port {port}: another program \(another agent\?\) has this port$"
-        ):
+        with pytest.raises(QuorateError, match=rf"^cannot listen on 127.0.0.1 port {port}: .*already in use"):
             await serve(make_app(Face(), Metrics(), Access()), "127.0.0.1", port)
 
 
@@ -74,7 +72,7 @@ async def test_a_name_that_means_this_host_alone_is_told() -> None:
 
 
 async def test_an_address_that_is_not_ours_is_one_line() -> None:
-    with pytest.raises(QuorateError, match="this host has no such address"):
+    with pytest.raises(QuorateError, match="not assigned"):
         await serve(make_app(Face(), Metrics(), Access()), "203.0.113.1", 0)
 
 

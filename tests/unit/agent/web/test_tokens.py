@@ -56,7 +56,7 @@ def test_a_token_is_known_by_its_hash_or_plain(tmp_path: Path) -> None:
         ("tokens:\n  - {name: a, roles: [read], token: short}\n", "at least 16 characters"),
         (f"tokens:\n  - {{name: a, roles: [root], token: {TOKEN}}}\n", "read"),
         (f"tokens:\n  - {{name: a, roles: [], token: {TOKEN}}}\n", "at least 1"),
-        (f"tokens:\n  - {{name: a, roles: [read], token: {TOKEN}}}\n  - {{name: a, roles: [read], token: {TOKEN}}}\n", "a is there twice"),
+        (f"tokens:\n  - {{name: a, roles: [read], token: {TOKEN}}}\n  - {{name: a, roles: [read], token: {TOKEN}}}\n", "duplicate name a"),
         (f"tokens:\n  - {{name: a, rolls: [read], token: {TOKEN}}}\n", "rolls"),
         ("just text\n", "keys and values"),
         ("", "is empty"),
@@ -82,5 +82,5 @@ def test_a_file_that_is_not_there_or_no_text(tmp_path: Path) -> None:
     with pytest.raises(ConfigurationError, match="not UTF-8"):
         load_tokens(binary)
     binary.write_bytes(b"#" * (2 << 20))
-    with pytest.raises(ConfigurationError, match="no tokens file"):
+    with pytest.raises(ConfigurationError, match="not a tokens file"):
         load_tokens(binary)

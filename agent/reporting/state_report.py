@@ -1,0 +1,141 @@
+"""Describes a node's state in a group, and the action that the agent is taking, for the log and the status document. Pure.
+
+The text reports facts and names the nodes. It never quotes a rule: `quorate explain` lists those.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from agent.decision.command import (
+    Command,
+    FenceRemotely,
+    FenceService,
+    FollowLeader,
+    FormGroup,
+    PromoteService,
+    RejoinMode,
+    RejoinService,
+    StartService,
+    StopService,
+    TakeLease,
+    VacateLease,
+)
+from agent.decision.decide import Decision
+from agent.decision.rules import CRASH_CAUSES
+from agent.decision.situation import Situation
+from agent.decision.view import ServiceState, View
+from agent.decision.wording import primary_name, service_name, state_text
+from agent.toolkit.instant import observer_elapsed_s
+
+ROUTINE = frozenset(
+    {
+        *(Situation.LEADING, Situation.FOLLOWING, Situation.WITNESSING, Situation.UNFORMED, Situation.PROMOTING),
+        *(Situation.STEPPING_DOWN, Situation.REJOINING, Situation.VACANT, Situation.PAUSED),
+    }
+)
+"""States that are part of normal operation. The others are logged as warnings."""
+
+_FACTS: Mapping[Situation, str] = {
+    Situation.BLIND: "{node} cannot reach the coordinator",
+    Situation.STRAY_PRIMARY: "{service} on {node} accepts writes without a lease",
+    Situation.LATE: "the lease of {node} has expired, but {service} may still accept writes",
+    Situation.LEADING: "{node} holds the lease and is the {primary}",
+    Situation.FAILSAFE: "{node} cannot renew its lease in the coordinator, and remains the {primary} in failsafe mode",
+    Situation.PROMOTING: "{node} holds the lease, but {service} is not promoted yet",
+    Situation.HUNG: "{service} on {node} is not responding",
+    Situation.UNFENCED: "a required fencing layer is not available for {service} on {node}",
+    Situation.STEPPING_DOWN: "a switchover away from {service} on {node} is in progress",
+    Situation.FOLLOWING: "{node} follows the {primary} {holder}",
+    Situation.WITNESSING: "{node} is a witness, and monitors the {primary} {holder}",
+    Situation.SILENT: "{holder} has not renewed its lease for more than half of the ttl",
+    Situation.CALLED_UNUSABLE: "{service} on {holder} is down according to a quorum",
+    Situation.FORCE_HELD: "{service} on {holder} is down according to a quorum, but forced failover is suspended after recent ones",
+    Situation.VACANT: "{holder} released its lease after fencing",
+    Situation.EXPIRED: "the lease of {holder} has expired",
+}
+_ACTIONS: Mapping[type[Command], str] = {
+    FenceService: "fencing {it}",
+    StopService: "stopping {it}",
+    FenceRemotely: "fencing the former primary remotely",
+    VacateLease: "releasing the lease",
+    TakeLease: "taking the lease",
+    FormGroup: "creating the lease key",
+    PromoteService: "promoting {it}",
+    StartService: "starting {it} read-only",
+}
+"""The most important action comes first."""
+
+
+def state_report(view: View, decision: Decision) -> str:
+    """For example `PostgreSQL on pg1 crashed; fencing it`."""
+    commands = (*decision.commands, *(flight.command for flight in view.in_flight))
+    fact, service = _fact(view, decision, commands), service_name(view.group.engine)
+    action = next((text for kind, text in _ACTIONS.items() if any(isinstance(command, kind) for command in commands)), "")
+    is_local_subject = fact.startswith(f"{service} on {view.node} ") or f"but {service} " in fact
+    action = action.format(it="it" if is_local_subject else service) or _outlook(view, decision)
+    return f"{fact}; {action}" if action else fact
+
+
+def is_routine(view: View, decision: Decision) -> bool:
+    """False if the state deserves a warning. A primary that was stopped cleanly, as in a switchover, does not."""
+    return decision.situation in ROUTINE or (decision.situation is Situation.CRASHED and isinstance(_ended_by(view), StopService))
+
+
+def _fact(view: View, decision: Decision, commands: tuple[Command, ...]) -> str:
+    engine, record, situation = view.group.engine, view.lease.record, decision.situation
+    holder = "" if record is None else record.holder
+    if situation is Situation.WAITING and decision.sync_wait is not None:
+        return decision.sync_wait.sentence
+    if situation is Situation.CRASHED:
+        return f"{service_name(engine)} on {view.node} {_how_it_ended(view, decision)}"
+    if situation is Situation.REJOINING:
+        return _rejoining(view, holder, commands)
+    names = {"node": view.node, "holder": holder, "service": service_name(engine), "primary": primary_name(engine)}
+    return _FACTS.get(situation, situation.sentence).format_map(names)
+
+
+def _outlook(view: View, decision: Decision) -> str:
+    """The next development, for a node that takes no action itself."""
+    record = view.lease.record
+    if record is not None and record.paused:
+        return "" if decision.situation is Situation.PAUSED else "the group is paused, so quorate takes no action"
+    if decision.situation is Situation.VACANT and record is not None and record.is_vacant:
+        return "an election can start now"
+    if decision.situation is Situation.CALLED_UNUSABLE:
+        return "failing over" if decision.outlook.possible else "failover is not possible"
+    return ""
+
+
+def _how_it_ended(view: View, decision: Decision) -> str:
+    """The state is named `crashed` whenever the leader's service is down, whatever the reason."""
+    ended_by = _ended_by(view)
+    if ended_by is not None:
+        return f"was {'stopped' if isinstance(ended_by, StopService) else 'fenced'} ({ended_by.cause})"
+    if decision.context.is_late:
+        return "is down, and the lease has expired"
+    is_paused = view.lease.record is not None and view.lease.record.paused
+    has_led = decision.memory.led_epoch is not None and view.tenure is not None and decision.memory.led_epoch == view.tenure.epoch
+    return "crashed" if view.service.state is ServiceState.CRASHED or (has_led and not is_paused) else "is down"
+
+
+def _ended_by(view: View) -> StopService | FenceService | None:
+    """The command with which this agent ended its running service in this epoch, unless it has started the service since."""
+    started = view.outcomes.get(StartService.stored_as)
+    since_start = (o for o in view.outcomes.values() if o.ok and (started is None or observer_elapsed_s(started.ended, o.ended) > 0))
+    for command in (*(flight.command for flight in view.in_flight), *(outcome.command for outcome in since_start)):
+        is_current = view.tenure is not None and command.epoch == view.tenure.epoch
+        if is_current and isinstance(command, StopService | FenceService) and command.cause not in CRASH_CAUSES:
+            return command
+    return None
+
+
+def _rejoining(view: View, leader: str, commands: tuple[Command, ...]) -> str:
+    for command in commands:
+        if isinstance(command, FollowLeader):
+            return f"following the new primary {command.leader}; no rewind needed"
+        if isinstance(command, RejoinService) and command.mode is RejoinMode.REWIND:
+            return f"{view.node} has diverged from the primary {command.leader}; rewinding"
+        if isinstance(command, RejoinService):
+            return f"reinitialising {view.node} with a full copy from the primary {command.leader}"
+    return f"{state_text(view.group.engine, view.service.state, view.node)} and does not follow the leader {leader} yet"

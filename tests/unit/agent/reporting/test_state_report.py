@@ -1,0 +1,46 @@
+from __future__ import annotations
+
+import pytest
+
+from agent.decision.memory import Memory
+from agent.decision.rules import TABLE
+from agent.engines.rules import decide
+from agent.reporting.state_report import is_routine, state_report
+from tests.scenarios.building import scene
+from tests.scenarios.reading import CASES, load, load_all, play
+
+
+def reports(name: str) -> list[tuple[str, bool]]:
+    steps = play(load(CASES / f"{name}.yaml"))
+    return [(state_report(step.scene.view, decision), is_routine(step.scene.view, decision)) for step, decision in steps]
+
+
+def test_no_report_quotes_a_rule_or_leaves_a_name_out() -> None:
+    rules = [rule.sentence.removesuffix(".") for rule in TABLE]
+    for scenario in load_all():
+        for step, decision in play(scenario):
+            report = state_report(step.scene.view, decision)
+            assert not any(rule in report for rule in rules), scenario.name
+            assert report.split(" ") == report.split(), scenario.name
+
+
+@pytest.mark.parametrize(
+    ("scenario", "step", "words", "routine"),
+    [
+        ("crashed_remains_are_fenced", 0, "crashed; fencing", False),
+        ("crashed_holder_gives_up", 1, "releasing the lease", False),
+        ("paused_nothing_is_touched", 1, "not responding", False),
+        ("follow_a_new_leader", 0, "no rewind needed", True),
+        ("rejoin_ahead_of_the_switch_point", 0, "rewinding", True),
+    ],
+)
+def test_the_report_names_the_fact_and_the_action(scenario: str, step: int, words: str, routine: bool) -> None:
+    report, is_usual = reports(scenario)[step]
+    assert (words in report, is_usual) == (True, routine), report
+
+
+def test_a_switchover_is_not_reported_as_a_crash() -> None:
+    view = scene({"node": "pg1", "service": {"state": "down"}, "outcomes": {"StopService": {"command": {"cause": "switchover"}}}})
+    decision = decide(Memory(led_epoch=7), view.view, view.now)
+    assert "was stopped (switchover)" in state_report(view.view, decision)
+    assert is_routine(view.view, decision)

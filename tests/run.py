@@ -70,7 +70,7 @@ class Tier:
 
 
 FAST = (
-    Tier("tidy", min(CORES, 2), also=("scenarios",)),
+    Tier("tidy", min(CORES, 2), also=("scenarios", "snapshots")),
     Tier("unit", min(CORES, 4)),
     Tier("contract", min(CORES + 3, 6)),
     Tier("simulation", CORES, is_patient=True),

@@ -1,0 +1,185 @@
+"""Renders what an operator sees during typical incidents. Each output is compared with the text file of the same name.
+
+After an intended change, run `python -m tests.snapshots` and review the diff.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from rich.console import Console, RenderableType
+
+from agent.cli.gate_command import gate_lines
+from agent.cli.status_commands import explain_lines
+from agent.cli.status_view import history, render
+from agent.coordination.history import HistoryEntry, HistoryReason
+from agent.decision.command import TakeLease
+from agent.decision.decide import Decision
+from agent.decision.durability import SyncWait
+from agent.decision.group import Candidacy
+from agent.decision.lease import LeaseState
+from agent.decision.memory import Memory
+from agent.decision.orders import take_vacancy
+from agent.decision.safeguards import CRASHED, KILLED
+from agent.decision.view import FenceView, Replica, ServiceState, ServiceView, View
+from agent.engines.rules import decide
+from agent.notifications.notices import Stage, message_of, text_of, title_of
+from agent.notifications.troubles import standings_of
+from agent.reporting.explanation import build_explanation
+from agent.reporting.group_status import build_group_status, sync_wait_status
+from agent.reporting.group_watch import GroupWatch
+from agent.reporting.state_report import state_report
+from agent.reporting.status import StatusDocument
+from tests.unit.agent.reporting import samples
+from tests.unit.agent.reporting.samples import NOW, WALL_S
+
+DIRECTORY = Path(__file__).parent
+COLUMNS = 130
+MEMORY = Memory(led_epoch=3)
+
+
+def healthy() -> View:
+    """The sample group with a second, asynchronous standby, as its primary sees it."""
+    view = samples.leading_view()
+    record = replace(samples.record(), voters=("edge1", "pg1", "pg2", "pg3"), votes_needed=3)
+    assert view.tenure is not None
+    streaming = Replica("pg2", streaming=True, flushed_lsn=0x3000148, is_sync=True, heard=view.service.seen)
+    return replace(
+        view,
+        group=replace(view.group, members={**view.group.members, "pg3": Candidacy()}),
+        lease=samples.lease(record),
+        tenure=replace(view.tenure, record=record, dated=NOW.after(-0.5)),
+        service=replace(view.service, sync_names=("pg2",), replicas=(streaming,)),
+        members={**view.members, "pg3": samples.member("pg3", ServiceState.STANDBY, 0x20B0000, upstream="pg1")},
+    )
+
+
+def paused() -> View:
+    view = healthy()
+    assert view.tenure is not None
+    record = replace(view.tenure.record, paused=True)
+    fences = replace(view.fences, suspended=True)
+    service = replace(view.service, sealed=False)
+    return replace(view, lease=samples.lease(record), tenure=replace(view.tenure, record=record), fences=fences, service=service)
+
+
+def crashed(view: View) -> View:
+    own = replace(view.members["pg1"], state=ServiceState.DOWN, last_error="FATAL: could not write to file: Input/output error")
+    service = ServiceView(ServiceState.DOWN, seen=NOW, since=NOW.after(-2.0), position=view.service.position, sealed=True)
+    return replace(view, service=service, members={**view.members, "pg1": own})
+
+
+def unreachable(view: View, name: str) -> View:
+    return replace(view, members={**view.members, name: replace(view.members[name], moved=NOW.after(-75.0))})
+
+
+def stalled() -> View:
+    view = unreachable(healthy(), "pg2")
+    silent = replace(view.service.replicas[0], flushed_lsn=0x3000100, owes=True, heard=NOW.after(-1.6))
+    return replace(view, service=replace(view.service, replicas=(silent,)))
+
+
+def as_standby(view: View) -> View:
+    """The same group as pg2 sees it."""
+    own = view.members["pg2"]
+    service = ServiceView(ServiceState.STANDBY, seen=NOW, position=own.position, upstream="pg1", receiving=True, sealed=True)
+    return replace(view, node="pg2", tenure=None, service=service, fences=FenceView(view.fences.standing, watchdog_alive=True))
+
+
+def without_coordinator() -> View:
+    view = as_standby(healthy())
+    for name in ("pg1", "pg3", "edge1"):
+        view = unreachable(view, name)
+    return replace(view, coordination=replace(view.coordination, answered=NOW.after(-75.0)))
+
+
+def incidents() -> dict[str, View]:
+    return {
+        "healthy": healthy(),
+        "paused": paused(),
+        "primary_crashed": crashed(healthy()),
+        "primary_down_while_paused": crashed(paused()),
+        "no_quorum": unreachable(healthy(), "pg3"),
+        "sync_standby_unreachable": stalled(),
+        "coordinator_unreachable": without_coordinator(),
+    }
+
+
+def _document(view: View, decision: Decision) -> StatusDocument:
+    """The status as the agent composes it, after it has seen the group healthy until two seconds ago."""
+    outlook, watch, earlier = decision.outlook, GroupWatch(), healthy()
+    group = build_group_status(view, decision.situation.value, state_report(view, decision), "", outlook.blocking, NOW)
+    blockers = tuple(reason.blocker.value for reason in outlook.reasons)
+    group = replace(group, blockers=blockers, sync_wait=sync_wait_status(decision.sync_wait, NOW))
+    watch.look(replace(earlier, service=replace(earlier.service, seen=NOW.after(-2.0))), None, NOW.after(-2.0), WALL_S - 2)
+    watch.look(view, decision.sync_wait, NOW, WALL_S)
+    base = samples.document()
+    coordination = replace(base.coordination, description="Consul at 192.0.2.10:8500", up=not decision.context.is_blind)
+    groups = (watch.judge(group, view, outlook.heirs, NOW),)
+    return replace(base, node=view.node, coordination=coordination, groups=groups, gates=(), ha=None)
+
+
+def _failover_cause(release_cause: str) -> str:
+    view = as_standby(healthy())
+    assert view.lease.record is not None
+    view = replace(view, lease=samples.lease(replace(view.lease.record, state=LeaseState.VACATED, cause=release_cause)))
+    (command,) = take_vacancy(decide(Memory(), view, NOW).context)
+    assert isinstance(command, TakeLease)
+    return command.record.cause
+
+
+def _history() -> dict[str, tuple[HistoryEntry, ...]]:
+    rows = (
+        (1, "pg1", None, HistoryReason.FORMED, 0.31, 0, "the group was bootstrapped"),
+        (1, "pg1", "pg1", HistoryReason.BACK, 1.6, 0, SyncWait(("pg3",), NOW, NOW.after(3.0)).sentence),
+        (2, "pg2", "pg1", HistoryReason.CRASHED, 0.64, 0, _failover_cause(CRASHED)),
+        (3, "pg1", "pg2", HistoryReason.SWITCHOVER, 0.9, 0, "switchover from pg2, requested by anna@ops1: kernel update"),
+        (4, "pg3", "pg1", HistoryReason.FENCED, 6.2, 1 << 20, _failover_cause(f"{KILLED} because the lease expired")),
+        (4, "pg3", "pg3", HistoryReason.PAUSED, 0.0, None, "anna@ops1: storage work until 15:00"),
+    )
+    entries = []
+    for number, (epoch, leader, previous, reason, duration_s, lost, sentence) in enumerate(rows):
+        ended = WALL_S - 720 * (len(rows) - number)
+        timeline = None if leader == previous else epoch + 1
+        entries.append(HistoryEntry(epoch, leader, previous, reason, ended - duration_s, ended, duration_s, timeline, lost, sentence))
+    return {"pg-main": tuple(entries)}
+
+
+def _printed(renderable: RenderableType, columns: int = COLUMNS) -> list[str]:
+    screen = Console(width=columns, markup=False, color_system=None, emoji=False)
+    with screen.capture() as captured:
+        screen.print(renderable)
+    return captured.get().splitlines()
+
+
+def _incident(view: View) -> Iterator[str]:
+    decision = decide(MEMORY, view, NOW)
+    document = _document(view, decision)
+    errors = tuple((member.name, member.last_error) for member in document.groups[0].members if member.last_error)
+    yield from ("$ quorate status", *_printed(render(document, columns=COLUMNS, histories=_history())), "")
+    yield from ("$ quorate explain pg-main", *explain_lines(replace(build_explanation("pg-main", view.node, decision), last_errors=errors)))
+    yield from ("", "# in the log", state_report(view, decision))
+
+
+def _details() -> Iterator[str]:
+    document = replace(_document(healthy(), decide(MEMORY, healthy(), NOW)), gates=(samples.gate_closed(),), ha=samples.ha())
+    yield from ("$ quorate status --details", *_printed(render(document, columns=COLUMNS, details=True)), "")
+    yield from ("$ quorate gate ha", *gate_lines(samples.gate_closed(), WALL_S))
+
+
+def _notification() -> Iterator[str]:
+    view = crashed(paused())
+    outage = standings_of(_document(view, decide(MEMORY, view, NOW)), {})[0]
+    for stage in (Stage.BEGAN, Stage.LASTS, Stage.OVER):
+        message = message_of("m1", "pg2", WALL_S, "https://192.0.2.12:8008/", (outage.notice(stage, WALL_S, 300.0),))
+        yield from (f"Subject: {title_of(message)}", text_of(message, WALL_S), "")
+
+
+def outputs() -> dict[str, str]:
+    """The text of each snapshot, by file name."""
+    lines = {name: _incident(view) for name, view in incidents().items()}
+    lines["details"], lines["notification"] = _details(), _notification()
+    lines["history"] = iter(("$ quorate history", *_printed(history(_history(), 160), 160)))
+    return {f"{name}.txt": "\n".join(line.rstrip() for line in each).rstrip() + "\n" for name, each in lines.items()}

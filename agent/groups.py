@@ -1,4 +1,4 @@
-"""What a node knows of its groups and may ask of them, whoever has them fail over. Their own rules, or Sentinel, decide."""
+"""Queries and requests for all groups of a node, whether quorate's rules or Sentinel fail them over."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""What the HTTP edge may ask of this agent: everything is read from memory, nothing is decided. Implements web.source.StatusSource."""
+"""The agent's side of the HTTP API; implements web.source.StatusSource.
+
+The status is read from memory. History, operators' requests and remediations are read from and written to the coordinator. The only
+decision made here is whether a requested restart is allowed.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate agent` and `watchdog`, the two daemons, and `demo`. Each is imported only when it is called."""
+"""The daemons `quorate agent` and `quorate watchdog`, and `quorate demo`. Each is imported only when it is run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate agent` without the library of the command line: with 5 MB it would stay in memory for as long as the agent lives."""
+"""Starts `quorate agent` without the command-line library, which would occupy 5 MB for the agent's lifetime."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Asks the agents' HTTP API: the own node first, then the others, each within its deadline. Plain http.client: `status` must start fast.
+"""Client of the agents' HTTP API. It tries the local node first, then the others, each with a timeout.
 
-Proxies of the environment are not used. A token is shown as Bearer. Nothing is asked twice of one node: a write that got no answer may have
-been done, and is not sent to the next node.
+It uses plain http.client so that `status` starts quickly, ignores proxy variables, and sends the token as Bearer. No request is retried on
+the same node. A write that got no response may have been carried out, so it is not sent to the next node.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What a node said."""
+    """A node's HTTP response."""
 
     node: str
     status: int
@@ -54,7 +54,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class ApiClient:
-    """The agents of one configuration, in the order in which they are asked."""
+    """A client for the agents of one configuration, in the order in which they are tried."""
 
     addresses: tuple[tuple[str, str, int], ...]
     """Node, host, port."""
@@ -225,9 +225,9 @@ def _trust(tls: ApiTls) -> ssl.SSLContext:
 
 @dataclass(frozen=True, slots=True)
 class KnownAgents:
-    """All that a question to the agents needs of quorate.yaml. `api`: the address of each node's agent. `groups`: the names of all groups.
+    """The part of quorate.yaml that an API request needs: each agent's address (`api`) and the names of the `groups`.
 
-    The whole file is judged by the agents and by `config check`. That takes half a second, and whoever was just woken has a question.
+    Validating the whole file takes half a second, so that is left to the agents and to `config check`.
     """
 
     api: Mapping[str, str]

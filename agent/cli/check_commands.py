@@ -24,7 +24,7 @@ app = typer.Typer()
 
 
 class CheckOutput(StrEnum):
-    """How `check` prints. NAGIOS: the monitoring plugins' one line with performance data."""
+    """The output format of `check`. NAGIOS is the monitoring plugins' format with performance data."""
 
     TABLE = "table"
     JSON = "json"

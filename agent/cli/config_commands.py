@@ -1,6 +1,6 @@
-"""`quorate config check|schema|show`: judge the file, describe it, print it as it is in force. They read one file and change nothing.
+"""`quorate config check|schema|show`: validate the configuration, print its schema, or print its effective values. Read-only.
 
-What is wrong with the file is raised as ConfigurationError; `main` prints its lines and exits 78.
+Errors in the file are raised as ConfigurationError; `main` prints them and exits 78.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ File = Annotated[
 
 
 class Output(StrEnum):
-    """How `show` prints."""
+    """The output format of `show`."""
 
     YAML = "yaml"
     JSON = "json"

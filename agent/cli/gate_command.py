@@ -1,6 +1,6 @@
-"""`quorate gate`: holds back a script, a CI job or Terragrunt until a gate is open. Exit 0 open, 1 closed, 3 nobody can tell.
+"""`quorate gate` blocks a script, a CI job or Terragrunt until a gate is open. Exit codes: 0 open, 1 closed, 3 unknown.
 
-`quorate ha-status`: where the two cloudspaces are, and whether what depends on both may begin. Always JSON: programs read it.
+`quorate ha-status` prints the HA pair of Kubernetes clusters and the state of their gate, always as JSON.
 """
 
 from __future__ import annotations

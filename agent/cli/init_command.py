@@ -1,4 +1,4 @@
-"""How a group begins: `quorate init` writes the first quorate.yaml, `quorate create` makes the first database where there is none."""
+"""Initial setup: `quorate init` writes the first quorate.yaml, and `quorate create` initialises the first database."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The command line: one typer app out of one file per verb group, and what becomes of errors.
+"""The command line: builds the typer app from one module per group of commands, and maps errors to exit codes.
 
-Exit codes: 0 done or true, 1 no or refused, 3 nobody can tell, 64 wrong usage, 78 bad configuration, 130 interrupted; `check` has its own.
-A user's mistake is one clear line on standard error, never a traceback. `--help` imports no client library.
+Exit codes: 0 success or true, 1 false or refused, 3 unknown, 64 usage error, 78 invalid configuration, 130 interrupted; `check` has its
+own. A user error is one line on standard error, never a traceback. `--help` imports no client library.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`quorate notify test`: whether people can be told, tried before it counts. It needs no running agent."""
+"""`quorate notify test` sends a test notification. It needs no running agent."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""`quorate switchover`, `pause` and `resume`: an operator's own intents, recorded with who and why. The group's leader decides about them.
+"""`quorate switchover`, `pause` and `resume` submit a request with its author and reason, which the group's leader carries out.
 
-The command waits and shows what happens until the intent has ended. Exit 0 done, 1 refused or out of time, 3 nobody can tell.
+They show progress until the request has finished. Exit codes: 0 done, 1 refused or timed out, 3 unknown.
 
-`quorate restart`: a member's service anew, for a setting that needs it, without an outage: who leads hands the lead over first. `quorate
-leave`: what quorate did to this host's server and kernel is undone, and the server runs on.
+`quorate restart` restarts a member's service, after a switchover if it is the leader. `quorate leave` undoes quorate's changes to this
+host's server and kernel, and leaves the server running.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return as soon as
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """What is to be recorded, and how the command behaves."""
+    """A request to submit, and the options of the command that submits it."""
 
     kind: str
     group: str

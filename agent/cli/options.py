@@ -1,4 +1,4 @@
-"""What the commands share: their options, how they print, how they learn which file and which node they are about."""
+"""Options, output helpers, and the lookup of the configuration and node that all commands share."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ PIPE_COLUMNS = 200
 
 
 class Output(StrEnum):
-    """How a command prints what a person reads."""
+    """The output format of a command."""
 
     TABLE = "table"
     JSON = "json"
 
 
 class Refused(QuorateError):
-    """The answer is no; exit 1."""
+    """The request was refused, or the answer is no; exit code 1."""
 
 
 class NobodyAnswered(QuorateError):
-    """No agent could be asked, so nobody can tell; exit 3."""
+    """No agent could answer, so the result is unknown; exit code 3."""
 
 
 ConfigOption = Annotated[Path, typer.Option("--config", "-c", envvar="QUORATE_CONFIG", metavar="FILE", help="The configuration file.")]
@@ -66,7 +66,7 @@ GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Name of the
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """What every question to the agents is told: --config, --node, --token-file, and --output where values are printed."""
+    """The options of every command that queries the agents: --config, --node, --token-file and, where it applies, --output."""
 
     config: Path
     node: str | None

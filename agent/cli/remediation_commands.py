@@ -1,4 +1,4 @@
-"""`quorate remediation`: what was done about alerts, what waits for a person, and what an alert would call for."""
+"""`quorate remediation` lists, approves, pauses and resumes remediations, and tests which ones an alert would trigger."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate replay`: have the core of this version decide once more upon what an agent recorded. Reads files only; asks no agent."""
+"""`quorate replay` runs this version's core on the decisions that an agent recorded. It only reads files and needs no agent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate sentinel-event`: what a Sentinel runs as its notification-script and as its client-reconfig-script.
+"""`quorate sentinel-event`, which a Sentinel runs as its notification-script and as its client-reconfig-script.
 
 Sentinel gives the first two arguments, an event and its text, and the second seven: MASTER ROLE STATE FROM-IP FROM-PORT TO-IP TO-PORT. It
 runs a script again (up to ten times) when that exits with 1, and never when it exits with 2 or more; after 60 s it kills it.

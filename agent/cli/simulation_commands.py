@@ -1,7 +1,7 @@
-"""`quorate simulate`: the agent's own code in simulated worlds, one for each seed, with everything going wrong that the run draws.
+"""`quorate simulate` runs the agent's real code in one simulated world per seed, with randomly drawn faults.
 
-Exit 0: nothing broke, and every mutant asked for was caught; 1: something broke, or a mutant survived; 64 wrong usage; 130 interrupted,
-after a report of what was done so far. It touches nothing outside its own processes.
+Exit codes: 0 if no invariant broke and every requested mutant was caught, otherwise 1; 64 usage error; 130 interrupted, after a partial
+report. It affects nothing outside its own processes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Has the simulator do what `quorate simulate` was asked, and shows what it finds: a report of many runs, the trace of one, mutants."""
+"""Runs the simulator for `quorate simulate` and prints the result: a report of many runs, the trace of one, or the mutants."""
 
 from __future__ import annotations
 
@@ -160,7 +160,7 @@ def mutants(hunted: Sequence[MutantResult], failed: Sequence[Failed] = ()) -> Re
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """What is asked for."""
+    """The options of a simulation."""
 
     runs: int
     seed: int
@@ -177,7 +177,7 @@ class Order:
 
 @dataclass(frozen=True, slots=True)
 class ShrunkAnswer:
-    """A failing run made small, as JSON; `plan` is what `--plan` takes."""
+    """A minimised failing run, as JSON. `plan` is the input for `--plan`."""
 
     invariant: str
     sentence: str
@@ -188,7 +188,7 @@ class ShrunkAnswer:
 
 @dataclass(slots=True)
 class Answer:
-    """All of it as JSON, in one object."""
+    """The complete result as one JSON object."""
 
     runs: int
     violations: int

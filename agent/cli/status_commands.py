@@ -1,4 +1,4 @@
-"""`quorate status`, `explain` and `history`: read-only questions to any agent that answers, the own one first."""
+"""`quorate status`, `explain` and `history`: read-only queries to the first agent that answers, starting with the local one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How a status document looks in a terminal: one screen, what is wrong first in each group."""
+"""Renders the status document and the history for a terminal. Each group's problems come first."""
 
 from __future__ import annotations
 

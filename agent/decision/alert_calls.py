@@ -1,6 +1,6 @@
-"""Which remediations open alerts call for, and on which nodes. Pure.
+"""Matches firing alerts to remediations and their target nodes. Pure.
 
-A label that names no node, or two, means that nothing is done: to guess would be to restart what is well.
+If a label matches no node, or more than one, nothing is done: a guess could restart a healthy service.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from agent.toolkit.words import clean
 
 @dataclass(frozen=True, slots=True)
 class Calls:
-    """`wanted`: by remediation and node, the name of the alert that calls for it. `lost`: why some alerts call for nothing."""
+    """The matches. `wanted`: the triggering alert's name, by remediation and node. `lost`: why some alerts trigger nothing."""
 
     wanted: Mapping[tuple[str, str], str]
     lost: tuple[str, ...] = ()

@@ -1,6 +1,6 @@
-"""What Alertmanager's webhook says (version 4), as it is and as it will grow: unknown fields are passed over, missing ones are empty. Pure.
+"""Parses Alertmanager's webhook payload (version 4). Unknown fields are ignored and missing ones are empty. Pure.
 
-An alert is a hint, and no evidence. Its texts are bounded, and stay text wherever they go.
+An alert is a hint, not evidence. Its texts are limited in length and are never interpreted.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ LONGEST = 1024
 
 
 class BadMessage(ValueError):
-    """It is no message of Alertmanager's; the sentence says why."""
+    """The body is not an Alertmanager webhook payload; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Alert:
 
 @dataclass(frozen=True, slots=True)
 class AlertMessage:
-    """`is_cut`: there were more alerts than it has."""
+    """One webhook payload. `is_cut`: it was truncated, so there are more alerts than it lists."""
 
     alerts: tuple[Alert, ...]
     is_cut: bool = False

@@ -1,6 +1,6 @@
-"""Who becomes the leader. Pure: every member computes the same order from the same published positions; the lease decides who wins.
+"""Ranks the failover candidates. Pure: every member computes the same order from the published positions, and the lease decides.
 
-Order: timeline, LSN, priority, name. A member that must not be chosen is named with the reason, so that `status` can say it.
+The order is by timeline, LSN, priority and name. A member that is not eligible is listed with the reason, for `status` and `explain`.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ REPLAY_BACKLOG_BYTES = 16 << 20
 
 
 class Kind(StrEnum):
-    """What sort of thing speaks against a member."""
+    """The category of a reason why a member is not eligible."""
 
     LEADS = "leads"
     NEVER = "never"
@@ -47,7 +47,7 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Objection:
-    """Why a member cannot be chosen."""
+    """The reason why a member is not eligible."""
 
     kind: Kind
     sentence: str
@@ -55,7 +55,7 @@ class Objection:
 
 @dataclass(frozen=True, slots=True)
 class Ranking:
-    """The order of candidates, and what speaks against the others."""
+    """The failover candidates in order, and the reason against each other member."""
 
     order: tuple[str, ...]
     objections: Mapping[str, Objection]

@@ -1,6 +1,6 @@
-"""What the core may ask for. A command is a value; group/commands/ has a runner for each; its outcome comes back in the next view.
+"""The commands that the rules can issue. Each is a value with a runner in group/commands/; its outcome appears in the next view.
 
-Each command names its resource: one command at a time per resource. Commands carry all they need; nothing is looked up later.
+Each command names a resource, and only one command per resource runs at a time. A command carries all its inputs.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from agent.decision.transaction import Entry
 
 
 class Resource(StrEnum):
-    """What a command changes, and a row of the rule table is about. Commands of different resources may run side by side."""
+    """The object that a command changes and a rule is about. Commands for different resources may run concurrently."""
 
     LEASE = "lease"
     FAILSAFE = "failsafe"
@@ -48,7 +48,7 @@ class Command:
 
 @dataclass(frozen=True, slots=True)
 class FormGroup(Command, resource=Resource.LEASE):
-    """Write the group's first lease, on the word of every member."""
+    """Bootstrap: write the group's first lease, based on every member's confirmation."""
 
     record: LeaseRecord
     words: tuple[CountedVote, ...]
@@ -61,7 +61,7 @@ class FormGroup(Command, resource=Resource.LEASE):
 
 @dataclass(frozen=True, slots=True)
 class RenewLease(Command, resource=Resource.LEASE):
-    """Renew the own lease, changing in the record what `record` says. `relock_over`: the entry, when the own session ended."""
+    """Renew this node's lease and write `record`. `relock_over`: the stored entry, if this node's session has ended."""
 
     record: LeaseRecord
     relock_over: Entry | None = None
@@ -69,7 +69,7 @@ class RenewLease(Command, resource=Resource.LEASE):
 
 @dataclass(frozen=True, slots=True)
 class VacateLease(Command, resource=Resource.LEASE):
-    """Give the lease up; only after the service was proven not writable. `relock_over` as in RenewLease."""
+    """Release the lease, only after the service is proven not writable. `relock_over` is as in RenewLease."""
 
     record: LeaseRecord
     relock_over: Entry | None = None
@@ -86,7 +86,7 @@ class TakeLease(Command, resource=Resource.LEASE):
 
 @dataclass(frozen=True, slots=True)
 class AskPromises(Command, resource=Resource.FAILSAFE):
-    """Ask every voter for a promise, so that the own lease lasts while no renewal can be committed.
+    """Request a failsafe acknowledgement from every voter, to extend this node's lease while no renewal commits.
 
     `wrote_to` and `awaits` tell them how the service stands, as `failsafe.Question` does.
     """
@@ -100,7 +100,7 @@ class AskPromises(Command, resource=Resource.FAILSAFE):
 
 @dataclass(frozen=True, slots=True)
 class CastVote(Command, resource=Resource.VOTE):
-    """Say what this node sees of the service in this epoch. `over_index`: the own vote's index last read (0: never voted)."""
+    """Vote on the primary's health in this epoch. `over_index`: the last read index of this node's vote (0: never voted)."""
 
     down: bool
     over_index: int
@@ -108,12 +108,12 @@ class CastVote(Command, resource=Resource.VOTE):
 
 
 class AgreeToForm(Command, resource=Resource.VOTE, stored_as="GiveWord"):
-    """Before the first lease: promise that the service here is not writable and stays so without a lease."""
+    """Confirm for bootstrap that the local service is not writable, and will stay so without a lease."""
 
 
 @dataclass(frozen=True, slots=True)
 class WriteReceipt(Command, resource=Resource.RECEIPT):
-    """Say that the service here is proven over for these debts. `over_index`: the own receipt's index last read (0: none)."""
+    """Confirm that the local service is fenced, ending these waits. `over_index`: the index of its last confirmation (0: none)."""
 
     debts: tuple[Debt, ...]
     over_index: int
@@ -121,7 +121,7 @@ class WriteReceipt(Command, resource=Resource.RECEIPT):
 
 @dataclass(frozen=True, slots=True)
 class FenceRemotely(Command, resource=Resource.REMOTE):
-    """End the service of `node` from here, by the operator's own means: its lease is over and it is still seen to take writes."""
+    """Fence `node` with the operator's configured method, because it still accepts writes after its lease expired."""
 
     node: str
     led_epoch: int
@@ -151,22 +151,22 @@ class StopService(Command, resource=Resource.SERVICE):
 
 
 class StartService(Command, resource=Resource.SERVICE):
-    """Start the service read-only (sealed), following nobody yet."""
+    """Start the service read-only (sealed), without an upstream."""
 
 
 class StopReceiving(Command, resource=Resource.SERVICE):
-    """Stop receiving from any older epoch and read the final position, valid for a choice in `epoch`."""
+    """Stop replicating from any earlier epoch and read the final position, which is valid for an election in `epoch`."""
 
 
 @dataclass(frozen=True, slots=True)
 class FollowLeader(Command, resource=Resource.SERVICE):
-    """Receive from `leader` as its standby in this epoch."""
+    """Replicate from `leader` as its standby in this epoch."""
 
     leader: str
 
 
 class RejoinMode(StrEnum):
-    """How a member whose history differs comes back."""
+    """The method by which a diverged member becomes a standby again."""
 
     REWIND = "rewind"
     COPY = "copy"
@@ -174,7 +174,7 @@ class RejoinMode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RejoinService(Command, resource=Resource.SERVICE):
-    """Bring a diverged member back as the leader's standby: by rewinding, or by a new base copy."""
+    """Make a diverged member a standby of the leader, by a rewind or from a new base backup."""
 
     leader: str
     mode: RejoinMode
@@ -189,16 +189,16 @@ class PromoteService(Command, resource=Resource.SERVICE):
 
 
 class SealService(Command, resource=Resource.SERVICE):
-    """Make sure that a restart of the service by anybody comes up read-only."""
+    """Make the service start read-only, no matter who restarts it."""
 
 
 class UnsealService(Command, resource=Resource.SERVICE):
-    """In this node's own pause: have a restart of the service by anybody come up as it was."""
+    """While this leader is paused, let the service keep its role across a manual restart."""
 
 
 @dataclass(frozen=True, slots=True)
 class SetSyncNames(Command, resource=Resource.SETTINGS):
-    """Tell the writable service whose acknowledgement each commit waits for."""
+    """Set the primary's synchronous standbys."""
 
     names: tuple[str, ...]
 
@@ -214,27 +214,27 @@ class DisconnectClients(Command, resource=Resource.SETTINGS):
 
 
 class RaiseVips(Command, resource=Resource.ROUTES, stored_as="RaiseRoutes"):
-    """Have everything that follows the leader point here, under the lease of this epoch; not what answers elsewhere."""
+    """Assign the VIPs to this node under the lease of this epoch, except any for which another host answers."""
 
 
 class DropVips(Command, resource=Resource.ROUTES, stored_as="DropRoutes"):
-    """Take off whatever points here. It goes before everything else on its resource, and is never stale: off is the safe state."""
+    """Remove all VIPs from this node. It precedes other commands on its resource and is never stale, because removal is safe."""
 
 
 class ProbeVips(Command, resource=Resource.ROUTES, stored_as="ProbeRoutes"):
-    """Ask whether anything that follows the leader answers elsewhere. Changes nothing."""
+    """Check whether another host answers for any VIP. Changes nothing."""
 
 
 class PointSignposts(Command, resource=Resource.SIGNPOSTS):
-    """Begin to turn what sends clients to the leader from elsewhere (DNS) to this node, and keep it so. Waits for no provider."""
+    """Start pointing DNS records and proxies at this node, and keep them there. Does not wait for any provider."""
 
 
 class RestSignposts(Command, resource=Resource.SIGNPOSTS):
-    """Leave it alone, as it is: whoever leads next turns it."""
+    """Stop maintaining DNS records and proxies and leave them unchanged; the next leader updates them."""
 
 
 class HookRole(StrEnum):
-    """What a node has become, as its hooks are told."""
+    """The role change that is reported to a node's hooks."""
 
     ELECTED = "elected"
     DEFEATED = "defeated"
@@ -243,7 +243,7 @@ class HookRole(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RunHooks(Command, resource=Resource.HOOKS):
-    """Run the operator's commands for what this node has become in this epoch."""
+    """Run the configured hooks for this node's new role in this epoch."""
 
     role: HookRole
 
@@ -252,7 +252,7 @@ class RunHooks(Command, resource=Resource.HOOKS):
 
 
 class IntentOutcome(StrEnum):
-    """How an operator's intent ended."""
+    """The result of an operator's request."""
 
     DONE = "done"
     REFUSED = "refused"
@@ -261,7 +261,7 @@ class IntentOutcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class FinishIntent(Command, resource=Resource.INTENT):
-    """Record how an operator's intent ended and take it off the list."""
+    """Record the result of an operator's request and close it."""
 
     identity: str
     index: int
@@ -274,7 +274,7 @@ class FinishIntent(Command, resource=Resource.INTENT):
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """How one command ended, for whoever reports it."""
+    """The result of one command, for reporting."""
 
     command: Command
     ok: bool

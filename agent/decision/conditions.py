@@ -1,4 +1,4 @@
-"""When the rows of the table hold, where that takes more than a few words. Pure functions of a context."""
+"""The conditions of the rules that are too long to write in the table. Pure functions of a context."""
 
 from __future__ import annotations
 

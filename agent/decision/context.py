@@ -1,4 +1,4 @@
-"""What follows directly from a view at a moment: the words that rules are written in. Pure, computed at most once a turn."""
+"""Facts derived from a view at one moment, in which the rules are written. Pure; each is computed at most once per turn."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ WITHOUT_MEMORY = frozenset(
 
 
 class Context:
-    """A view, the moment, the memory and the engine, with everything that can be said of them. Nothing of it ever changes."""
+    """A view, the time, the memory and the engine, with all facts derived from them. Immutable."""
 
     def __init__(self, view: View, memory: Memory, engine: Engine, now: Instant) -> None:
         self.view: Final = view

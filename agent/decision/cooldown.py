@@ -1,7 +1,8 @@
-"""How often a quorum may end an epoch over its holder's head. Pure. It never holds up an expired or vacated lease.
+"""Limits the rate of forced failovers, in which a quorum replaces a leader that still renews. Pure.
 
-The record keeps which epochs were ended so; when, each node knows by its own clocks alone: from when it first saw it said. A node that has
-just started saw all of them just now: that only makes the hold longer. (No wall clock is asked, and no two clocks are compared.)
+It never delays taking an expired or released lease. The record lists the epochs that were ended by force, and each node dates them by its
+own clocks, from when it first saw them. A node that has just started dates them all to now, which only lengthens the cooldown. No wall
+clock is read, and no two clocks are compared.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ Forced = tuple[tuple[int, Instant], ...]
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """No epoch is ended by force until `until`; None: until an operator says so."""
+    """Forced failover is suspended until `until`; None: until an operator resumes the group."""
 
     until: Instant | None
     sentence: str

@@ -1,4 +1,4 @@
-"""The core: `decide(memory, view, engine, now)` says what follows from what is known. Start reading here.
+"""The core: `decide(memory, view, engine, now)` derives the next commands from the known facts. Start reading here.
 
 First the situation gets a name (diagnosis), then the table says what is done (rules), then the next moment at which anything could
 change by time alone is worked out (timers). No clock, no randomness, no I/O, no logging: the same input gives the same decision, in the
@@ -28,7 +28,7 @@ _ROWS = {concern: tuple(row for row in rules.TABLE if row.concern is concern) fo
 
 @dataclass(frozen=True)
 class Decision:
-    """What follows. `rules`: the rows that held, one a concern, also those that do nothing. `wake_up`: decide again by then."""
+    """The result of one turn. `rules`: the matching rule of each concern, even if idle. `wake_up`: decide again by then."""
 
     memory: Memory
     situation: Situation

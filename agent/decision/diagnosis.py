@@ -1,4 +1,4 @@
-"""First the situation gets a name; only then does a rule say what follows. Pure. The first line that fits is the name."""
+"""Classifies this node's state in the group, before any rule is applied. Pure. The first matching row names the state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whose acknowledgement a commit waits for, in its simple form: one streaming standby is the set. Pure.
+"""Manages synchronous replication. The sync set consists of one streaming standby. Pure.
 
 The set in the lease record is the promise (a member of it has every acknowledged write); `sync_names` of the service is the means.
 Smaller: record first, then the service. Larger: the service first, the newcomer has flushed what was written after the setting took
@@ -33,7 +33,7 @@ from agent.toolkit.instant import Instant, holder_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class SyncPlan:
-    """What should change next: the record's set, or the service's names; None: that one is right as it is."""
+    """The next change, to either the record's sync set or the service's synchronous standbys. None: no change is needed."""
 
     record_set: tuple[str, ...] | None = None
     record_changes: bool = False
@@ -47,7 +47,7 @@ UNANSWERED = (ServiceState.HUNG, ServiceState.UNKNOWN)
 
 @dataclass(frozen=True, slots=True)
 class SyncWait:
-    """Commits wait for `standbys`, none of which has shown life since `since`; from `until` on the set shrinks without them."""
+    """Commits wait for `standbys`, which have not responded since `since`. From `until` they are removed from the sync set."""
 
     standbys: tuple[str, ...]
     since: Instant

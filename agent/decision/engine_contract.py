@@ -1,6 +1,6 @@
-"""What differs by kind of service: the questions that the rules ask. No rule asks which engine it is.
+"""The contract through which the rules query a type of service. No rule depends on which engine it is.
 
-If one has to, outside this folder, this contract is wrong: mend it here.
+If a rule would have to, this contract is incomplete and must be extended.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from agent.decision.view import MemberView, ServiceView
 
 
 class Rejoin(StrEnum):
-    """What a member has to do to become the leader's standby."""
+    """The step that a member needs to become the leader's standby."""
 
     FOLLOW = "follow"
     REWIND = "rewind"
@@ -26,34 +26,34 @@ class Rejoin(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """What a holder's service has lost. `may_pass`: that is not certain, or nobody is known who has it: no reason to let another lead."""
+    """Data that the leader's service has lost. `may_pass`: the loss is uncertain or no member has the data, so do not fail over."""
 
     sentence: str
     may_pass: bool = False
 
 
 class Engine(Protocol):
-    """One kind of service."""
+    """The replication properties of one type of service."""
 
     @property
     def has_data(self) -> bool:
-        """Whether a member can lack what another one has: then standbys receive from the leader, and a choice waits for final positions."""
+        """True if a member can lack data that another has. Standbys then replicate, and an election waits for final positions."""
 
     @property
     def survives_a_crash(self) -> bool:
-        """Whether a service that ended by force still has all that it wrote."""
+        """True if a killed service still has everything that it wrote."""
 
     def is_recoverable(self, lsn: int) -> bool:
-        """Whether a server that has flushed up to `lsn` is certain to reach it again in crash recovery."""
+        """True if a server that has flushed up to `lsn` is certain to reach it again in crash recovery."""
 
     def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:
-        """How the service of `node` becomes a standby of `leader`."""
+        """The step that makes the service of `node` a standby of `leader`."""
 
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:
-        """Why this member's history is no part of the group's, in one sentence; empty when it is."""
+        """A message that explains how this member's history has diverged from the group's; empty if it has not."""
 
     def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
-        """Why the holder's service, which takes no writes, must not be made writable: it lost what `others` have. None: nothing was lost.
+        """The data that `others` have and the leader's read-only service has lost, which forbids its promotion. None: no loss.
 
-        Of a member that is not heard any more `others` has its last words, and its state as unknown; None: it said nothing yet.
+        For an unreachable member, `others` has its last heartbeat with the state unknown; None if it has never sent one.
         """

@@ -1,4 +1,4 @@
-"""The names of what can happen and of what can last. Whoever is to be told chooses among them: `notifications.NAME.events`."""
+"""The names of events and of lasting conditions. Notification channels select among them with `notifications.NAME.events`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from enum import StrEnum
 
 
 class EventKind(StrEnum):
-    """The names of all events: a noun and what became of it."""
+    """The names of all events, in the form `noun.verb`."""
 
     AGENT_STARTED = "agent.started"
     AGENT_STOPPED = "agent.stopped"
@@ -58,7 +58,7 @@ class EventKind(StrEnum):
 
 
 class Lasting(StrEnum):
-    """Names of what lasts: told when it begins, while it lasts and when it is over. Of checks and gates the same as the event's."""
+    """Conditions that are notified when they begin, persist and resolve. Those of checks and gates share their event's name."""
 
     NO_WRITES = "group.no_writes"
     AT_RISK = "group.at_risk"

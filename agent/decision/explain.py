@@ -1,4 +1,4 @@
-"""What would happen if the leader died this second, and what would block or delay it, each by its name. Pure, computed every turn."""
+"""Predicts a failover: the candidates if the primary failed now, and each named reason that would block or delay it. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from agent.decision.view import ServiceState
 
 
 class Blocker(StrEnum):
-    """The stable name of what blocks or delays a failover: a metric's label."""
+    """The stable name of a reason that blocks or delays a failover. Used as a metric label."""
 
     NO_LEASE = "no_lease"
     BLIND = "blind"
@@ -39,7 +39,7 @@ class Blocker(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Reason:
-    """`stops`: there would be no failover at all; else it would come late, or without this node, or not by force."""
+    """One such reason. `stops`: it prevents any failover; otherwise it delays one, excludes this node, or forbids a forced one."""
 
     blocker: Blocker
     sentence: str
@@ -48,7 +48,11 @@ class Reason:
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
-    """`heirs` in their order; `blocking`: why there would be no failover; `rejected`: why a member is no heir; `reasons`: all by name."""
+    """The prediction.
+
+    `heirs`: the candidates in order. `blocking`: messages of the `reasons` that prevent a failover. `rejected`: the members that are not
+    eligible, each with its reason.
+    """
 
     possible: bool
     heirs: tuple[str, ...]

@@ -1,4 +1,6 @@
-"""Failsafe: the lease goes on by the voters' promises while the coordinator takes no writes. Pure: no clock, no network, no randomness.
+"""Failsafe mode: voters' acknowledgements (promises) extend the lease while the coordinator accepts no writes.
+
+Pure: no clock, network or randomness.
 
 A takeover without a give-up needs k votes `down`, whose indexes its transaction checks. A holder that cannot commit a renewal asks the
 voters directly; who answers promises to vote for no takeover of this epoch, of any kind (a forced one, too), and to make none, until
@@ -32,7 +34,10 @@ NO_RECEIPTS: Mapping[str, Receipt] = {}
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A holder asks one voter not to let anybody take its epoch. `nonce` names the round; `wait_s` is the longest wait of its records."""
+    """The leader's request that a voter block any failover of its epoch.
+
+    `nonce` identifies the round; `wait_s` is the longest wait of the leader's records.
+    """
 
     may_grow: ClassVar[bool] = True
     group: str
@@ -48,7 +53,7 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What a voter says to one question. `reason`: why it does not promise; empty when it does."""
+    """A voter's reply to one request. `reason`: why it refuses; empty if it acknowledges."""
 
     may_grow: ClassVar[bool] = True
     member: str
@@ -69,7 +74,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class KeptPromise:
-    """A promise on disk. It holds no moment: after any restart it counts anew, in full, so one write serves all answers in an epoch."""
+    """An acknowledgement as stored on disk. It has no timestamp and restarts in full with the agent, so one write covers an epoch."""
 
     epoch: int
     holder: str
@@ -78,7 +83,10 @@ class KeptPromise:
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """A promise that this node gave, or (`epoch` None) may have given before it lost its memory. It binds for `wait_s` from `since`."""
+    """An acknowledgement that binds this node for `wait_s` from `since`.
+
+    `epoch` is None if the node may have given one before it lost its state.
+    """
 
     epoch: int | None
     holder: str
@@ -93,7 +101,7 @@ class Promise:
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """What a voter knows at the moment a question comes in. Whatever it does not know for certain counts against a promise."""
+    """A voter's state when a request arrives. Any uncertainty counts against acknowledging it."""
 
     node: str
     leads: bool

@@ -1,9 +1,9 @@
-"""Whether a gate is open: what it needs, what each node says of that, and for how long it has been so. Pure; no clock of its own.
+"""Decides whether a gate is open, from each node's check results and their duration. Pure; reads no clock.
 
-One rule counts everywhere: of n things at least k have to be well. For the nodes that run one check, k is more than half of them; for a
-list it is all; `any` is one; `at_least` says it. What cannot tell is never well: it may keep a gate from opening, and never opens it.
+One rule applies at every level: at least k of n items must be healthy. For the nodes that run one check, k is a majority; for a list it is
+all; `any` is one; `at_least` states it. An unknown result never counts as healthy: it can keep a gate from opening, but never opens it.
 
-Each answer says for how long it has been so. So a gate that a restarted agent judges does not begin its `hold` anew: the others know.
+Each result carries its duration, so a restarted agent learns from the others how much of a gate's `hold` has elapsed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
 class GateState(StrEnum):
-    """What a gate is."""
+    """The state of a gate."""
 
     OPEN = "open"
     CLOSED = "closed"
@@ -26,7 +26,7 @@ class GateState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """Whether something is well, and for how long that has been so at least. `is_well` None: nobody can tell."""
+    """The health of an item, and the minimum time for which it has been so. `is_well` is None if unknown."""
 
     is_well: bool | None
     for_s: float = 0.0
@@ -34,7 +34,7 @@ class Standing:
 
 @dataclass(frozen=True, slots=True)
 class Component:
-    """A check, or a part of one, and the nodes that run it."""
+    """A check or one of its components, and the nodes that run it."""
 
     name: str
     nodes: tuple[str, ...]
@@ -42,7 +42,7 @@ class Component:
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """At least so many of these have to be well."""
+    """A requirement that at least `at_least` of these items are healthy."""
 
     at_least: int
     of: tuple[Component | Needs, ...]
@@ -50,7 +50,7 @@ class Needs:
 
 @dataclass(frozen=True, slots=True)
 class GateSpec:
-    """One gate. `hold_s`: how long what it needs has to be well before it opens."""
+    """A gate's configuration. `hold_s`: the time for which its requirements must be healthy before it opens."""
 
     name: str
     needs: Needs
@@ -60,7 +60,7 @@ class GateSpec:
 
 @dataclass(frozen=True, slots=True)
 class GateDecision:
-    """What a gate is now. It is also what the next decision has to remember."""
+    """The current state of a gate, which is also the input to the next decision."""
 
     state: GateState
     since: Instant

@@ -1,4 +1,4 @@
-"""One failover group as this node's file has it: what the rules may know of the configuration."""
+"""The part of a failover group's configuration that the rules can see."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from agent.decision.once import once
 
 
 class Durability(StrEnum):
-    """Whose acknowledgement a commit waits for."""
+    """The replication mode, which determines the standbys that a commit waits for."""
 
     ASYNC = "async"
     SYNC = "sync"
@@ -21,14 +21,14 @@ class Durability(StrEnum):
 
 
 class OnCrash(StrEnum):
-    """What the holder does when its service alone crashed."""
+    """The leader's reaction when only its service has crashed."""
 
     FAILOVER = "failover"
     RESTART = "restart"
 
 
 class FenceLayer(StrEnum):
-    """A layer that enforces the lease with no live agent."""
+    """A fencing mechanism that enforces the lease without a running agent."""
 
     SEAL = "seal"
     KERNEL = "kernel"
@@ -37,7 +37,7 @@ class FenceLayer(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Candidacy:
-    """A member's configured standing in elections. Priority 0 or `nofailover`: never chosen."""
+    """A member's election settings. With priority 0 or `nofailover` it is never promoted."""
 
     priority: int = 100
     nofailover: bool = False

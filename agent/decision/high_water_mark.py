@@ -1,4 +1,4 @@
-"""How far a group's lease record had come, as a value."""
+"""The highest version of a group's lease record that a node has seen."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, order=True)
 class HighWaterMark:
-    """How far the lease's record had come: the highest (epoch, sequence) that this node saw or wrote."""
+    """The highest (epoch, sequence) of the lease record that this node has seen or written."""
 
     epoch: int = 0
     sequence: int = 0
@@ -19,7 +19,7 @@ NOWHERE = HighWaterMark()
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """How far the lease's record had come at a time by this host's clock."""
+    """A high-water mark with the time at which it was seen, by this host's wall clock."""
 
     mark: HighWaterMark
     wall_s: float

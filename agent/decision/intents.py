@@ -1,4 +1,4 @@
-"""How operators' intents end. Pure. The leader ends them; while there is none, whoever leads next does."""
+"""Decides the result of operators' requests. Pure. The leader completes them; without one, the next leader does."""
 
 from __future__ import annotations
 

@@ -116,7 +116,7 @@ class Attempt:
 
 @dataclass(frozen=True, slots=True)
 class Tenure:
-    """What a node knows of its own lease: the last write known to have committed, what may yet commit, and how long it may act.
+    """A leader's knowledge of its own lease: the last committed write, the writes that may still commit, and its deadline.
 
     `dated` is when the confirmed attempt was SENT; None for a lease adopted after a restart, whose only truth is `adopted_deadline`.
     """
@@ -230,7 +230,7 @@ def without_attempt(tenure: Tenure, nonce: str) -> Tenure:
 
 @dataclass(frozen=True, slots=True)
 class Sight:
-    """What an observer knows of the lease's liveness: the last (epoch, sequence) and when that change was SEEN."""
+    """An observer's knowledge of the lease's liveness: the last (epoch, sequence), and when that change was SEEN."""
 
     epoch: int
     sequence: int
@@ -270,7 +270,7 @@ def is_expired(sight: Sight, own: Terms, now: Instant) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class CountedVote:
-    """A vote that a takeover counts: whose, and the index under which it was read. The coordinator itself checks it again."""
+    """A vote counted for a failover: the voter, and the index at which it was read. The coordinator verifies that index."""
 
     voter: str
     index: int

@@ -1,7 +1,7 @@
-"""The lease's record: what the value of the lease key says, and how it is written and read. Pure.
+"""The lease record, which is the value of the lease key, and its encoding. Pure.
 
-Written in the newest form only. A record of an older form is read, with what it does not say left at its default; one of a newer form is
-unreadable: it counts as a change and never as a vacancy, so that an agent of before never takes over what it does not understand.
+Only the newest format version is written. An older one is read with defaults for the missing fields. A newer one is unreadable: it counts
+as a change and never as a free lease, so that an older agent never takes over a lease that it does not understand.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ MAX_SECONDS = 1e6
 
 
 class LeaseState(StrEnum):
-    """What the record says of its holder."""
+    """The state of the lease according to its record."""
 
     HELD = "held"
     VACATED = "vacated"
@@ -38,7 +38,10 @@ class LeaseState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """The time limits that one renewal carries. `ttl_s`: how long it lasts for its holder; `fence_budget_s`: how long fencing may take."""
+    """The time limits that a renewal carries.
+
+    `ttl_s`: the lease's duration for its holder. `fence_budget_s`: the time allowed for fencing.
+    """
 
     ttl_s: float
     fence_budget_s: float
@@ -87,7 +90,7 @@ class Promotion:
 
 @dataclass(frozen=True, slots=True)
 class Debt:
-    """A predecessor not yet proven over: its epoch, its name and the longest wait that any of its terms asks for."""
+    """A pending wait for a previous leader that is not known to be fenced: its epoch, its name and the longest wait of its terms."""
 
     epoch: int
     node: str
@@ -100,9 +103,9 @@ class Debt:
 
 @dataclass(frozen=True, slots=True)
 class Receipt:
-    """The word of a holder that was forced out: its service is proven over in `epoch` and before; `nonces` name what was taken over.
+    """A fencing confirmation from a leader that was replaced by force: its service is fenced for `epoch` and all earlier ones.
 
-    Once true it stays true, so a late write of it does no harm.
+    `nonces` identify the lease writes that were taken over. The statement stays true, so a late write of it is harmless.
     """
 
     may_grow: ClassVar[bool] = True
@@ -178,7 +181,7 @@ class LeaseRecord:
 
 
 class UnreadableRecord(ValueError):
-    """The lease key holds something that is no record. It counts as a change, never as a vacancy."""
+    """The lease key does not contain a valid record. This counts as a change, never as a free lease."""
 
 
 def encode_record(record: LeaseRecord) -> bytes:

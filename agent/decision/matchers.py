@@ -17,12 +17,12 @@ _ESCAPES = {"n": "\n"}
 
 
 class BadMatcher(ValueError):
-    """The text is no matcher; the sentence says what was expected."""
+    """The text is not a valid matcher; the message says what was expected."""
 
 
 @dataclass(frozen=True, slots=True)
 class Matcher:
-    """One of them."""
+    """One label matcher."""
 
     label: str
     operator: str

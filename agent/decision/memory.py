@@ -1,4 +1,4 @@
-"""The little that the core carries from one turn to the next. Everything else is in the view. A restart may lose it without harm."""
+"""The state that the core keeps between turns. Everything else is in the view. Losing it in a restart is harmless."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from agent.toolkit.instant import Instant
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """`situation` and since when. The rest: since when what the name says has been so; None: it is not."""
+    """The current `situation` and its start. Each timer holds the start of its condition, or None while that does not apply."""
 
     situation: Situation = Situation.UNFORMED
     situation_since: Instant | None = None

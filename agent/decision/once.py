@@ -1,4 +1,4 @@
-"""What is worked out at most once for an object. Pure.
+"""A lock-free cached property. Pure.
 
 `functools.cached_property` takes a lock at each first question (until Python 3.12). The core asks hundreds of them a turn, in one thread.
 """

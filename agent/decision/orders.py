@@ -1,4 +1,4 @@
-"""What the rows of the table order: each function builds a row's commands from a context for which the row holds. Pure."""
+"""Builds the commands of the rules. Each function takes a context in which its rule matches. Pure."""
 
 from __future__ import annotations
 

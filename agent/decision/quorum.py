@@ -1,4 +1,4 @@
-"""Is it really down? The arithmetic of observers' votes. Pure; safety never rests on it alone."""
+"""Counts the voters' votes that the primary is down. Pure. Safety never depends on the votes alone."""
 
 from __future__ import annotations
 

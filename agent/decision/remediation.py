@@ -1,7 +1,7 @@
-"""Whether a remediation may take its next step now. Pure: what is known comes in, one verdict goes out.
+"""Decides whether a remediation may take its next step now. Pure.
 
-An alert is a hint, not evidence. So every step is justified anew, by what is seen in this moment, and in doubt nothing is done. The rows of
-ROWS are asked in their order; the first that holds decides. Only when none does the step may begin.
+An alert is a hint, not evidence, so each step must be justified by current observations, and in doubt nothing is done. ROWS is evaluated in
+order and the first matching row decides. The step starts only if no row matches.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ MOST_DOUBLINGS = 6
 
 
 class Mode(StrEnum):
-    """How far a remediation may go by itself."""
+    """The degree of automation of a remediation."""
 
     DRY_RUN = "dry_run"
     """It only tells what it would do."""
@@ -30,7 +30,7 @@ class Mode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Budget:
-    """So many runs within this time at most; then a person has to look."""
+    """The maximum number of runs within a period. Beyond it, an operator must intervene."""
 
     runs: int
     within_s: float
@@ -38,7 +38,7 @@ class Budget:
 
 @dataclass(frozen=True, slots=True)
 class RemediationSpec:
-    """One remediation of the file. `steps`: how many it has."""
+    """A remediation's configuration. `steps` is the number of its steps."""
 
     name: str
     matchers: tuple[Matcher, ...]
@@ -57,7 +57,7 @@ class RemediationSpec:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What holds for all remediations together."""
+    """Limits that apply to all remediations together."""
 
     valid_s: float = 600.0
     at_once: int = 1
@@ -77,7 +77,7 @@ class PastRun:
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """One remediation of one node that an alert has called for."""
+    """One run of a remediation on one node, triggered by an alert."""
 
     node: str
     arrived: Instant
@@ -89,7 +89,7 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What is seen at this moment. None: nobody can tell."""
+    """The current observations. None means unknown."""
 
     is_active: bool | None
     """An Alertmanager says that the alert is firing."""
@@ -113,7 +113,7 @@ class Evidence:
 
 
 class Verdict(StrEnum):
-    """What becomes of the run now."""
+    """The decision about a run."""
 
     BEGIN = "begin"
     TELL = "tell"
@@ -129,7 +129,7 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """All that a row may ask about."""
+    """The input to the rows."""
 
     spec: RemediationSpec
     limits: Limits
@@ -182,7 +182,7 @@ class Situation:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """`holds`: whether it decides; its sentence says why."""
+    """One row of the decision table: if `holds`, then `verdict` applies and `sentence` explains it."""
 
     verdict: Verdict
     holds: Callable[[Situation], bool]

@@ -1,7 +1,7 @@
-"""Which node takes a run's next step. Pure.
+"""Selects the node that takes a remediation's next step. Pure.
 
-What happens on the host itself only its own agent does; while that is silent the step is passed over: nobody does it from afar, or late.
-What another node can do as well, the first living one does.
+A step on the target host is run only by that host's agent. If the agent is unreachable, the step is skipped rather than run remotely or
+late. Any other step is run by the first reachable node.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from enum import StrEnum
 
 
 class Way(StrEnum):
-    """What a step does; the names are the file's."""
+    """The type of a step, named as in the configuration."""
 
     RESTART = "restart"
     COMMAND = "command"
@@ -25,7 +25,7 @@ LOCAL = frozenset({Way.RESTART, Way.COMMAND})
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """Whose it is; None: nobody's who lives."""
+    """The node that takes the step; None if no reachable node can."""
 
     node: str | None
     is_passed_over: bool = False

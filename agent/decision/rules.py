@@ -1,4 +1,4 @@
-"""The rule table: start reading at TABLE. For each concern the first row that holds says what is done; several concerns may act at once.
+"""The rule table; start reading at TABLE. The first matching rule of each concern applies, and several concerns may act at once.
 
 A row is a name, a sentence, when it holds (conditions.py) and its commands (orders.py). Rows are pure functions of a Context. docs/rules.md
 is drawn from TABLE.
@@ -33,7 +33,7 @@ from agent.decision.votes import may_call_down, wants_withdrawal
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """One row. `commands` is asked only when `holds`."""
+    """One rule. `commands` is called only if `holds` is true."""
 
     concern: Resource
     """One row of each may act in a turn."""

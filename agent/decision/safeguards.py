@@ -1,4 +1,4 @@
-"""What must hold before anything irreversible. Each safeguard answers with the reasons that forbid; an empty answer permits. Pure."""
+"""Preconditions of irreversible actions. Each safeguard returns the reasons that forbid its action; none permits it. Pure."""
 
 from __future__ import annotations
 

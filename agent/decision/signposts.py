@@ -1,7 +1,7 @@
-"""When what sends clients to the leader from elsewhere (a DNS name) is turned to this node, and when it is left alone. Pure.
+"""Decides when this node starts and stops pointing DNS records and proxies at itself. Pure.
 
-Nothing waits for it: no promotion, no give-up, no hook. What an old leader leaves behind the next one turns; until then clients reach a
-host that takes no writes.
+Promotion, lease release and hooks never wait for it. The next leader updates whatever a former one leaves behind; until then clients reach
+a host that does not accept writes.
 """
 
 from __future__ import annotations

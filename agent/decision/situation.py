@@ -1,4 +1,4 @@
-"""The names of all situations that a group can be in, as one node sees it. Each has a scenario, a metric label and a runbook heading."""
+"""The states of a group as one node sees it. Each has a test scenario, a metric label and a section in the runbook."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Self
 
 
 class Situation(StrEnum):
-    """What is the case, before anybody asks what to do about it. `sentence`: what the name means, for people."""
+    """A node's state in a group, determined before any action is chosen. `sentence` explains it to operators."""
 
     sentence: str
 
@@ -44,7 +44,7 @@ class Situation(StrEnum):
 
 
 class SentinelSituation(StrEnum):
-    """What is the case in a group that Sentinel fails over. Each has a runbook heading and is a label of the metric of situations."""
+    """The state of a group that Sentinel fails over. Each has a runbook section and is a label of the state metric."""
 
     AGREED = "agreed"
     SWITCHING = "switching"

@@ -1,4 +1,4 @@
-"""When a former primary disconnects the clients that were routed to it by mistake. Pure.
+"""Decides when a former primary disconnects the clients that were routed to it by mistake. Pure.
 
 After a failover, clients reconnect while their resolver or proxy still names the old primary. It is a standby by then, and a pool would
 keep those read-only connections for good. They cannot be told from readers' connections, so all that began before the routing had

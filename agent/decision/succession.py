@@ -1,4 +1,4 @@
-"""Is it this node's turn? Who forms a group, who takes a vacancy and when, and whom a fresh leader's commits wait for. Pure."""
+"""Elections: which member bootstraps a group, which takes a free lease and when, and its first synchronous standby. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When the same view would lead to another decision by time alone. Pure.
+"""Computes the next time at which an unchanged view could lead to a different decision. Pure.
 
 A moment too early costs a turn; a moment too late costs outage. So every bound that a rule compares with the time is listed here, each
 as its rule counts it: a holder's time is over by the clock that ran faster, everybody else's by the slower one. A test steps through

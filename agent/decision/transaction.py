@@ -1,4 +1,4 @@
-"""What the core writes into the coordinator, and what it read there, as values. What runs a transaction is a coordinator's business."""
+"""Transactions and entries of the coordinator, as values. A coordinator implementation executes them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from enum import StrEnum
 
 
 class Verb(StrEnum):
-    """What one operation of a transaction does. The words are Consul's."""
+    """The type of an operation in a transaction, named as in Consul."""
 
     CHECK_INDEX = "check-index"
     """Fails unless the key exists with exactly this index."""

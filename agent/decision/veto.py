@@ -1,8 +1,8 @@
-"""Who sees an old primary take writes whose lease is over. Pure. While anybody does, nobody takes over and nobody promotes: the veto.
+"""The veto: no failover or promotion happens while any voter sees a former primary accept writes without a lease. Pure.
 
-Safety rests on clocks and fences; this is for the hour in which both failed (agent and watchdog frozen, a fence that does not hold). Each
-node says in its heartbeat which old primaries it saw take writes lately, and in which epoch they led, so that no word ever hits the next
-primary. A heartbeat that has stood still says nothing: who is cut off from the coordinator vetoes nothing.
+Safety rests on clocks and fencing; the veto covers the case in which both failed (a frozen agent and watchdog, or an ineffective fence).
+Each heartbeat lists the former primaries that the node recently saw accept writes, with the epoch in which they led, so that a report never
+applies to the next primary. A stale heartbeat is ignored, so a node that cannot reach the coordinator has no veto.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class Veto:
-    """`node`, which led in `epoch`, is seen to take writes by `witnesses`."""
+    """`witnesses` see that `node`, the leader of `epoch`, accepts writes."""
 
     node: str
     epoch: int

@@ -1,4 +1,4 @@
-"""Everything the core may know, as one frozen snapshot. The whole truth each turn: no stream that must not be missed.
+"""The core's entire input, as one frozen snapshot. Each turn gets the complete state, so there are no events to miss.
 
 `Knowledge.view` makes a View; `decide` reads it; a saved View is a test and a bug report. Ages are Instants of this machine's own clocks;
 nothing here compares two machines' clocks. `None` means unknown, never zero.
@@ -22,7 +22,7 @@ from agent.toolkit.instant import Instant
 
 
 class ServiceState(StrEnum):
-    """What the local service is, as read from itself and from its processes."""
+    """The state of the local service, from its own responses and from its processes."""
 
     DOWN = "down"
     """No process of it is left."""
@@ -67,7 +67,7 @@ class Replica:
 
 
 class RefusalCause(StrEnum):
-    """Why a running primary rejects or blocks writes: a metric's label. Reported only; no rule reads it."""
+    """The reason why a running primary rejects or blocks writes, as a metric label. Reported only; no rule reads it."""
 
     OUT_OF_MEMORY = "out_of_memory"
     CANNOT_SAVE = "cannot_save"
@@ -84,7 +84,7 @@ class RefusalCause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    """What a server has that replication does not copy, so that members can be compared. Reported only; no rule reads it."""
+    """Server objects that replication does not copy, for comparing members. Reported only; no rule reads it."""
 
     may_grow: ClassVar[bool] = True
     logical_slots: tuple[str, ...] = ()
@@ -162,7 +162,7 @@ class ServiceView:
 
 @dataclass(frozen=True, slots=True)
 class FenceView:
-    """Which fences stand here, and what the watchdog has acknowledged."""
+    """The fencing layers that are in place on this node, and the deadline that the watchdog has acknowledged."""
 
     standing: frozenset[FenceLayer]
     watchdog_alive: bool = False
@@ -179,7 +179,7 @@ class FenceView:
 
 
 class VipState(StrEnum):
-    """What follows the leader, as it is on this host."""
+    """The state of a VIP on this host."""
 
     PRESENT = "present"
     """It points here, and nobody else answers for it."""
@@ -192,7 +192,7 @@ class VipState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class VipView:
-    """One thing that follows the leader (a VIP), as it is on this host."""
+    """One VIP as seen on this host."""
 
     name: str
     present: bool | None = None
@@ -213,7 +213,7 @@ class VipView:
 
 
 class CircuitState(StrEnum):
-    """How this node deals with a provider elsewhere that fails again and again."""
+    """The state of the circuit breaker for a DNS provider or proxy that fails repeatedly."""
 
     CLOSED = "closed"
     """It is asked as often as there is reason to."""
@@ -225,7 +225,7 @@ class CircuitState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SignpostView:
-    """One thing elsewhere that sends clients to the leader (a DNS name), as this node sees it. Only who turns it looks at it."""
+    """A DNS record or proxy that routes clients to the leader. Only the node that maintains it checks it."""
 
     name: str
     epoch: int | None = None
@@ -239,7 +239,7 @@ class SignpostView:
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """What this node's hooks were told last, from its disk."""
+    """The last role change that was reported to this node's hooks, as stored on disk."""
 
     epoch: int
     role: HookRole
@@ -247,7 +247,7 @@ class Told:
 
 @dataclass(frozen=True, slots=True)
 class CoordinationView:
-    """How this node sees the coordinator. `answered`: when the last complete reading arrived."""
+    """This node's connection to the coordinator. `answered`: the time of the last complete read."""
 
     answered: Instant | None
     session: str | None = None
@@ -275,7 +275,7 @@ class LeaseView:
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """What this node itself sees, from where it stands, of the service of the lease's holder."""
+    """The result of this node's own probe of the leader's service."""
 
     node: str
     epoch: int
@@ -292,7 +292,7 @@ class Observation:
 
 @dataclass(frozen=True, slots=True)
 class PrimarySighting:
-    """A node says that it saw `node`, which led in `epoch`, take writes, `age_s` before it said so."""
+    """A node's report that `node`, the leader of `epoch`, accepted writes `age_s` before the report."""
 
     node: str
     epoch: int
@@ -301,7 +301,7 @@ class PrimarySighting:
 
 @dataclass(frozen=True, slots=True)
 class ReceiptView:
-    """A holder's `fenced` receipt as stored."""
+    """A former leader's fencing confirmation as stored."""
 
     index: int
     receipt: Receipt
@@ -378,7 +378,7 @@ class VoteView:
 
 @dataclass(frozen=True, slots=True)
 class FormationConsent:
-    """A member's word before the first lease. `position` orders who forms the group."""
+    """A member's bootstrap confirmation. `position` determines which member bootstraps the group."""
 
     node: str
     index: int
@@ -392,7 +392,7 @@ class FormationConsent:
 
 
 class IntentKind(StrEnum):
-    """What an operator can want of a group."""
+    """The type of an operator's request."""
 
     SWITCHOVER = "switchover"
     PAUSE = "pause"
@@ -401,7 +401,7 @@ class IntentKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Intent:
-    """One operator's wish, recorded with who and why. `seen`: when this node first saw it."""
+    """An operator's request, with its author and reason. `seen`: when this node first saw it."""
 
     identity: str
     index: int
@@ -428,7 +428,7 @@ class InFlight:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How the last command of one kind ended. `failures`: in a row."""
+    """The result of the last command of one type. `failures` counts consecutive failures."""
 
     command: Command
     ok: bool

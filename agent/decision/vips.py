@@ -1,8 +1,8 @@
-"""When what follows the leader is raised, taken off and asked about, and when hooks are run. Pure functions of a context.
+"""Decides when VIPs are assigned, removed and probed, and when hooks run. Pure functions of a context.
 
-Kill first, take off after: what the dying processes say to their clients leaves with that address. A give-up waits for a drop, so that
-`vacated` means that nothing points here any more; but only so long: a drop that fails must not keep the group down, because the address
-falls by its own lifetime, and the next leader raises nothing that still answers here.
+The service is killed before its VIP is removed, so that the last packets to its clients still leave from that address. Releasing the lease
+waits for the removal, so `vacated` means that no VIP remains. The wait is limited, because a failing removal must not prolong the outage:
+the address expires by itself, and the next leader does not assign one that still answers here.
 """
 
 from __future__ import annotations
@@ -31,8 +31,7 @@ PROBE_HELD_S = 10.0
 RIVAL_PAUSE_S = 0.5
 """How often it is asked again while somebody else answers and this node waits for it: a frozen leader's address is about to fall."""
 MAX_FAILED_HOOKS = 3
-"""Not of those that a leader runs: they may be all that brings its clients, and go on being tried."""
-"""A hook that failed so often in a row for one occasion is left alone."""
+"""A hook is abandoned after this many consecutive failures, except on election: that one may be all that routes clients here."""
 
 
 def is_raised(ctx: Context) -> bool:

@@ -1,4 +1,4 @@
-"""What this node's vote should say. Pure. The holder never votes in its own epoch: it gives up."""
+"""Decides this node's vote on the primary's health. Pure. The leader never votes in its own epoch; it releases the lease instead."""
 
 from __future__ import annotations
 

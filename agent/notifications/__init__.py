@@ -1,1 +1,1 @@
-"""Messages to people."""
+"""Notifications to operators."""

@@ -1,7 +1,7 @@
-"""Sends one message to Apprise's addresses, in a process of its own: it takes 54 MB and half a second, and goes away with both.
+"""Sends one notification through Apprise. It runs as a child process, because Apprise needs 54 MB and half a second to load.
 
-It reads one JSON object from standard input (so no address stands among a process's words) and prints one: for each address whether it took
-the message. Of Apprise's own words only a status gets out, for the rest may hold a secret. It imports nothing of quorate.
+It reads one JSON object from standard input, so that no URL appears in the process arguments, and prints one with the result for each URL.
+Of Apprise's log only a status is passed on, because the rest may contain secrets. It imports nothing from quorate.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ COMPLAINTS: ContextVar[list[str]] = ContextVar("complaints")
 
 
 class Ears(logging.Handler):
-    """What Apprise complains of."""
+    """Captures the cause of a failure from Apprise's log."""
 
     def emit(self, record: logging.LogRecord) -> None:
         words = record.getMessage()

@@ -1,7 +1,7 @@
-"""One channel on one node: tells what is due by how things stand, and all nodes together tell it once.
+"""Dispatches the notifications of one channel on one node, deduplicated across all nodes.
 
-Before a message goes out it is written into the coordinator; whoever comes second finds it there and keeps quiet. Without the coordinator
-each node tells: twice is better than never. What was told meanwhile is written down when it answers again.
+A notification is recorded in the coordinator before it is sent, so any other node finds it there and does not repeat it. Without the
+coordinator every node sends, because a duplicate is better than none. Those notifications are recorded once it is reachable again.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ PASS_ON_S = 30.0
 
 
 class NoticeDesk:
-    """`make_outbox` is given what the outbox asks of its desk."""
+    """The dispatcher of one channel. `make_outbox` receives the callbacks that the outbox needs from it."""
 
     def __init__(
         self,

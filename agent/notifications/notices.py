@@ -1,7 +1,7 @@
-"""What people are told, as values, as text and as JSON. Pure.
+"""Notifications as values, as text and as JSON. Pure.
 
-A message is read by somebody who was just woken: its first line says what counts, the second what to do. docs/notifications.md has the form
-of the JSON; it only grows within one VERSION.
+The first line of the text states the severity and the problem, and the second the action. docs/notifications.md describes the JSON; within
+one VERSION, fields are only added.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ LATE_S = 20.0
 
 
 class Stage(StrEnum):
-    """What is said of it."""
+    """The stage of the condition that a notice reports."""
 
     BEGAN = "began"
     LASTS = "lasts"
@@ -36,7 +36,7 @@ class Stage(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """One thing that people are told. `wall_s`: when it began, was over or happened."""
+    """One item of a notification. `wall_s`: when the condition began or resolved, or when the event happened."""
 
     may_grow: ClassVar[bool] = True
     event: str
@@ -68,7 +68,7 @@ class Notice:
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """What is sent at once."""
+    """A notification: the notices that are sent together."""
 
     may_grow: ClassVar[bool] = True
     identity: str

@@ -1,4 +1,4 @@
-"""Everything about messages to people in one place of the agent. Whoever configures none pays nothing for them."""
+"""The agent's entry point to notifications. The implementation is imported only if a channel is configured."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Notifications:
-    """Those of one node."""
+    """The notifications of one node."""
 
     status: Callable[[], StatusDocument]
     """What `quorate status` shows. Whoever knows that says so before a file is taken."""

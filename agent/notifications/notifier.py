@@ -1,6 +1,6 @@
-"""Looks at this node's status once a second for all channels, and keeps the pulses. It only reads: nothing waits for it.
+"""Polls this node's status once a second for all channels, and sends heartbeats. It only reads, and never blocks the agent.
 
-A pulse is one small request so often, whatever happens. Whoever misses it tells people that quorate is silent.
+A heartbeat (pulse) is a small request at a fixed interval. Its receiver acts as a dead man's switch and alerts when quorate goes silent.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ STOP_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A channel as the file has it, and what keeps it."""
+    """A channel's configuration, with the dispatcher or heartbeat and the task that serve it."""
 
     given: tuple[Channel, str]
     does: NoticeDesk | Pulse
@@ -199,7 +199,7 @@ def page_of(configuration: Configuration, node: str) -> str:
 
 
 class Pulse:
-    """One node's. A request that fails is not repeated: the next one is near."""
+    """One node's heartbeat. A failed request is not retried, because the next one follows soon."""
 
     def __init__(
         self, name: str, way: WebhookWay, every_s: float, clock: Clock, metrics: Metrics, status: Callable[[], StatusDocument]

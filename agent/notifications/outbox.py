@@ -1,7 +1,7 @@
-"""Messages of one channel on their way out: kept on disk until they are taken, tried again with growing pauses, and never too many.
+"""A channel's delivery queue: stored on disk until delivered, retried with backoff, and rate-limited.
 
-What waits goes as one message. Whoever puts a message in never waits: the disk is written by a thread, and what a full disk does not keep
-is sent all the same while the agent lives.
+Queued notifications are merged into one. Enqueuing never blocks, because a thread writes the file. If the disk is full, they are still sent
+as long as the agent runs.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ DISK_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Waiting:
-    """A message and the addresses that have it already, by their marks."""
+    """A queued notification, and the hashes of the addresses that have already received it."""
 
     may_grow: ClassVar[bool] = True
     message: Message
@@ -51,14 +51,14 @@ class Waiting:
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """The file."""
+    """The content of the queue file."""
 
     may_grow: ClassVar[bool] = True
     waiting: tuple[Waiting, ...] = ()
 
 
 class Outbox:
-    """`is_others`: whether another node sends this message; `settled`: told of those that nobody else has to send."""
+    """The queue. `is_others` tells whether another node sends a message; `settled` receives those that no other node must send."""
 
     def __init__(
         self,

@@ -1,10 +1,10 @@
-"""When people are told: what lasts long enough, what is over, what is to be repeated, and all of it in one message. Pure.
+"""Decides when to notify: conditions that have lasted long enough, resolutions and reminders, combined into one message. Pure.
 
-Each node watches everything for itself. What people know already is shared: whoever told them of a trouble also tells them when it is over,
-or another node if that one is gone. So nodes that see things differently never contradict each other in turns.
+Each node observes everything itself, but the record of sent notifications is shared. The node that reported a problem also reports its
+resolution, unless it is gone, so nodes with different views never contradict each other in turn.
 
-There is one key for each channel. A message stands there until it was sent: if its node cannot, another one does. Everything is bounded; a
-value that cannot be read is as if nothing had been told.
+Each channel has one key. A message stays there until it is sent, and another node sends it if its own cannot. Everything is bounded, and an
+unreadable value is treated as empty.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ MOST_MARKS = 50
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """Something ill that people know of. `by`: the node that told them, and will tell when it is over."""
+    """A problem that has been notified. `by`: the node that reported it and will report its resolution."""
 
     may_grow: ClassVar[bool] = True
     by: str
@@ -42,7 +42,7 @@ class Known:
 
 @dataclass(frozen=True, slots=True)
 class Unsent:
-    """A message on its way. `tried`: the nodes that had it, the last one has it now."""
+    """A notification that is not delivered yet. `tried`: the nodes that have had it; the last one has it now."""
 
     may_grow: ClassVar[bool] = True
     message: Message
@@ -51,7 +51,7 @@ class Unsent:
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """One channel. `marks`: what happened and was told by somebody already, where every node sees it happen."""
+    """One channel's record of notifications. `marks`: events that every node sees and that one has already reported."""
 
     may_grow: ClassVar[bool] = True
     known: Mapping[str, Known]
@@ -110,7 +110,7 @@ GATHER_S = 3.0
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """How patient a channel is."""
+    """A channel's delay before notifying, and its reminder interval."""
 
     after_s: float
     repeat_s: float
@@ -118,7 +118,7 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """So many messages within a time."""
+    """A rate limit: the maximum number of messages within a period."""
 
     messages: int
     within_s: float
@@ -132,7 +132,7 @@ class Limit:
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """How a thing stands, and since when this node has seen it so without a break."""
+    """The state of a condition, and since when this node has seen it without interruption."""
 
     is_ill: bool
     since: Instant
@@ -140,7 +140,7 @@ class Seen:
 
 @dataclass(frozen=True, slots=True)
 class Happened:
-    """Something that does not last, and when this node heard of it. `mark`: where every node hears of it, its name on all of them."""
+    """A one-off event, and when this node learnt of it. `mark` identifies it across nodes if every node sees it."""
 
     notice: Notice
     at: Instant
@@ -149,7 +149,7 @@ class Happened:
 
 @dataclass(frozen=True, slots=True)
 class Sight:
-    """What one node knows at one moment. `known`: what people know, and since when this node has known that they do."""
+    """One node's input at one moment. `known`: the notified problems, each with when this node learnt that it was notified."""
 
     node: str
     living: frozenset[str]
@@ -166,7 +166,7 @@ class Sight:
 
 @dataclass(frozen=True, slots=True)
 class Telling:
-    """What is to be told now, and what people know afterwards."""
+    """The notices to send now, and the notified problems afterwards."""
 
     notices: tuple[Notice, ...]
     known: Mapping[str, Known]

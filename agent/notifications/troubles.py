@@ -1,7 +1,7 @@
-"""What people want to be told of, out of the status document and the events. Pure.
+"""Derives the conditions and events to notify from the status document and the event log. Pure.
 
-What lasts is judged by how things stand, not by events: so a restarted agent, and every node of a group, finds the same. None: nobody can
-tell; then nothing is said, neither that it began nor that it is over.
+Lasting conditions come from the current state rather than from events, so a restarted agent and all nodes of a group reach the same result.
+While a condition is unknown (None), neither its start nor its resolution is reported.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ NOT_RUN, WELL = (Status.UNKNOWN.value, ""), (Status.HEALTHY.value, "")
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """How one thing stands. `sentence`, `why` and `step`: while it is ill; `well`: what to say when it is over."""
+    """The state of one condition. `sentence`, `why` and `step` describe the problem; `well` is the text for its resolution."""
 
     event: Lasting
     subject: str

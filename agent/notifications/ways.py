@@ -1,6 +1,6 @@
-"""How a message leaves: as one JSON request, or by Apprise in a child process. Each has a deadline, and says what the other side said.
+"""Notification transports: a JSON webhook, or Apprise in a child process. Each has a timeout and returns the receiver's response.
 
-Addresses and headers are secrets: no sentence has more of them than a host or the name of a service.
+URLs and headers are secrets, so a message never contains more of them than a host or the name of a service.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ TELLING_PIECE = 6
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """What one address said. `mark` stands for it and does not tell it."""
+    """The delivery result for one address. `mark` identifies the address without revealing it."""
 
     known_as: str
     is_taken: bool
@@ -55,7 +55,7 @@ def way_of(channel: Channel, node: str) -> Way:
 
 
 class WebhookWay:
-    """One JSON request."""
+    """Delivers a notification as one JSON request."""
 
     def __init__(self, given: Webhook, node: str) -> None:
         self._given = given
@@ -96,7 +96,7 @@ def _tells(answer: str, url: str) -> bool:
 
 
 class AppriseWay:
-    """All addresses of a file, in one child process."""
+    """Delivers a notification to all URLs in a file, using one child process."""
 
     def __init__(self, file: Path) -> None:
         self._file = file

@@ -1,7 +1,7 @@
-"""What happened: every decision and step is an event. The newest are kept in memory, each is a log line, whoever listens gets them.
+"""The event log. Every decision and step is an event, which is kept in memory, logged, and passed to all listeners.
 
-Everything is bounded: the ring, the listeners, what waits for a slow listener (it loses the oldest and is told how many). Noting an event
-never waits and never fails: the agent's hands must not depend on who watches them.
+The ring buffer, the number of listeners and each listener's queue are bounded; a slow listener loses the oldest events and learns how many.
+Recording an event never blocks and never fails, so that observers cannot affect the agent's actions.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Scalar = str | int | float | bool | None
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One thing that happened. `number` grows by one with each event of one life of the agent; `wall_s` is for people."""
+    """One event. `number` increases by one per event until the agent restarts; `wall_s` is for display only."""
 
     number: int
     kind: EventKind
@@ -42,7 +42,7 @@ class Event:
 
 
 class Logger(Protocol):
-    """Where the log lines go: a structlog logger, seen from here."""
+    """The part of a structlog logger that the event log uses."""
 
     def info(self, event: str, **fields: object) -> object:
         """Write one line at level info."""
@@ -52,11 +52,11 @@ class Logger(Protocol):
 
 
 class TooManyListeners(QuorateError):
-    """No more listeners are taken."""
+    """The limit of event listeners has been reached."""
 
 
 class Listener:
-    """What waits for one listener. Use it as a context manager, so that it ends with whoever listens."""
+    """The event queue of one listener. Use it as a context manager, so that it is removed when the listener ends."""
 
     def __init__(self, audit: EventLog) -> None:
         self._audit = audit

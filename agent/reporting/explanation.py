@@ -1,4 +1,4 @@
-"""Which rules hold now, and what would happen if the leader died this second: the answer behind `quorate explain`. Pure."""
+"""Builds the answer of `quorate explain`: the active rules, and the outcome of a failover at this moment. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ NOBODY: Mapping[str, str] = MappingProxyType({})
 
 @dataclass(frozen=True, slots=True)
 class RuleHeld:
-    """A row of the table that holds now: what it is about, its name and its sentence."""
+    """A rule that currently matches: its concern, name and description."""
 
     concern: str
     name: str
@@ -22,7 +22,7 @@ class RuleHeld:
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """`heirs` in their order; `rejected`: (member, why it is no heir); `blocking`: each reason why there would be no failover."""
+    """`heirs`: the failover candidates in order. `rejected`: (member, why it is not eligible). `blocking`: what prevents a failover."""
 
     group: str
     node: str

@@ -1,4 +1,4 @@
-"""What a failover or switchover would lose or delay, found by comparing each standby with the primary. Pure.
+"""Finds data or settings that a failover or switchover would lose, and causes of delay, by comparing standbys with the primary. Pure.
 
 Warnings do not change the verdict: a difference may be intended, and before Postgres 17 a logical slot cannot be kept at all.
 """

@@ -1,4 +1,4 @@
-"""How a gate, and the two cloudspaces of `ha`, stand in the status document. Pure: plain values in sentences for people. None: unknown."""
+"""Builds the status of gates and of the `ha` pair of Kubernetes clusters for the status document. Pure. None means unknown."""
 
 from __future__ import annotations
 

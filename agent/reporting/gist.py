@@ -1,6 +1,6 @@
-"""What of a status document a person has to see at once when it changes. Pure.
+"""Extracts the parts of a status document whose changes must be shown at once. Pure.
 
-Ages, positions and sentences with numbers move all the time, and are no part of it.
+Ages, positions and messages with numbers change constantly and are left out.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Turns what a group's loop did into events, metrics and history. It only listens: nothing it does can hold up a turn.
+"""Turns the activity of a group's loop into events, metrics and history. It only listens, and never delays a turn.
 
-An epoch's history entry is written by the member that became its leader, when its service takes writes.
+The new leader writes an epoch's history entry once its service accepts writes.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ SIGNPOST_KINDS: Mapping[Happening, EventKind] = {
 
 @dataclass(frozen=True, slots=True)
 class Succession:
-    """How the epoch that this node just took began."""
+    """The circumstances in which this node took the current epoch."""
 
     previous_leader: str | None
     reason: HistoryReason
@@ -94,7 +94,7 @@ class Succession:
 
 @dataclass(frozen=True, slots=True)
 class Promoted:
-    """A promotion that ended well, at `ended` by the own clocks."""
+    """A successful promotion, which finished at `ended` by this node's clocks."""
 
     succession: Succession
     command: PromoteService

@@ -1,4 +1,4 @@
-"""One group's part of the status document, out of what a turn of the core saw. Pure."""
+"""Builds one group's part of the status document from the view of a turn. Pure."""
 
 from __future__ import annotations
 

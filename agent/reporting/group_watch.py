@@ -1,4 +1,4 @@
-"""What is known of a group only by looking on for a while: who took its writes, how late standbys are, when the leader changed."""
+"""Tracks facts about a group that need observation over time: write availability, replication lag and the last leader change."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
 class GroupWatch:
-    """Looks at each turn, and whenever somebody asks."""
+    """Observes a group at every turn and at every status request."""
 
     def __init__(self, before: Seen | None = None) -> None:
         self._before = before

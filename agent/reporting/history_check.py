@@ -1,4 +1,4 @@
-"""Does a group's history make sense? The answer behind `quorate history --verify`. Pure."""
+"""Checks a group's history for inconsistencies, for `quorate history --verify`. Pure."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""How long ago the leader had what a standby has now: its lag in seconds, of any engine, without asking anybody. Pure.
+"""Computes replication lag in seconds, for any engine and without queries: the time since the primary was at a standby's position. Pure.
 
-The leader publishes how far it is; this keeps since when. So a standby that has everything is never late, however long nothing is written.
+It records when the primary published each position. A standby that has caught up therefore has no lag, however long the primary is idle.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ APART_S = 0.5
 
 
 class LagWatch:
-    """Of one group."""
+    """The recent positions of one group's primary."""
 
     def __init__(self) -> None:
         self._timeline = 0

@@ -1,8 +1,8 @@
-"""Log lines on standard error: JSON, or coloured text where a person looks. Every line is one event, named `noun.verb_past`.
+"""Logging to standard error, as JSON or as coloured text on a terminal. Every line is one event, named `noun.verb_past`.
 
-Three things must never happen: a secret in a line, a line without bounds, and an agent that stands still because nobody reads its log. So
-values are masked and cut, and a thread of its own does the writing: when the reader is slow lines are dropped and counted, when it is gone
-the agent goes on without a log.
+A line must never contain a secret or be unbounded, and a blocked reader must never stall the agent. Values are therefore masked and
+truncated, and a separate thread writes the lines. If the reader is slow, lines are dropped and counted; if it is gone, the agent continues
+without a log.
 """
 
 from __future__ import annotations

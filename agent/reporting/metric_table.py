@@ -1,7 +1,6 @@
-"""Every metric, in one table. Most are read out of the status document when Prometheus asks; the rest count what happened.
+"""The table of all metrics. Most are read from the status document at scrape time; the rest count events.
 
-A metric that is not in TABLE does not exist. Every label value is one of the
-configuration's names or of an enum; no text of a person or a server ever becomes one.
+Every label value is a name from the configuration or an enum value, never free text from a user or a server.
 """
 
 from __future__ import annotations
@@ -110,7 +109,7 @@ def _sync_wait_s(group: GroupStatus, document: StatusDocument) -> float | None:
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """A gauge that is read out of the document when somebody asks."""
+    """A gauge that is read from the status document at scrape time."""
 
     name: str
     sentence: str

@@ -1,7 +1,7 @@
-"""Counts what happened, and answers Prometheus: with that, and with what metric_table reads out of the newest status document.
+"""Counts events and answers Prometheus scrapes, adding the gauges that metric_table reads from the latest status document.
 
-What is read from the document cannot go stale: a check or a group that left it is gone from the next answer. What is counted is kept for
-the checks and groups that `keep` named, and for nobody else: a late result of a removed check makes no series.
+Gauges from the document cannot go stale: a removed check or group is absent from the next scrape. Counters exist only for the checks and
+groups passed to `keep`, so a late result of a removed check creates no series.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from checks.base import Status
 
 
 class FailoverOutcome(StrEnum):
-    """How a change of leader ended on the node that took over."""
+    """The result of a leader change on the new leader."""
 
     DONE = "done"
     FAILED = "failed"
 
 
 class ActionOutcome(StrEnum):
-    """How a command ended."""
+    """The result of a command."""
 
     DONE = "done"
     FAILED = "failed"

@@ -1,4 +1,4 @@
-"""What the agents of the other nodes say of their checks, in the status document: any node shows them all. Pure."""
+"""Adds the check results of the other nodes to the status document, so that any node can show them all. Pure."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The steps from one leader to the next, for people: what became of the writes, when it was noticed, and what was done about it.
+"""The timeline of a leader change, for the history: when writes stopped, when that was detected, and each step that followed.
 
-Who gives the lead up sees one half of it and who takes it the other, each by its own clock. Both see when it was given up.
+The old and the new leader each see one half, by their own clocks. Both see the release of the lease.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ DONE: Mapping[type[Command], str] = {
 
 
 class Passage:
-    """What one node saw and did since writes ended."""
+    """The steps that one node has seen and taken since writes stopped."""
 
     def __init__(self) -> None:
         self._at: dict[str, Instant] = {}

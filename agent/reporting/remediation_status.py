@@ -1,4 +1,4 @@
-"""A run of a remediation as people read it, on the page and at the command line. Pure."""
+"""Builds the status of remediation runs for the web UI and the command line. Pure."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""As what a node's service may be used right now: the answer behind /groups/{group}/leader, replica and sync. Pure.
+"""Determines the roles in which a node's service can be used now, for /groups/{group}/leader, replica and sync. Pure.
 
-Load balancers send clients by it. So it says yes only for what was just seen: `leader` needs a service that takes writes AND a lease that
-still lasts; a fact that is old is a no.
+Load balancers route clients by it, so only a recent observation counts. `leader` requires a service that accepts writes AND a valid lease.
 """
 
 from __future__ import annotations
@@ -16,7 +15,11 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class ServesAs:
-    """`lag_bytes`: what a replica's readers cannot see yet, received or not; None: unknown. `sentence`: what it is, or why nothing."""
+    """The usable roles.
+
+    `lag_bytes`: data that a replica's readers cannot see yet, received or not; None if unknown. `sentence` describes the role, or why there
+    is none.
+    """
 
     leader: bool
     replica: bool

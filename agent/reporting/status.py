@@ -1,7 +1,7 @@
-"""The one status document: what the API, the page and the command line show, all from the same value.
+"""The status document, from which the API, the web UI and the command line all take their data.
 
-Frozen dataclasses of plain values, so that it is JSON and back. `build_group_status` makes a group's part of it from what the core saw and
-decided. It never asks anybody and never reads a clock: `now` comes in. None means unknown, never zero.
+It consists of frozen dataclasses of plain values, so that it converts to and from JSON. `build_group_status` builds a group's part from the
+core's view and decision, without I/O or reading a clock. None means unknown, never zero.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from agent.toolkit.errors import QuorateError
 
 
 class StatusUnreadable(QuorateError):
-    """The text is no status document that this version can read."""
+    """The text is not a status document that this version can read."""
 
 
 class Role(StrEnum):
-    """What a node is in a group at this moment."""
+    """A node's current role in a group."""
 
     LEADER = "leader"
     STANDBY = "standby"
@@ -39,7 +39,7 @@ def lasting(seconds: float) -> str:
 
 
 class Level(StrEnum):
-    """How bad it is."""
+    """The severity of a verdict."""
 
     GOOD = "good"
     """It takes writes, and somebody would take over."""
@@ -62,7 +62,7 @@ def worst_of(levels: Iterable[Level]) -> Level:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """What to do next. `command`: to be typed as it is; empty: there is none."""
+    """The recommended action. `command` can be run as it is; empty if there is none."""
 
     words: str = ""
     command: str = ""
@@ -70,7 +70,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The group in a few words, why it is so, and the next step; without words: nothing is to be done."""
+    """A group's headline, its cause and the recommended action. A step without words means that no action is needed."""
 
     level: Level
     sentence: str
@@ -85,7 +85,7 @@ class Verdict:
 
 @dataclass(frozen=True, slots=True)
 class CloudspaceStatus:
-    """What one node's check found of a cloudspace."""
+    """One node's check result for a Kubernetes cluster."""
 
     available_nodes: int | None = None
     """How many nodes take work."""
@@ -97,7 +97,7 @@ class CloudspaceStatus:
 
 @dataclass(frozen=True, slots=True)
 class NeedStatus:
-    """One thing that a gate needs. `blocks`: it keeps the gate from opening; then `todo` says what to do."""
+    """One requirement of a gate. If it `blocks` the gate, `todo` is the recommended action."""
 
     name: str
     state: str
@@ -111,7 +111,7 @@ class NeedStatus:
 
 @dataclass(frozen=True, slots=True)
 class GateStatus:
-    """One gate as this node sees it. `opens_in_s`: all that it needs is well, and only this time is missing."""
+    """One gate as this node sees it. `opens_in_s`: the remaining hold time, if all requirements are healthy."""
 
     name: str
     state: str
@@ -128,7 +128,7 @@ class GateStatus:
 
 @dataclass(frozen=True, slots=True)
 class CloudspacePlace:
-    """Where a cloudspace is; None: its check has not found out yet."""
+    """The name, region and node pool of a Kubernetes cluster; None until its check has determined them."""
 
     cloudspace_name: str | None = None
     region: str | None = None
@@ -137,7 +137,7 @@ class CloudspacePlace:
 
 @dataclass(frozen=True, slots=True)
 class HaStatus:
-    """The two cloudspaces of `ha`."""
+    """The pair of Kubernetes clusters in the `ha` section."""
 
     enabled: bool
     primary: CloudspacePlace
@@ -158,7 +158,7 @@ class HaStatus:
 
 @dataclass(frozen=True, slots=True)
 class OtherCheck:
-    """One that is not healthy there."""
+    """A check that is not healthy on another node."""
 
     name: str
     status: str
@@ -168,7 +168,10 @@ class OtherCheck:
 
 @dataclass(frozen=True, slots=True)
 class OtherNode:
-    """`heard_s`: how long ago its agent told this; None: not since this one began. `healthy_checks`: how many need no look."""
+    """Another node's checks.
+
+    `heard_s`: the age of its report; None if there was none since this agent started. `healthy_checks` is the number of its healthy checks.
+    """
 
     name: str
     heard_s: float | None = None
@@ -210,7 +213,7 @@ class CheckStatus:
 
 @dataclass(frozen=True, slots=True)
 class VipStatus:
-    """One thing that follows the leader, as it is on one node. `rival`: who else answers for it. `sentence`: what went wrong last."""
+    """One VIP on one node. `rival`: another host that answers for it. `sentence`: the last error."""
 
     name: str
     state: VipState
@@ -251,7 +254,7 @@ class MemberStatus:
 
 @dataclass(frozen=True, slots=True)
 class VoteStatus:
-    """What a voter says of the leader's service. `counts`: down, of this very epoch, by a voter of the record that is alive."""
+    """A vote on the primary's health. `counts`: it is a down vote for this epoch from a reachable voter of the record."""
 
     voter: str
     down: bool
@@ -262,7 +265,7 @@ class VoteStatus:
 
 @dataclass(frozen=True, slots=True)
 class FenceStatus:
-    """The fences of this node. `required`: the layers that must stand before it may lead."""
+    """This node's fencing. `required`: the layers that must be in place before it can be the primary."""
 
     required: tuple[FenceLayer, ...]
     standing: tuple[FenceLayer, ...]
@@ -275,7 +278,7 @@ class FenceStatus:
 
 @dataclass(frozen=True, slots=True)
 class FailsafeStatus:
-    """Promises, on both sides. `absence`: why the holder asks for none when nothing commits; empty: it does."""
+    """Failsafe mode, as leader and as voter. `absence`: why the mode is unavailable; empty if it is available."""
 
     absence: str = ""
     active: bool = False
@@ -291,7 +294,7 @@ class FailsafeStatus:
 
 @dataclass(frozen=True, slots=True)
 class SyncWaitStatus:
-    """Commits of this node's service wait for standbys that show no life. `left_s`: until the set may shrink."""
+    """Synchronous standbys that commits wait for and that do not respond. `left_s`: until they may leave the sync set."""
 
     standbys: tuple[str, ...]
     silent_s: float
@@ -300,7 +303,7 @@ class SyncWaitStatus:
 
 @dataclass(frozen=True, slots=True)
 class IntentStatus:
-    """An operator's wish that is still open."""
+    """An operator's pending request."""
 
     identity: str
     kind: str
@@ -312,7 +315,7 @@ class IntentStatus:
 
 @dataclass(frozen=True, slots=True)
 class WritesStatus:
-    """Whether anybody takes writes, by what the services answer. `taken`: None: this node cannot tell."""
+    """The group's write availability, from the services' own responses. `taken` is None if this node cannot determine it."""
 
     taken: bool | None
     node: str | None
@@ -327,7 +330,7 @@ class WritesStatus:
 
 @dataclass(frozen=True, slots=True)
 class SentinelStatus:
-    """One Sentinel, as this node hears it. `agrees`: it answers, and names the master that a majority names."""
+    """One Sentinel as this node sees it. `agrees`: it is reachable and reports the same master as the majority."""
 
     name: str
     answers: bool
@@ -389,7 +392,7 @@ class GroupStatus:
 
 @dataclass(frozen=True, slots=True)
 class WatchdogStatus:
-    """This node's watchdog and what protects it: each `yes`, or why not. It guards without them, too."""
+    """This node's watchdog and its protections, each `yes` or the reason why not. It also works without them."""
 
     alive: bool
     pid: int | None = None
@@ -402,7 +405,7 @@ class WatchdogStatus:
 
 @dataclass(frozen=True, slots=True)
 class RemediationStatus:
-    """One run. `state`: open, asks (a person has to agree), acting on NODE, helped, not needed, gave up, dry run."""
+    """One remediation run. `state`: open, asks (waiting for approval), acting on NODE, helped, not needed, gave up, dry run."""
 
     identity: str
     remediation: str
@@ -423,7 +426,7 @@ def state_label(state: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class RemediationsStatus:
-    """What is being done about alerts now. `paused`: who paused all remediations and why; empty: nobody did."""
+    """The unfinished remediation runs. `paused`: who paused all remediations and why; empty if they are not paused."""
 
     paused: str
     open: tuple[RemediationStatus, ...]
@@ -431,7 +434,7 @@ class RemediationsStatus:
 
 @dataclass(frozen=True, slots=True)
 class StatusDocument:
-    """Everything that one node has to say."""
+    """The complete status that one node reports."""
 
     version: str
     node: str

@@ -1,6 +1,6 @@
-"""What somebody who was just woken has to know of a group: does it take writes, and if not, why and what to do. Pure.
+"""Summarises a group for the on-call engineer: whether it accepts writes, the cause of any problem, and the next action. Pure.
 
-`quorate status` and the page begin with it. Its sentence stands alone: nobody has to know a rule's name to read it.
+`quorate status` and the web UI begin with this verdict. It must be understandable without knowing any rule.
 """
 
 from __future__ import annotations

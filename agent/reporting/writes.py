@@ -1,7 +1,7 @@
-"""Whether anybody takes a group's writes, who, and since when: by what the services answer, not by who has the lease. Pure.
+"""Tracks which member accepts a group's writes and since when, from the services' responses rather than from the lease. Pure.
 
-A node asks its own service, and the leader's from where it stands. What the leader's agent says of it counts for more than that: a witness
-may be cut off from a leader that serves everybody else.
+A node probes its own service and the leader's. The report of the leader's agent outweighs that probe, because a witness may be partitioned
+from a primary that serves all other clients.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class Sighting:
-    """What one look found. `taken`: None: nobody can tell. `node`: who takes them, or who should."""
+    """One observation. `taken` is None if unknown. `node`: the member that accepts writes, or that should."""
 
     taken: bool | None = field(kw_only=True)
     node: str | None
@@ -32,7 +32,7 @@ class Sighting:
 
 @dataclass(frozen=True, slots=True)
 class Writes:
-    """What all looks so far tell together."""
+    """The write availability according to all observations so far."""
 
     taken: bool | None = field(kw_only=True)
     node: str | None

@@ -1,15 +1,15 @@
-"""Who may do what over HTTP. Closed unless a rule opens it.
+"""Authorisation of HTTP requests. Access is denied unless a rule grants it.
 
-- PROBE (/livez, /readyz, /groups, /metrics): open on the listening address; like READ when `api.private` is set.
-- READ: open to this host's own users, by loopback; a token with the role `read` from elsewhere.
-- PEER: another agent, by the shared key that it signs with (peers.py); nothing else counts.
-- ALERT: like WRITE, and a token with the role `alerts` will do.
-- WRITE: a token with the role `operator`, on loopback too. Only without a tokens file: loopback, and the kernel must say that the other end
-  belongs to the agent's own user or to root.
+- PROBE (/livez, /readyz, /groups, /metrics): open on the listening address; like READ if `api.private` is set.
+- READ: open to local users over loopback; other clients need a token with the role `read`.
+- PEER: another agent, authenticated only by its signature with the shared key (peers.py).
+- ALERT: like WRITE, but a token with the role `alerts` is also accepted.
+- WRITE: a token with the role `operator`, even over loopback. Only without a tokens file is loopback enough, if the kernel confirms that
+  the client runs as the agent's user or as root.
 
-Loopback is no proof when somebody else speaks through it: a request that came through a proxy (Forwarded, X-Forwarded-For, Via), or whose
-Host is a foreign name (a web page that had its name point at 127.0.0.1), is treated like one from elsewhere. A browser may show its token
-as the password of Basic for reads; writes take Bearer only, so that no other site's page can use what the browser remembers.
+Loopback proves nothing if a third party can use it. A request through a proxy (Forwarded, X-Forwarded-For, Via) or with a foreign Host name
+(DNS rebinding) is treated as remote. For reads, a browser may send its token as the Basic password. Writes accept only Bearer, so that
+another site cannot use credentials that the browser has cached.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _PROXIED = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
 
 
 class Need(StrEnum):
-    """What a path asks of whoever comes."""
+    """The access level that a route requires."""
 
     PROBE = "probe"
     READ = "read"
@@ -48,7 +48,7 @@ _WRITES = frozenset({Need.WRITE, Need.ALERT})
 
 @dataclass(slots=True)
 class Access:
-    """The rules of one agent. `tokens`: None when no file is configured; a reload brings new ones. `private`: probes are reads."""
+    """One agent's access rules. `tokens` is None without a tokens file, and is replaced on reload. `private`: probes need READ."""
 
     tokens: FollowedTokens | None = None
     private: bool = False

@@ -1,6 +1,6 @@
-"""Alertmanager's webhook, what came of it, and a person's word to it.
+"""Alertmanager's webhook, and the routes that list, approve and pause remediations.
 
-200 says that all that matters is recorded; anything that is worth another try is a 503.
+Status 200 means that everything relevant is recorded. Any failure that is worth a retry is a 503.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""/api/v1 and /metrics: the status document and its parts, history, explanation, events as they happen, and operators' intents."""
+"""/api/v1 and /metrics: the status document and its parts, history, explanation, the event stream, and operators' requests."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Who is listened to: bounded connections, with places kept for those who have few; and what is no request is answered in one sentence.
+"""Limits HTTP connections, with a reserve for addresses that have few, and answers malformed requests with a short error.
 
-Load balancers and Prometheus hold one or two connections each. So however many one address opens and leaves silent, theirs are taken.
+Load balancers and Prometheus hold one or two connections each, so theirs are accepted however many idle ones another address opens.
 """
 
 from __future__ import annotations

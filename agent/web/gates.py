@@ -1,4 +1,4 @@
-"""/gates/NAME and /ha-status, for what waits until several things are well: a deployment, a CI job, Terraform. Answered from memory."""
+"""/gates/NAME and /ha-status, for deployments, CI jobs and Terraform that wait for several checks. Answered from memory."""
 
 from __future__ import annotations
 

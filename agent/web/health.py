@@ -1,4 +1,4 @@
-"""Is it well? The answers behind /health and its parts, out of the status document. Pure."""
+"""Builds the responses of /health and /health/PART from the status document. Pure."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class HealthItem:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """`status`: the worst of the items; an item that cannot tell makes it degraded, never unhealthy. `timestamp`: seconds since 1970."""
+    """`status` is the worst of the items; an unknown item makes it degraded, never unhealthy. `timestamp` is Unix time."""
 
     status: Status
     version: str

@@ -1,7 +1,7 @@
-"""Tells open pages when there is something new, so that they need not ask all the time.
+"""Signals changes to open web UIs, so that they need not poll.
 
-One look a second for all of them, and none while nobody listens. Told is that something changed, never what: the page then asks for
-the status document as everybody does, and all who ask at once get one copy.
+The status is checked once a second for all listeners, and not at all without any. The signal carries no data: the page then requests the
+status document, and concurrent requests share one copy.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ STAYS_S = 900.0
 
 
 class Live:
-    """The pages that listen to this agent."""
+    """The web UIs that are connected to this agent."""
 
     def __init__(self, source: StatusSource, streams: Streams) -> None:
         self._source = source

@@ -1,6 +1,6 @@
-"""Which user of this host is at the other end of a loopback connection: the kernel knows, and tells it in /proc/net/tcp.
+"""Identifies the local user at the other end of a loopback connection, from /proc/net/tcp.
 
-Without a tokens file this is all that stands before a write, so it never guesses: whatever it cannot tell is None.
+Without a tokens file this is the only authorisation of writes, so it never guesses: an uncertain result is None.
 """
 
 from __future__ import annotations

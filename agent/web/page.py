@@ -1,4 +1,4 @@
-"""The status page: fixed files beside this one, without a build step and without the internet. Data comes in by /api/v1/status."""
+"""Serves the web UI: static files that need no build step and no internet access. Its data comes from /api/v1/status."""
 
 from __future__ import annotations
 

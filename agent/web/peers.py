@@ -1,6 +1,6 @@
-"""POST /api/v1/peers/{group}/promise: what other agents ask of this one. All of it is signed (peers/signing.py).
+"""POST /api/v1/peers/{group}/promise: failsafe requests from other agents. Everything is signed (peers/signing.py).
 
-No token and no loopback opens this door: only the shared key does. It knows no rule; a desk answers.
+Only the shared key grants access; tokens and loopback do not. The handler applies no rules and delegates to the group's `Desk`.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from agent.toolkit.codec import CodecError, dumps, loads
 
 
 class Desk(Protocol):
-    """Answers for one group."""
+    """Answers the failsafe requests of one group."""
 
     async def answer(self, question: Question) -> Answer:
-        """Promise, or say why not."""
+        """Acknowledge the request, or refuse it with a reason."""
 
 
 class PeerEdge:
-    """The handlers for other agents. `door` None: no key is configured, and nobody comes in."""
+    """The handlers for other agents. `door` is None if no peer key is configured; all requests are then rejected."""
 
     def __init__(self, door: PeerVerifier | None, desks: Mapping[str, Desk]) -> None:
         self._door = door

@@ -1,4 +1,4 @@
-"""Probes: what systemd, Kubernetes, HAProxy, Traefik and keepalived ask, many times a second. Answered from memory."""
+"""Health endpoints that systemd, Kubernetes, HAProxy, Traefik and keepalived poll frequently. Answered from memory."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The HTTP edge: turns requests into questions to a StatusSource and its answers into JSON. It decides nothing.
+"""The HTTP server: turns requests into calls to a StatusSource, and the results into JSON. It makes no decisions.
 
-Errors are JSON `{"error": sentence}`. Everything is bounded: connections, headers, bodies, the time of a request from its first byte to its
-last (slow clients are cut off), listeners to events. Who may ask for what is in access.py.
+Errors are JSON of the form `{"error": message}`. Connections, headers, bodies, event listeners and the total duration of a request are all
+limited, so slow clients are disconnected. access.py handles authorisation.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the HTTP edge asks of the agent: the one protocol between the two. The edge decides nothing and keeps nothing."""
+"""The protocol between the HTTP server and the agent. The server makes no decisions and keeps no state."""
 
 from __future__ import annotations
 
@@ -17,58 +17,58 @@ from agent.reporting.status import GateStatus, GroupStatus, HaStatus, Remediatio
 
 
 class StatusSource(Protocol):
-    """Plain methods answer from memory, at once. The others ask the coordinator: they have a deadline and raise `CoordinationError`."""
+    """Plain methods answer from memory at once. Async ones query the coordinator with a timeout, and raise `CoordinationError`."""
 
     def status(self) -> StatusDocument:
-        """Everything this node has to say, as of now."""
+        """This node's current status document."""
 
     def group(self, name: str) -> GroupStatus | None:
-        """One group's part of it; None: no such group, or nothing was decided yet."""
+        """One group's status; None if the group is unknown or has not been evaluated yet."""
 
     def readiness(self) -> tuple[bool, str]:
-        """Whether the agent does its work (it runs, and it heard the coordinator), and a sentence why or why not."""
+        """True if the agent is running and can reach the coordinator, with a message that explains the result."""
 
     def serves(self, group: str) -> ServesAs | None:
-        """As what this node's service may be used right now; None: no such group."""
+        """The roles in which this node's service can be used now; None if the group is unknown."""
 
     def explain(self, group: str) -> Explanation | None:
-        """Which rules hold and what would block a failover; None: no such group, or nothing was decided yet."""
+        """The active rules and what would block a failover; None if the group is unknown or has not been evaluated yet."""
 
     def check(self, name: str) -> CheckReport | None:
-        """All that is known of one check of this node; None: there is none."""
+        """The full report of one of this node's checks; None if the check is unknown."""
 
     def gates(self) -> tuple[GateStatus, ...]:
-        """Every gate as it is now."""
+        """The current status of every gate."""
 
     def ha(self) -> HaStatus | None:
-        """The two cloudspaces of `ha`; None: it is not configured."""
+        """The HA pair of Kubernetes clusters; None if `ha` is not configured."""
 
     def audit(self) -> EventLog:
         """The agent's events."""
 
     def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
-        """A Sentinel's script says that something happened to its `master` (empty: to itself); the groups that look again now."""
+        """Report a Sentinel event about `master` (empty: about the Sentinel). Returns the groups that now poll again."""
 
     def restart(self, group: str, who: str, why: str) -> None:
-        """Have this node's service started anew, while it stands by. Raises `CoordinationRefused` with the reason when it may not be."""
+        """Request a restart of this node's standby. Raises `CoordinationRefused` with the reason if that is not allowed."""
 
     async def hear_alerts(self, message: AlertMessage) -> Calls:
-        """Record what the alerts call for; nothing is done about them yet."""
+        """Record the remediations that the alerts trigger, without running them yet."""
 
     async def remediation_runs(self) -> tuple[RemediationStatus, ...]:
         """The newest run of each remediation on each node."""
 
     async def pause_remediations(self, who: str, why: str, *, is_on: bool) -> None:
-        """Have no node begin a step until somebody ends the pause, or end it."""
+        """Pause remediations on all nodes, so that no new step starts, or resume them."""
 
     async def approve(self, identity: str, who: str) -> None:
-        """Let a run go on that asks for a person. Raises `CoordinationRefused` when there is nothing to agree to."""
+        """Approve a run. Raises `CoordinationRefused` if it is not waiting for approval."""
 
     async def history(self, group: str) -> tuple[HistoryEntry, ...]:
         """The group's epochs, oldest first."""
 
     async def intent(self, group: str, identity: str) -> StoredIntent | None:
-        """An intent, open or finished; None: there is none (any more)."""
+        """An operator's request, pending or finished; None if it is unknown or was removed."""
 
     async def submit_intent(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
-        """Store an operator's intent; its identity. Raises `CoordinationRefused` when it is refused."""
+        """Store an operator's request and return its ID. Raises `CoordinationRefused` if it is refused."""

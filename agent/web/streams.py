@@ -1,4 +1,4 @@
-"""Answers that go on while somebody listens. Each ends with its listener, with its time, with the agent, or when a write takes too long."""
+"""Streaming responses. Each ends when its client disconnects, its time limit passes, a write times out or the agent stops."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Send = Callable[[web.StreamResponse], Coroutine[Any, Any, None]]
 
 
 class Streams:
-    """Those that are open."""
+    """The open streaming responses."""
 
     def __init__(self) -> None:
         self._open: set[asyncio.Task[None]] = set()

@@ -1,6 +1,6 @@
-"""Whoever asks the same at the same moment gets the same answer, made once: a document of thousands of checks takes long to write.
+"""Coalesces identical concurrent requests into one response, because a document with thousands of checks is slow to serialise.
 
-Many who ask at once would hold up all else that the event loop does, a renewal of the lease among it.
+Otherwise many simultaneous requests would delay the event loop, including the renewal of the lease.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ LONG_BYTES = 32 << 10
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """An answer as bytes, to be sent to anybody."""
+    """A serialised response that can be sent to any client."""
 
     body: bytes
     content_type: str = "application/json"
@@ -46,7 +46,7 @@ class Written:
 
 
 class Together:
-    """Answers that are made once for all who ask meanwhile, and kept for `kept_s` afterwards."""
+    """Builds each response once for all concurrent requests, and caches it for `kept_s`."""
 
     def __init__(self, kept_s: float = 0.0) -> None:
         self._kept_s = kept_s

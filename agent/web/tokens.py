@@ -1,4 +1,4 @@
-"""Who may ask for what: the tokens file, and how a token is recognised. Tokens are kept as hashes and never shown.
+"""API tokens: the tokens file, its roles, and token lookup. Tokens are kept as hashes and never shown.
 
     tokens:
       - {name: grafana, roles: [read], sha256: 9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08}
@@ -32,7 +32,7 @@ _HASH = re.compile(r"[0-9a-f]{64}", re.ASCII)
 
 
 class Role(StrEnum):
-    """What a token is good for."""
+    """The permission that a token grants."""
 
     READ = "read"
     OPERATOR = "operator"
@@ -57,7 +57,7 @@ class _File(BaseModel):
 
 @dataclass(frozen=True, slots=True)
 class Bearer:
-    """Who showed a token, and what it is good for."""
+    """The name and roles of a token's owner."""
 
     name: str
     roles: frozenset[Role]

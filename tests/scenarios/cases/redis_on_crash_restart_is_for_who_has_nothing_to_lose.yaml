@@ -7,4 +7,4 @@ given:
 expect:
   situation: crashed
   rules: [give-up]
-  commands: [{VacateLease: {record.cause: "its service ended, and pg2 has what it may not have saved"}}]
+  commands: [{VacateLease: {record.cause: "Redis stopped, and pg2 has data that it may not have saved"}}]

@@ -6,11 +6,11 @@ given:
 expect:
   situation: promoting
   rules: [fence-failed-promotion]
-  commands: [{FenceService: {cause: it was started anew without what pg2 still has}}]
+  commands: [{FenceService: {cause: Redis restarted without data that pg2 still has}}]
 then:
   - at: 0.2s
     given: {service: {state: down, position: none, since: 0.1s ago}, outcomes: {FenceService: {ended: 0s ago}}}
     expect:
       situation: crashed
       rules: [give-up]
-      commands: [{VacateLease: {record.cause: "its service ended, and pg2 has what it may not have saved"}}]
+      commands: [{VacateLease: {record.cause: "Redis stopped, and pg2 has data that it may not have saved"}}]

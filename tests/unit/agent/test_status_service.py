@@ -125,7 +125,7 @@ async def test_a_check_is_shown_before_and_after_its_first_run(faced: Faced) -> 
     check = TcpCheck(Level.LIVENESS, TcpOptions(address="127.0.0.1:1"))
     await faced.scheduler.reload([ScheduledCheck("gate", check, 60, 1, 1, 1)])
     (before,) = faced.face.status().checks
-    assert (before.name, before.kind, before.level, before.sentence) == ("gate", "tcp", "liveness", "it was not asked yet")
+    assert (before.name, before.kind, before.level, before.sentence) == ("gate", "tcp", "liveness", "the check has not run yet")
     assert (before.since_wall_s, before.latency_s, before.last_run_wall_s) == (None, None, None)
     await run_now(faced.scheduler, "gate")
     faced.clock.shift_s += 5
@@ -309,7 +309,7 @@ async def test_such_a_group_has_the_same_face(tmp_path: Path) -> None:
     assert face.sentinel_event("other", "x") == ()
     assert (face.sentinel_event("mymaster", "x"), face.sentinel_event("", "tilt")) == (("cache",), ("cache",))
     assert await face.intent("cache", "none") is None
-    with pytest.raises(CoordinationRefused, match="failed over by Sentinel, which knows no pause"):
+    with pytest.raises(CoordinationRefused, match="Sentinel manages"):
         await face.submit_intent(IntentKind.PAUSE, "cache", None, "ann", "x")
     assert [group.name for group in face.status().groups] == ["cache"]
     assert face.readiness() == (True, "running")

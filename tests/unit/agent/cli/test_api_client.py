@@ -62,7 +62,7 @@ def test_nobody_answers(closed_port: int) -> None:
 
 
 def test_an_agent_that_says_no_is_believed_when_no_other_says_yes() -> None:
-    with running(Face()) as port, pytest.raises(Refused, match="n1 .*unknown group"):
+    with running(Face()) as port, pytest.raises(Refused, match=r"n1 .*unknown group"):
         client(port).get("/api/v1/explain/nope")
 
 
@@ -96,7 +96,7 @@ def test_a_write_that_was_refused_or_is_unknown_is_not_sent_again() -> None:
 @pytest.mark.parametrize("data", [b"", b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n{", b"HTTP/1.1 200 OK\r\nX-"])
 def test_a_server_that_drips_holds_nobody(data: bytes, drips: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api_client, "ANSWER_S", 0.3)
-    with saying(data, drips) as port, pytest.raises(NobodyAnswered, match="no response|timed out"):
+    with saying(data, drips) as port, pytest.raises(NobodyAnswered, match=r"no response|timed out"):
         client(port).get("/livez")
 
 

@@ -199,7 +199,7 @@ def test_a_voter_that_is_cut_off_promises_by_what_it_read_last() -> None:
         ({"record": replace(RECORD, state=LeaseState.VACATED)}, "released"),
         ({"record": replace(RECORD, state=LeaseState.VACATED, debts=(Debt(6, "pg3", 1.0),)), "hears": False}, "released"),
         ({"lost": True}, "state directory"),
-        ({"takeover_is_out": True}, "takeover"),
+        ({"takeover_is_out": True}, "take the lease"),
         ({"vote_is_out": True}, "vote"),
         ({"called_unusable_since": NOW.after(-10.1)}, "patience"),
     ],

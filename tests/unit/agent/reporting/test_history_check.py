@@ -29,7 +29,7 @@ def test_a_good_history_has_none() -> None:
         ((CRASHED, replace(BACK, reason=HistoryReason.FORMED, previous_leader=None)), "already existed"),
         ((replace(FORMED, previous_leader="pg2"),), "names a previous leader"),
         ((replace(FORMED, epoch=0),), "start at 1"),
-        ((replace(CRASHED, duration_s=-1.0),), "took -1.0 s"),
+        ((replace(CRASHED, duration_s=-1.0),), "negative duration"),
     ],
 )
 def test_each_contradiction_is_said(entries: tuple[HistoryEntry, ...], sentence: str) -> None:

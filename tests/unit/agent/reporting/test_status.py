@@ -25,7 +25,7 @@ def test_json_there_and_back() -> None:
 def test_json_of_a_newer_version_is_read_and_of_something_else_is_not() -> None:
     raw = json.loads(to_json(document()))
     assert from_json(json.dumps({**raw, "weather": "fine"})) == document()
-    with pytest.raises(StatusUnreadable, match="at node.*Field required"):
+    with pytest.raises(StatusUnreadable, match=r"at node.*Field required"):
         from_json(json.dumps({k: v for k, v in raw.items() if k != "node"}))
     with pytest.raises(StatusUnreadable, match="cannot read"):
         from_json("<html>")

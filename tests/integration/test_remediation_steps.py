@@ -50,5 +50,5 @@ async def test_a_unit_that_failed_runs_again_and_one_that_cannot_says_why(monkey
         await eventually_async(lambda: host.tell("is-active", "job.service") == "failed", 20)
         assert await take_step(Step(restart=Restart(unit="job.service")), "n1", nobody) == "restarted job.service"
         assert host.tell("is-active", "job.service") == "active"
-        with pytest.raises(ActionError, match=r"systemctl ended with 5: .*none\.service not found"):
+        with pytest.raises(ActionError, match=r"systemctl exited with code 5: .*none\.service not found"):
             await take_step(Step(restart=Restart(unit="none.service")), "n1", nobody)

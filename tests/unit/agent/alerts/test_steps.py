@@ -26,15 +26,15 @@ async def test_a_command_gets_its_words_as_they_are_and_nothing_of_the_agent(mon
 
 
 async def test_a_command_that_fails_says_how() -> None:
-    with pytest.raises(ActionError, match="/bin/sh ended with 3: no room"):
+    with pytest.raises(ActionError, match="/bin/sh exited with code 3: no room"):
         await take_step(command("/bin/sh", "-c", "echo no room; exit 3"), "n1", switch)
 
 
 async def test_a_webhook_is_told_the_node() -> None:
     async with answering_http(200) as url:
-        assert await take_step(Step(webhook=Call(url=f"{url}?node={{node}}")), "n1", switch) == "the webhook answered 200"
+        assert await take_step(Step(webhook=Call(url=f"{url}?node={{node}}")), "n1", switch) == "the webhook returned HTTP 200"
     async with answering_http(500, "sorry") as url:
-        with pytest.raises(ActionError, match="the webhook answered 500: sorry"):
+        with pytest.raises(ActionError, match="the webhook returned HTTP 500: sorry"):
             await take_step(Step(webhook=Call(url=url)), "n1", switch)
 
 
@@ -43,5 +43,5 @@ async def test_another_leader_is_only_asked_for() -> None:
 
 
 async def test_an_engine_that_does_not_answer_is_a_sentence(tmp_path: Path) -> None:
-    with pytest.raises(ActionError, match="docker cannot be reached"):
+    with pytest.raises(ActionError, match="Docker is unreachable"):
         await take_step(Step(restart=Restart(container="shop", host=f"unix://{tmp_path}/none.sock")), "n1", switch)

@@ -26,7 +26,7 @@ def test_each_file_that_this_host_cannot_use_is_named(tmp_path: Path) -> None:
     assert list(unreadable(configuration)) == [
         f"notifications.ops: {tmp_path}/urls:1: expected an Apprise URL, such as json://HOST/PATH",
         f"notifications.chat: {tmp_path}/url is accessible to all users (mode 0644); change its mode to 0600 or 0640",
-        f"notifications.chat: {tmp_path}/headers cannot be read: No such file or directory",
+        f"notifications.chat: cannot read {tmp_path}/headers: No such file or directory",
     ]
     (tmp_path / "urls").write_text("json://chat.example.test/\n", encoding="utf-8")
     (tmp_path / "headers").write_text("Authorization: Bearer hunter2\n", encoding="utf-8")

@@ -85,7 +85,7 @@ async def test_a_route_of_the_hosts_own_is_never_touched() -> None:
     ip("route", "add", "default", "via", "192.0.2.253")
     carrier, gateway = beside(FOUR)
     await carrier.raise_here(GUARD, lambda: 5.0)
-    with pytest.raises(ActionError, match=r"^another route to 0\.0\.0\.0/0 stands in table 254: give this one another `metric`$"):
+    with pytest.raises(ActionError, match=r"table 254 .*0\.0\.0\.0/0.*`metric`"):
         await gateway.raise_here(GUARD, lambda: 5.0)
     await gateway.drop()
     assert not await gateway.points_here()

@@ -206,7 +206,7 @@ async def test_hooks_are_run_and_remembered(stage: Stage, tmp_path: Path) -> Non
 @pytest.mark.usefixtures("vip")
 async def test_a_hook_that_fails_is_not_remembered(stage: Stage, tmp_path: Path) -> None:
     stage.tools.hooks = (saying(HookRole.ELECTED, tmp_path / "a", 1), saying(HookRole.ELECTED, tmp_path / "b"))
-    with pytest.raises(ActionError, match="ended with 1: ok"):
+    with pytest.raises(ActionError, match="exited with code 1: ok"):
         await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.ELECTED))
     assert not (tmp_path / "b").exists()
     assert stage.knowledge.told is None

@@ -18,14 +18,14 @@ async def test_a_program_is_told_whom_to_end(tmp_path: Path) -> None:
     said = tmp_path / "said"
     script = f"import sys; open({str(said)!r}, 'w').write(' '.join(sys.argv[1:]))"
     means = RemoteMeans(RemoteFence(exec=(sys.executable, "-c", script, "{node}", "{address}", "{epoch}"), timeout=240.0), ADDRESSES)
-    assert "ended well" in await means.fence("pg2", 6)
+    assert "succeeded" in await means.fence("pg2", 6)
     assert said.read_text() == "pg2 192.0.2.12 6"
 
 
 async def test_a_container_is_that_of_the_node() -> None:
     docker = DockerFence(engine="unix:///nowhere/{node}.sock", containers={"pg1": "db-1"})
     means = RemoteMeans(RemoteFence(docker=docker), ADDRESSES)
-    with pytest.raises(ActionError, match="docker cannot be reached"):
+    with pytest.raises(ActionError, match="Docker is unreachable"):
         await means.fence("pg1", 6)
     with pytest.raises(ActionError, match="no container for pg2"):
         await means.fence("pg2", 6)
@@ -33,7 +33,7 @@ async def test_a_container_is_that_of_the_node() -> None:
 
 async def test_a_request_goes_to_the_nodes_own_address() -> None:
     means = RemoteMeans(RemoteFence(http=HttpFence(url="http://{address}:1/{node}")), ADDRESSES)
-    with pytest.raises(ActionError, match="the remote fence cannot be reached"):
+    with pytest.raises(ActionError, match="the remote fence is unreachable"):
         await means.fence("pg1", 6)
 
 

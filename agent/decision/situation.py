@@ -19,7 +19,7 @@ class Situation(StrEnum):
     BLIND = "blind", "this node cannot reach the coordinator"
     WENT_BACK = "went_back", "the coordinator's data went back in time or was replaced; manual intervention is required"
     UNREADABLE = "unreadable", "the lease key contains a value that this version cannot read"
-    UNFORMED = "unformed", "the group is not bootstrapped yet; every member must first confirm that it is read-only"
+    UNFORMED = "unformed", "the group is not bootstrapped yet, and waits for every member to confirm that it is read-only"
     KEY_LOST = "key_lost", "the lease key was deleted from the coordinator"
     STRAY_PRIMARY = "stray_primary", "the local service accepts writes without a lease"
     LATE = "late", "this node's lease has expired, but its service may still accept writes"

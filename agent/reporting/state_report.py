@@ -45,7 +45,7 @@ _FACTS: Mapping[Situation, str] = {
     Situation.PROMOTING: "{node} holds the lease, but {service} is not promoted yet",
     Situation.HUNG: "{service} on {node} is not responding",
     Situation.UNFENCED: "a required fencing layer is not available for {service} on {node}",
-    Situation.STEPPING_DOWN: "a switchover away from {service} on {node} is in progress",
+    Situation.STEPPING_DOWN: "a switchover is in progress on {node}",
     Situation.FOLLOWING: "{node} follows the {primary} {holder}",
     Situation.WITNESSING: "{node} is a witness, and monitors the {primary} {holder}",
     Situation.SILENT: "{holder} has not renewed its lease for more than half of the ttl",
@@ -71,7 +71,7 @@ def state_report(view: View, decision: Decision) -> str:
     """For example `PostgreSQL on pg1 crashed; fencing it`."""
     commands = (*decision.commands, *(flight.command for flight in view.in_flight))
     fact, service = _fact(view, decision, commands), service_name(view.group.engine)
-    action = next((text for kind, text in _ACTIONS.items() if any(isinstance(command, kind) for command in commands)), "")
+    action = next((text for kind, text in _ACTIONS.items() if any(isinstance(command, kind) for command in decision.commands)), "")
     is_local_subject = fact.startswith(f"{service} on {view.node} ") or f"but {service} " in fact
     action = action.format(it="it" if is_local_subject else service) or _outlook(view, decision)
     return f"{fact}; {action}" if action else fact
@@ -138,4 +138,9 @@ def _rejoining(view: View, leader: str, commands: tuple[Command, ...]) -> str:
             return f"{view.node} has diverged from the primary {command.leader}; rewinding"
         if isinstance(command, RejoinService):
             return f"reinitialising {view.node} with a full copy from the primary {command.leader}"
-    return f"{state_text(view.group.engine, view.service.state, view.node)} and does not follow the leader {leader} yet"
+    local, seen = state_text(view.group.engine, view.service.state, view.node), view.members.get(leader)
+    if leader == view.node:
+        return f"{local}, and {leader} no longer holds a valid lease"
+    if seen is not None and seen.state is not ServiceState.PRIMARY:
+        return f"{view.node} is waiting for the leader, because {state_text(view.group.engine, seen.state, leader)}"
+    return f"{local} and does not follow the leader {leader} yet"

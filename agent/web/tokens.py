@@ -96,7 +96,7 @@ class FollowedTokens:
 
 def load_tokens(path: Path) -> Tokens:
     """The tokens in the file. Raises ConfigurationError with one line for each mistake; never quotes a token."""
-    text = read_private_file(path, MAX_FILE_BYTES, "this is not a tokens file")
+    text = read_private_file(path, MAX_FILE_BYTES, "expected a tokens file")
     try:
         document = read_document(text, {})
     except UnreadableDocument as error:

@@ -90,7 +90,7 @@ async def test_a_leaders_agent_goes_on_after_a_restart_within_ttl_and_says_what_
     assert len(group.sampler.members[group.leader].spans) == 1
     await group.cluster.supervisor.stop(agent, signal.SIGTERM)
     log = (group.cluster.folder / f"{group.leader}.agent.log").read_text()
-    assert "its fences fall in" in log.splitlines()[-2], log[-2000:]
+    assert "fenced in" in log.splitlines()[-2], log[-2000:]
     await group.new_leader()
     assert not group.cluster.servers[group.leader].processes(), "the watchdog has fenced it"
     group.cluster.start_agent(group.leader)

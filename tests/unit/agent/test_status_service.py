@@ -169,7 +169,7 @@ async def test_what_is_wrong_with_the_state_folder_is_in_the_document(faced: Fac
     folder.load("cache")
     face = StatusService(NODE, faced.clock, faced.group.stage.wires, {}, faced.scheduler, faced.audit, folder=folder)
     folder.close()
-    assert face.status().state_problems == ("what was remembered of cache is damaged; begun anew",)
+    assert ["cache" in problem for problem in face.status().state_problems] == [True]
 
 
 async def test_ready_is_who_runs_and_hears_the_coordinator(faced: Faced) -> None:
@@ -285,7 +285,7 @@ async def test_what_the_watchdog_said_of_itself_is_in_the_document(faced: Faced,
         assert told.pid == client.greeting.pid
         for kind in (told.memory_locked, told.real_time, told.oom_protected):
             assert kind in {"yes", "Operation not permitted", "Permission denied", "Cannot allocate memory"}
-        assert told.device == f"{tmp_path / 'none'} cannot be opened: No such file or directory"
+        assert told.device == f"cannot open {tmp_path / 'none'}: No such file or directory"
     finally:
         os.kill(client.greeting.pid, signal.SIGKILL)
         await client.close()

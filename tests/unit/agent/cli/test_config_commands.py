@@ -42,7 +42,7 @@ def test_the_file_may_come_from_the_environment() -> None:
     assert runner.invoke(app, ["check"], env={"QUORATE_CONFIG": FILE}).exit_code == 0
     missing = runner.invoke(app, ["check"], env={"QUORATE_CONFIG": "/none/quorate.yaml"}).exception
     assert isinstance(missing, ConfigurationError)
-    assert missing.problems == ("/none/quorate.yaml: cannot be read: No such file or directory",)
+    assert missing.problems == ("cannot read /none/quorate.yaml: No such file or directory",)
 
 
 def test_a_node_is_told_what_this_host_lacks() -> None:
@@ -50,7 +50,7 @@ def test_a_node_is_told_what_this_host_lacks() -> None:
     far = str(CONFIG / "examples/postgres-three-hosts/quorate.yaml")
     lacks = runner.invoke(app, ["check", "--node", "edge1", far]).exception
     assert isinstance(lacks, ConfigurationError)
-    assert "api.peer_key_file: /etc/quorate/peer.key: cannot be read: No such file or directory" in lacks.problems
+    assert "api.peer_key_file: cannot read /etc/quorate/peer.key: No such file or directory" in lacks.problems
 
 
 def test_schema_prints_the_schema() -> None:

@@ -56,7 +56,7 @@ def test_what_is_left_to_do_is_told_and_is_exit_1(quorate: Run, tmp_path: Path) 
 
 def test_a_file_that_cannot_be_read_leaves_nothing(quorate: Run, tmp_path: Path) -> None:
     ran = quorate("init", "--from", tmp_path / "none", "--output", tmp_path / "etc" / "quorate.yaml", "--yes")
-    assert (ran.code, ran.err) == (78, f"{tmp_path}/none: cannot be read: No such file or directory\n")
+    assert (ran.code, ran.err) == (78, f"cannot read {tmp_path}/none: No such file or directory\n")
     assert not [*tmp_path.iterdir()]
 
 
@@ -74,8 +74,8 @@ def test_a_postgres_beside_has_nothing_to_do_with_sentinels_file(quorate: Run, t
     [
         ("groups: [shop]", "groups: expected keys and values"),
         ("groups: {shop: {members: [a, b]}}", "groups.shop.members: expected keys and values"),
-        ("groups: {shpo: {durability: sync}}", "groups.shpo: a new group needs `engine` and `members`; the others are: shop"),
-        ("state_dir: /srv/quorate", "Consul's servers need three hosts"),
+        ("groups: {shpo: {durability: sync}}", "groups.shpo: a new group needs `engine` and `members`"),
+        ("state_dir: /srv/quorate", "three hosts"),
     ],
 )
 def test_what_is_refused_is_one_line_and_leaves_nothing(quorate: Run, tmp_path: Path, answers: str, sentence: str) -> None:

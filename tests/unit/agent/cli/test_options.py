@@ -16,7 +16,7 @@ def test_the_own_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORATE_NODE", "pg2")
     assert (own_node(configuration, None), own_node(configuration, "pg1")) == ("pg2", "pg1")
     monkeypatch.delenv("QUORATE_NODE")
-    with pytest.raises(UsageError, match="no such node"):
+    with pytest.raises(UsageError, match="unknown node"):
         own_node(configuration, "pg9")
 
 

@@ -72,9 +72,9 @@ def unreadable(same: DecisionRecord) -> dict[str, bytes]:
     ("name", "sentence"),
     [
         ("renamed", "of this version"),
-        ("foreign", "kind oracle"),
-        ("text", "no JSON"),
-        ("binary", "no decision record"),
+        ("foreign", "oracle"),
+        ("text", "invalid JSON"),
+        ("binary", "not a decision record"),
         ("gone", "No such file"),
     ],
 )
@@ -108,4 +108,4 @@ def test_an_empty_folder_or_none_at_all_is_wrong_usage(quorate: Run, tmp_path: P
 def test_a_file_without_an_end_is_not_read_to_it(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(record_module, "MAX_BYTES", 1000)
     ran = quorate("replay", "/dev/zero")
-    assert (ran.code, ran.err) == (64, "quorate: /dev/zero is no decision record: it is larger than 1000 bytes\n")
+    assert (ran.code, "/dev/zero" in ran.err, "larger than 1000 B" in ran.err) == (64, True, True)

@@ -49,9 +49,9 @@ async def test_a_webhook_gets_json_for_its_node_with_the_headers_of_a_file(tmp_p
 async def test_its_address_may_stand_in_a_file(tmp_path: Path) -> None:
     file = tmp_path / "url"
     way = WebhookWay(Webhook(url_file=file), "pg2")
-    assert (await say(way)).sentence == f"{file}: cannot be read: No such file or directory"
+    assert (await say(way)).sentence == f"cannot read {file}: No such file or directory"
     file.write_text("anna:hunter2\n", encoding="utf-8")
-    assert (await say(way)).sentence == f"{file}: expected one address of HTTP or HTTPS without a login in it"
+    assert (await say(way)).sentence == f"{file}: expected one HTTP or HTTPS URL without credentials"
     async with receiving() as people:
         file.write_text(f"{people.url}\r\n", encoding="utf-8")
         assert (await say(way)).is_taken
@@ -138,10 +138,10 @@ async def test_each_address_of_a_file_says_for_itself_whether_it_took_it(tmp_pat
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("\ufeff\r\n", "expected one address a line, at least one and at most 100"),
-        ("json://a/\nhunter2\n", "expected an address of Apprise's, such as json://HOST/PATH"),
-        ("json://a/\n" * 101, "expected one address a line, at least one and at most 100"),
-        ("json://a/\n" * 10000, "is longer than 65536 bytes: these are no addresses"),
+        ("\ufeff\r\n", "expected between 1 and 100 URLs, one per line"),
+        ("json://a/\nhunter2\n", "expected an Apprise URL, such as json://HOST/PATH"),
+        ("json://a/\n" * 101, "expected between 1 and 100 URLs, one per line"),
+        ("json://a/\n" * 10000, "the file is larger than 64.0 KiB; expected a list of URLs"),
     ],
 )
 async def test_a_bad_file_is_named_and_nobody_is_told(tmp_path: Path, text: str, sentence: str) -> None:

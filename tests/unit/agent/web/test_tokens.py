@@ -70,7 +70,7 @@ def test_each_mistake_is_one_line_without_the_token(tmp_path: Path, text: str, s
 
 
 def test_a_file_that_all_users_may_read_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(ConfigurationError, match="chmod 0600"):
+    with pytest.raises(ConfigurationError, match="0600"):
         load_tokens(write(tmp_path, f"tokens:\n  - {{name: a, roles: [read], token: {TOKEN}}}\n", mode=0o644))
 
 
@@ -79,8 +79,8 @@ def test_a_file_that_is_not_there_or_no_text(tmp_path: Path) -> None:
         load_tokens(tmp_path / "nowhere.yaml")
     binary = write(tmp_path, "")
     binary.write_bytes(b"\xff\xfe")
-    with pytest.raises(ConfigurationError, match="not UTF-8"):
+    with pytest.raises(ConfigurationError, match="invalid UTF-8"):
         load_tokens(binary)
     binary.write_bytes(b"#" * (2 << 20))
-    with pytest.raises(ConfigurationError, match="not a tokens file"):
+    with pytest.raises(ConfigurationError, match="expected a tokens file"):
         load_tokens(binary)

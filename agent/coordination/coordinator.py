@@ -19,7 +19,7 @@ from agent.decision.transaction import Entry, Transaction
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """All entries below one folder at one moment, by key relative to the coordinator's prefix, and the coordinator's index then."""
+    """All entries under one key prefix at one moment, keyed relative to the coordinator's prefix, with the index at that moment."""
 
     index: int
     entries: Mapping[str, Entry]

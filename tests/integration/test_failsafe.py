@@ -149,7 +149,7 @@ async def test_voters_with_a_vote_out_promise_nothing(leading: Cluster) -> None:
     await eventually_async(lambda: leading.fences() == 1, TTL_S + 3, "it is fenced at its deadline")
     asked = [f for f in leading.group.finished if f.command.stored_as == "AskPromises"]
     assert not any(f.ok for f in asked)
-    refusal = "edge1: a vote of this node's own against this epoch stands or may yet commit"
+    refusal = "edge1: this node has voted for a failover in this epoch, or such a vote may still commit"
     assert any(refusal in f.sentence for f in asked), "not only the last: that one may come after the deadline, and ask nobody"
 
 

@@ -70,7 +70,7 @@ async def fence(tools: GroupTools, command: FenceService) -> str:
     except StorageError as error:
         log.warning("journal.failed", group=tools.knowledge.group.name, reason=str(error))
         await tools.refresh()
-    return f"fenced the service and verified that no process remains ({command.cause})"
+    return f"fenced the service and verified that no process remains (reason: {command.cause})"
 
 
 async def stop(tools: GroupTools, command: StopService) -> str:

@@ -25,7 +25,7 @@ WRITE_TIMEOUT_S = 5.0
 
 
 class JournalOutcome(StrEnum):
-    """How a command ended."""
+    """The outcome of a command."""
 
     DONE = "done"
     FAILED = "failed"

@@ -114,7 +114,7 @@ async def test_a_fence_kills_before_anything_is_written(leading: Stage) -> None:
         await real(guard)
 
     leading.service.fence = fence  # type: ignore[method-assign]
-    assert "no process remains (it hangs)" in await service_runner.fence(leading.tools, FenceService(1, "it hangs"))
+    assert "no process remains (reason: it hangs)" in await service_runner.fence(leading.tools, FenceService(1, "it hangs"))
     assert seen == [""]
     assert '"command":"FenceService"' in journal_text(leading)
     assert leading.refreshed == ["service"]

@@ -110,7 +110,7 @@ class Postgres(Instance):
     port: Port = 5432
     """TCP port for clients, standbys and monitoring."""
     os_user: Text | None = None
-    """System user that runs Postgres. Default: the agent's user."""
+    """System user that runs the server. Default: the agent's user."""
     control: Literal["pg_ctl"] = "pg_ctl"
     """Method of starting and stopping Postgres."""
     database: Text = "postgres"
@@ -166,7 +166,7 @@ class Redis(Instance):
     tls: RedisTls | None = None
     """TLS settings, if the port uses TLS."""
     os_user: Text | None = None
-    """System user that runs Redis. Default: the agent's user."""
+    """System user that runs the server. Default: the agent's user."""
     control: Literal["redis-server", "valkey-server"] | None = None
     """Server executable. Default: redis-server, or valkey-server if only that is installed."""
     admin: Login = Login(user="default")

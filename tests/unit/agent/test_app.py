@@ -283,5 +283,5 @@ async def test_what_a_person_has_to_mend_is_one_line_and_an_exit_code(config: Pa
             assert [line.startswith("unknown node pg8 in QUORATE_NODE") for line in unnamed.lines()] == [True]
             assert await second.ends() == 1
             said = [line for line in second.lines() if line.startswith("quorate: ")]
-            assert said == [f"quorate: cannot listen on 127.0.0.1 port {port}: another program (another agent?) has this port"]
+            assert [f"127.0.0.1 port {port}: the port is already in use" in line for line in said] == [True]
             assert not [line for line in second.lines() if "Traceback" in line]

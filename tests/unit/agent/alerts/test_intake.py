@@ -77,7 +77,7 @@ async def test_a_whole_fleet_is_recorded_and_what_is_resolved_is_not(wires: Wire
 async def test_a_label_that_names_nobody_is_told(wires: Wires) -> None:
     ear = Ear(wires)
     await ear.intake.hear(message({"alertname": "UnitFailed", "instance": "web9:9100"}))
-    assert "names no node" in ear.told(EventKind.ALERT_IGNORED)[0]
+    assert "matches no node" in ear.told(EventKind.ALERT_IGNORED)[0]
     assert not await runs(wires)
 
 

@@ -129,7 +129,7 @@ async def test_a_question_of_an_epoch_that_was_not_read_yet_raises_the_height(st
 
 async def test_while_the_reading_is_fresh_another_epoch_is_none_to_promise_in(stage: Stage, desk: PromiseGiver) -> None:
     await led(stage)
-    assert "another holder or epoch" in (await desk.answer(question(epoch=4))).reason
+    assert "different leader or epoch" in (await desk.answer(question(epoch=4))).reason
 
 
 async def test_a_give_up_that_is_read_while_the_disk_writes_takes_the_promise_back(
@@ -168,7 +168,7 @@ async def test_a_quorum_that_calls_it_unusable_for_longer_than_patience_ends_the
     assert (await desk.answer(question())).promised
     stage.clock.shift_s += SPEC.patience_s + 0.1
     await stage.read()
-    assert "unusable" in (await desk.answer(question())).reason
+    assert "patience" in (await desk.answer(question())).reason
 
 
 # ------------------------------------------------------------------ interleavings: at every await of one side the other one comes
@@ -332,7 +332,7 @@ async def test_a_vote_that_was_taken_back_is_out_until_that_is_read_with_the_epo
     await vote_writer.cast_vote(stage.tools, replace(DOWN, down=False, over_index=vote.over_index))
     assert "vote" in (await desk.answer(question())).reason
     await stage.read()
-    assert "epoch 2 has begun" in (await desk.answer(question())).reason
+    assert "epoch 2 has already begun" in (await desk.answer(question())).reason
 
 
 async def test_a_restarted_agent_does_not_know_what_was_never_read_back(stage: Stage, desk: PromiseGiver) -> None:
@@ -394,10 +394,10 @@ async def test_a_takeover_of_which_nothing_is_known_forbids_a_promise_until_its_
     stage.wires.away = CoordinationError("gone")
     with pytest.raises(CoordinationError):
         await lease_writer.take_lease(stage.tools, taking)
-    assert "takeover" in (await desk.answer(question())).reason
+    assert "attempt to take the lease" in (await desk.answer(question())).reason
     stage.wires.away = None
     await stage.read()
-    assert "takeover" in (await desk.answer(question())).reason
+    assert "attempt to take the lease" in (await desk.answer(question())).reason
     await led(stage, replace(THEIRS, sequence=4))
     assert (await desk.answer(question())).promised
 

@@ -190,5 +190,5 @@ async def test_a_node_that_falls_silent_during_its_step_is_given_up(tmp_path: Pa
         run = await eventually_async(one.ended, READY_S)
         assert run is not None
         assert (run.end, run.sentence, run.past[0].helped, one.steps) == (Verdict.GIVE_UP, "no step fixed the problem", False, ["slow"])
-        assert "skipped" in one.told("n1")
+        assert "because n2 is unreachable" in one.told("n1")
         one.supervisor.send_signal("n2", signal.SIGCONT)

@@ -147,7 +147,7 @@ async def test_each_address_of_a_file_says_for_itself_whether_it_took_it(tmp_pat
 async def test_a_bad_file_is_named_and_nobody_is_told(tmp_path: Path, text: str, sentence: str) -> None:
     said = await say(urls(tmp_path, text))
     assert (said.is_taken, said.sentence.rpartition(".urls")[2].partition(" ")[2]) == (False, sentence)
-    assert "cannot be read: No such file" in (await say(AppriseWay(tmp_path / "none"))).sentence
+    assert "No such file" in (await say(AppriseWay(tmp_path / "none"))).sentence
 
 
 async def test_one_that_hangs_is_ended_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

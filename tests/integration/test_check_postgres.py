@@ -436,7 +436,7 @@ async def test_a_password_file_is_read_at_each_run(pair: tuple[PostgresServer, P
     file.write_text(PASSWORDS["quorate"] + "\n", encoding="utf-8")
     right = await probe(pair[0], password=None, password_file=file)
     assert [result.status for result in (missing, empty, right)] == [Status.UNKNOWN, Status.UNKNOWN, Status.HEALTHY]
-    assert missing.sentence == f"password_file: {file} cannot be read: No such file or directory"
+    assert missing.sentence == f"password_file: cannot read {file}: No such file or directory"
     assert empty.sentence == f"password_file: {file} is empty"
 
 

@@ -292,7 +292,7 @@ async def test_a_password_file_is_read_at_each_run(pair: tuple[RedisServer, Redi
     missing = await check.probe(TIMEOUT_S, RunLog())
     file.write_text(f"{PASSWORD}\n", encoding="utf-8")
     right = await check.probe(TIMEOUT_S, RunLog())
-    assert (missing.status, missing.sentence) == (Status.UNKNOWN, f"password_file: {file} cannot be read: No such file or directory")
+    assert (missing.status, missing.sentence) == (Status.UNKNOWN, f"password_file: cannot read {file}: No such file or directory")
     assert right.status is Status.HEALTHY
 
 

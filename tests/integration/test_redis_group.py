@@ -133,7 +133,7 @@ async def test_a_leader_that_came_back_without_its_data_wipes_nobody_whose_agent
         others = [name for name in group.ports if name != leader]
         for name in others:
             group.end_agent(name)
-        await says(group, "status", "only 0 voters besides the leader are heard")
+        await says(group, "status", "0 of the 2 required voters")
         group.kill(leader)
         await says(group, "status", f"Redis restarted empty, and {others[0]}, {others[1]} may have more")
         assert group.masters() == ()
@@ -148,7 +148,7 @@ async def test_the_last_member_that_is_left_is_not_killed_while_it_saves(tmp_pat
             if name != last:
                 group.end_agent(name)
                 group.kill(name)
-        await says(group, "status", "no member could take over")
+        await says(group, "status", "no failover candidate")
         await group.fill(last, keys=2000, save_s=8.0)
         (pid, *_) = members_of(str(group.data_dir(last)), os.geteuid())
         os.kill(pid, signal.SIGTERM)

@@ -69,7 +69,7 @@ async def test_a_failover_turns_the_name_and_a_hand_is_corrected(group: TestGrou
     leader = await group.new_leader()
     await eventually_async(lambda: points_to(leader), 5, f"{NAME} points to {leader}\n{group.logs()}")
     assert time.monotonic() - began_s < 2 * PATIENCE_S
-    await tells(group, leader, f"signpost.turned dns {NAME} (rfc2136): points to {leader}")
+    await tells(group, leader, f"signpost.turned dns {NAME} (rfc2136): now points to {leader}")
     await tells(group, leader, f"signpost.failed dns {NAME} (powerdns): PowerDNS is unreachable")
 
     servers[0].update(f"del {NAME} A", f"add {NAME} 5 A 192.0.2.99")

@@ -19,7 +19,7 @@ def test_the_first_line_is_the_secret(tmp_path: Path, content: str, secret: str)
 
 
 @pytest.mark.parametrize(
-    ("content", "words"), [(None, "No such file"), (b"", "is empty"), (b"\nhunter2\n", "is empty"), (b"\xff\xfe", "it is no text")]
+    ("content", "words"), [(None, "No such file"), (b"", "is empty"), (b"\nhunter2\n", "is empty"), (b"\xff\xfe", "invalid UTF-8")]
 )
 def test_what_cannot_be_read_is_our_fault_and_names_the_option(tmp_path: Path, content: bytes | None, words: str) -> None:
     if content is not None:
@@ -27,7 +27,8 @@ def test_what_cannot_be_read_is_our_fault_and_names_the_option(tmp_path: Path, c
     with pytest.raises(ProbeFailed, match=words) as caught:
         read_secret("token_file", tmp_path / "s")
     assert caught.value.failure.reason is Reason.LOCAL
-    assert caught.value.failure.sentence.startswith(f"token_file: {tmp_path / 's'}")
+    assert caught.value.failure.sentence.startswith("token_file: ")
+    assert str(tmp_path / "s") in caught.value.failure.sentence
 
 
 def test_the_file_goes_before_the_value_and_neither_is_none(tmp_path: Path) -> None:

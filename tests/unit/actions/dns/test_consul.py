@@ -93,7 +93,7 @@ async def test_instances_of_others_are_left_alone(consul: ConsulServer) -> None:
 async def test_what_is_no_consul(tmp_path: Path) -> None:
     secret = tmp_path / "token"
     one = dns_consul.ConsulName(ConsulOptions(provider="consul", url="http://127.0.0.1:1", name="db", token_file=secret))
-    with pytest.raises(ActionError, match=r"token_file: .* cannot be read"):
+    with pytest.raises(ActionError, match=r"token_file: cannot read /"):
         await one.look(FIRST)
     secret.write_text("x", encoding="ascii")
     with pytest.raises(ActionError, match="Consul is unreachable: Connection refused"):

@@ -133,7 +133,7 @@ def test_a_secret_comes_from_its_file_or_the_environment(tmp_path: Path, monkeyp
     assert secret_of(None, "SOME_KEY", "key_file") == "from outside"
     assert secret_of(None, "OTHER_KEY", "key_file") is None
     file = tmp_path / "key"
-    with pytest.raises(ActionError, match=r"key_file: .*/key cannot be read: No such file"):
+    with pytest.raises(ActionError, match=r"key_file: cannot read .*/key: No such file"):
         secret_of(file, "SOME_KEY", "key_file")
     file.write_text("hunter2\nmore\n", encoding="utf-8")
     assert secret_of(file, "SOME_KEY", "key_file") == "hunter2"

@@ -36,7 +36,7 @@ def test_addresses_of_both_families() -> None:
 async def test_a_name_stands_for_its_addresses() -> None:
     assert await addresses_of("2001:DB8::1", 1.0) == {"2001:db8::1"}
     assert "127.0.0.1" in await addresses_of("localhost", 5.0)
-    with pytest.raises(ActionError, match=r"^the host name a\.\.b cannot be resolved: it is none$"):
+    with pytest.raises(ActionError, match=r"a\.\.b \(invalid host name\)$"):
         await addresses_of("a..b", 1.0)
 
 
@@ -52,7 +52,7 @@ def test_a_secret_is_read_anew_and_never_said(tmp_path: Path) -> None:
     file.write_text("hunter2\nmore\n", encoding="utf-8")
     assert read_secret(file) == "hunter2"
     file.write_bytes(b"hunter2\xff")
-    with pytest.raises(ActionError, match=r"text") as caught:
+    with pytest.raises(ActionError, match="invalid UTF-8") as caught:
         read_secret(file)
     assert "hunter2" not in str(caught.value)
     for nothing in ("\n", " \n"):

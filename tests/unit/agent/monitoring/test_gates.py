@@ -111,10 +111,10 @@ async def test_every_node_judges_by_what_all_of_them_see(two: tuple[Keeping, Kee
     other.checks["west"].result = Result(Status.UNHEALTHY, "nobody answers")
     await one.clock.advance_until(lambda: one.gate().state == "closed")
     blocking = [(need.name, need.state, need.sentence) for need in one.gate().needs if need.blocks]
-    assert blocking[0] == ("west", "not well", "n2 says unhealthy: nobody answers")
+    assert blocking[0] == ("west", "not well", "n2 reports unhealthy: nobody answers")
     told = [event.sentence for event in one.audit.recent() if event.kind is EventKind.GATE_CHANGED]
-    assert told[-2] == "gate ha is open: all that it needs is well"
-    assert told[-1].startswith("gate ha is closed: west is not well")
+    assert told[-2] == "gate ha is open: all required checks are healthy"
+    assert told[-1].startswith("gate ha is closed: west is unhealthy")
 
 
 async def test_each_shows_what_needs_a_look_on_the_others(two: tuple[Keeping, Keeping]) -> None:
@@ -133,9 +133,9 @@ async def test_who_hears_nobody_does_not_know(two: tuple[Keeping, Keeping]) -> N
     await other.keeper.stop()
     one.clock.shift_s += 60
     gate = one.gate()
-    assert (gate.state, gate.needs[0].name, gate.needs[0].sentence) == ("unknown", "east", "n2 is not heard")
+    assert (gate.state, gate.needs[0].name, gate.needs[0].sentence) == ("unknown", "east", "n2 is unreachable")
     assert 60 <= one.clock.wall_s() - gate.needs[0].since_wall_s < 90
-    assert gate.needs[0].todo == "see that the agent of n2 runs and reaches the coordinator"
+    assert "agent on n2" in gate.needs[0].todo
 
 
 async def test_who_has_just_begun_takes_nobody_for_silent(tmp_path: Path) -> None:

@@ -83,4 +83,4 @@ def test_a_password_that_cannot_be_read_is_one_line(tmp_path: Path) -> None:
     text = TEXT.format(port=5433, file=tmp_path / "none")
     with pytest.raises(ConfigurationError) as caught:
         PostgresProbe(parse(text, "f", {}), "pg-main")
-    assert caught.value.problems == (f"{tmp_path}/none: cannot be read: No such file or directory",)
+    assert caught.value.problems == (f"cannot read {tmp_path}/none: No such file or directory",)

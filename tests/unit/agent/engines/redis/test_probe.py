@@ -22,7 +22,7 @@ groups:
 async def test_whom_it_can_ask(tmp_path: Path) -> None:
     file = tmp_path / "password"
     text = TEXT.format(file=file)
-    with pytest.raises(ConfigurationError, match="cannot be read"):
+    with pytest.raises(ConfigurationError, match="No such file"):
         RedisProbe(parse(text, "f", {}), "cache")
     file.write_text("hunter2\n")
     probe = RedisProbe(parse(text, "f", {}), "cache")

@@ -80,8 +80,8 @@ def test_whether_the_master_takes_writes() -> None:
     well = told(sight())
     assert (well.writes.taken, well.writes.node, well.heirs) == (True, "r1", ("r2",))  # type: ignore[union-attr]
     assert well.verdict is not None
-    assert well.verdict.sentence == "cache takes writes on r1"
+    assert well.verdict.sentence == "cache: healthy (primary: r1)"
     dead = told(sight(replace(VIEW, instances=(replace(REDIS[0], is_down=True), REDIS[1])))).verdict
     assert dead is not None
-    assert dead.line.startswith("cache has taken no writes for 0 s: r1: the Sentinels cannot reach it")
+    assert dead.line.startswith("cache: WRITE OUTAGE for 0 s; r1: the Sentinels cannot reach it")
     assert told(sight(GONE)).writes.taken is None  # type: ignore[union-attr]

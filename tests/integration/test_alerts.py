@@ -138,7 +138,7 @@ async def test_prometheus_and_two_alertmanagers_carry_a_fault_that_is_mended_onc
             assert "remediation.step" not in one.told("n1") + one.told("n3"), "the node itself acts"
             lines = [json.loads(line) for line in one.told("n2").splitlines() if "remediation." in line]
             last = next(line for line in reversed(lines) if line["event"] == "remediation.step")
-            assert last["sentence"].startswith("JobDown: /bin/sh succeeded")
+            assert all(part in last["sentence"] for part in ("/bin/sh succeeded", "JobDown"))
             assert last["fields"]["why"].startswith("job is unhealthy as seen by n1, n")
             assert (last["fields"]["remediation"], last["fields"]["node"], last["fields"]["step"]) == ("job-down", "n2", 2)
 

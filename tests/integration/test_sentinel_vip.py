@@ -186,6 +186,6 @@ def test_sentinels_own_scripts_tell_the_agent() -> None:
     with running(scripts) as site:
         site.hosts["r1"].hold("redis", signal.SIGKILL)
         # Every Sentinel tells of the switch. One that the others are ahead of never says +odown.
-        wanted = ("Sentinel: +switch-master mymaster 192.0.2.11 6379", "moves mymaster from 192.0.2.11:6379 to 192.0.2.1")
+        wanted = ("Sentinel: +switch-master mymaster 192.0.2.11 6379", "is moving mymaster from 192.0.2.11:6379 to 192.0.2.1")
         log = site.network.folder / "r1.log"
         eventually(lambda: all(words in log.read_text() for words in wanted), 60, "the agent has heard both scripts")

@@ -1,4 +1,4 @@
-"""Where the explorer begins (interleavings.py): a formed group whose holder has just renewed, and which everybody has just read.
+"""The explorer's initial state (interleavings.py): a bootstrapped group whose lease every node has just seen renewed.
 
 Ticks are chosen so that the margins of the protocol fall between two of them, with the holder's clock as slow and the others' as fast as is
 promised for: without fence_budget or without the drift of clocks in takeover_wait a taker is a tick too early.
@@ -38,7 +38,7 @@ NEVER_S = 1000.0
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """Who takes part, for how many ticks, and what may go wrong. The fault comes before `fault_ticks`; it ends at any time."""
+    """The hosts, duration and faults of an exploration. The fault starts before `fault_ticks` and may end at any time."""
 
     name: str
     spec: GroupSpec
@@ -60,7 +60,7 @@ class Configuration:
 
 @dataclass(frozen=True, slots=True)
 class Beginning:
-    """The store, and each host with the rate of its clocks."""
+    """The initial store, and each host with its clock rate."""
 
     spec: GroupSpec
     store: Store

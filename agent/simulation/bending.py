@@ -1,4 +1,4 @@
-"""Replace a part of the agent in this process, and put it back: what mutants are made of. Never used outside the simulator."""
+"""Patches parts of the agent in this process and restores them. Mutants are built from these patches; nothing else may use them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The clocks of one host: two that lease rules read, each with a rate of its own, and a wall clock that anybody may set.
+"""A host's simulated clocks: the two that the lease rules read, each with its own rate, and a wall clock that faults can set.
 
 `boot` goes on while the host is suspended, `raw` stands still. Both begin anew with each boot, somewhere else on each host: nothing may
 compare two machines' clocks.
@@ -14,7 +14,7 @@ from agent.toolkit.instant import NANOSECONDS, Instant
 
 @dataclass(slots=True)
 class HostClocks:
-    """Rates are how many seconds they count in one of the world's. `began_s`: the world's moment at which this boot began."""
+    """The clocks of one host. A rate is clock seconds per world second. `began_s` is the world time of this boot."""
 
     boot_rate: float = 1.0
     raw_rate: float = 1.0

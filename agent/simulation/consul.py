@@ -1,4 +1,4 @@
-"""Consul: three servers on three hosts, a leader that commits with a majority, and clients that cannot tell what became of a request.
+"""A simulated Consul: three servers with a leader that commits by majority. A client may not learn the outcome of its request.
 
 What is kept of the real one, because leases can break by it: a server holds a request while there is no leader, and it is done long after
 its client gave up; what a leader had not yet replicated when it lost its majority is lost or done by the next one, and nobody is told; a
@@ -35,7 +35,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class Request:
-    """One request on its way. `work` is done at the leader; `answer` is told the result, or an error's sentence."""
+    """A request in flight. The leader executes `work`; `answer` receives the result or an error message."""
 
     host: Host
     work: Callable[[], object]
@@ -53,7 +53,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """A change of the state. `sent_s`: when it was asked for, which can be long ago; `by`: whose hand, empty for an agent's request."""
+    """A committed change. `sent_s` is when it was requested, possibly long ago. `by` names a manual change, and is empty for an agent's."""
 
     before: Snapshot
     after: Snapshot
@@ -63,7 +63,7 @@ class Commit:
 
 @dataclass(frozen=True, slots=True)
 class Fate:
-    """What a gate does to one request at the leader. `delay_s`: it is sat on for so long, and then done."""
+    """What a filter does to one request at the leader. With `delay_s`, the request is held for that long and then executed."""
 
     delay_s: float = 0.0
     is_dropped: bool = False
@@ -78,7 +78,7 @@ Gate = Callable[[Request], Fate | None]
 
 @dataclass(slots=True, eq=False)
 class Waiter:
-    """A blocking read at the leader. A message that comes twice makes two, alike but not the same."""
+    """A blocking read at the leader. A duplicated message creates two distinct waiters."""
 
     index: int
     host: Host
@@ -88,13 +88,13 @@ class Waiter:
 
 
 class Failed(str):
-    """An error's sentence, as an answer."""
+    """An error response."""
 
     __slots__ = ()
 
 
 class Consul:
-    """All servers. `servers`: the hosts that one runs on."""
+    """The Consul cluster. `servers` are the hosts that run a server."""
 
     def __init__(self, world: World, servers: tuple[str, ...]) -> None:
         self._world = world
@@ -350,7 +350,7 @@ def _tell_nobody(commit: Commit) -> None:
 
 
 class SimulatedCoordinator:
-    """`agent.coordination.Coordinator` of one agent's life."""
+    """The `agent.coordination.Coordinator` of one agent process."""
 
     def __init__(self, world: World, life: Life) -> None:
         self._world = world

@@ -1,4 +1,4 @@
-"""Directed schedules: in each a single rule keeps a second primary or a lost write away. Each is played in many variants.
+"""Directed schedules. In each, a single rule prevents a split brain or a lost write. Each schedule runs in many variants.
 
 A schedule is a story with a name, the family that it belongs to, the world that it needs, and its moves (stage.py). Its seed draws the
 offsets, so that it stays dangerous when the rules' own times change. The agent passes them all; a mutant names the one in which its rule

@@ -1,4 +1,4 @@
-"""Directed schedules of a primary that serves clients before there is any agent: the group is formed around it as it runs."""
+"""Directed schedules in which the group adopts a primary that was serving clients before any agent started."""
 
 from __future__ import annotations
 

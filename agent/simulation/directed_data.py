@@ -1,4 +1,4 @@
-"""Directed schedules of acknowledged writes."""
+"""Directed schedules that put acknowledged writes at risk."""
 
 from __future__ import annotations
 

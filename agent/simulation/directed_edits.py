@@ -1,4 +1,4 @@
-"""Directed schedules of what operators change: files, on one host after the other, and pauses."""
+"""Directed schedules of operator actions: rolling configuration changes, and pauses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Directed schedules of what enforces the lease, and a holder that is forced out."""
+"""Directed schedules of fencing and forced takeovers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Directed schedules of who took over and cannot lead: who had every write has to lead, and no write is lost."""
+"""Directed schedules in which a new leader fails to promote. A member with every write must then lead, and no write may be lost."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Directed schedules of what comes late, and of what those who are left do not remember.
+"""Directed schedules with delayed requests, and with surviving nodes that lack information.
 
 A request can be minutes old when Consul does it: its server hung meanwhile, or the machine under it. Random runs hardly ever hit that.
 """

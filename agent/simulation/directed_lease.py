@@ -1,4 +1,4 @@
-"""Directed schedules of the lease itself: its times, its writes on their way, its key, its past."""
+"""Directed schedules of the lease: its timeouts, writes in flight, a lost key and a restored store."""
 
 from __future__ import annotations
 

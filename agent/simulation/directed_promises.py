@@ -1,4 +1,4 @@
-"""Directed schedules of votes and promises."""
+"""Directed schedules of votes and failsafe acknowledgements."""
 
 from __future__ import annotations
 

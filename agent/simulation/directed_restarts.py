@@ -1,4 +1,4 @@
-"""Directed schedules of agents that begin anew: what they take over from their watchdog, and what their disk kept of the life before."""
+"""Directed schedules of agent restarts: the deadline adopted from the watchdog, and the state kept on disk."""
 
 from __future__ import annotations
 

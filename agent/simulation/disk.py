@@ -1,4 +1,4 @@
-"""The agent's own disk on one host: what was saved durably outlives a power cut, a height only the agent; a full disk keeps nothing."""
+"""The agent's simulated disk. Durable writes survive a power failure, others only an agent restart, and a full disk stores nothing."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SLOW_S = (0.05, 1.0)
 
 @dataclass(slots=True)
 class StateDisk:
-    """One host's state folder."""
+    """One host's state directory."""
 
     state: GroupState | None = None
     height: HighWaterMark = field(default_factory=HighWaterMark)
@@ -38,7 +38,7 @@ class StateDisk:
 
 
 class StateFolderOfLife:
-    """`agent.group.disk.remembered.Folder` of one life."""
+    """The `agent.group.disk.remembered.Folder` of one agent process."""
 
     def __init__(self, life: Life, writer: Writer) -> None:
         self._life = life
@@ -71,7 +71,7 @@ class StateFolderOfLife:
 
 
 class JournalOfLife:
-    """`agent.group.tools.Book`: it notes nothing, but takes its time, and a full disk refuses it."""
+    """A simulated `agent.group.tools.Book`. It stores nothing, but takes time and fails on a full disk."""
 
     def __init__(self, life: Life) -> None:
         self._life = life

@@ -1,4 +1,4 @@
-"""What differs by engine in a world: the instance on a host, an agent's hands on it, how data goes from one to the other, what is drawn.
+"""The engine-specific parts of a simulation: the server, its adapter, replication, and the random choices of a plan.
 
 Everything else is one world for all: hosts, clocks, network, Consul, faults, watchdogs, and the agent's own code.
 """
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class EngineName(StrEnum):
-    """The engines that have a world."""
+    """The engines that can be simulated."""
 
     POSTGRES = "postgres"
     REDIS = "redis"
@@ -33,7 +33,7 @@ class EngineName(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """What an engine brings. `has_data`: a promotion begins a timeline of its own."""
+    """The simulated components of an engine. With `has_data`, a promotion starts a new timeline."""
 
     database: Callable[[Host], Database]
     service: Callable[[Life], SimulatedService]

@@ -1,4 +1,4 @@
-"""The faults that a run draws from: what goes wrong, and how it goes right again. The table at the end names them all.
+"""The faults that a run can inject, and how each is healed. The table at the end lists them.
 
 A fault that only a person can mend says so (`needs_person`); the run then asks for safety alone.
 """

@@ -1,4 +1,4 @@
-"""One host: its clocks, its Postgres, its watchdog, what its kernel enforces, its disk, and the agent that lives on it for a while."""
+"""A simulated host: its clocks, server, watchdog, kernel fences, disk and current agent process."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ KEPT_SNAPSHOTS = 6
 
 
 class Host:
-    """`spec` is the group as this host's configuration file has it."""
+    """One host. `spec` is the group as this host's configuration defines it."""
 
     def __init__(self, world: World, name: str, clocks: HostClocks, spec: GroupSpec) -> None:
         self.world = world

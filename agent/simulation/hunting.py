@@ -1,4 +1,4 @@
-"""All mutants (mutants.py) hunted side by side, a mutant a process: how many runs it takes until the invariant breaks that it names.
+"""Runs the mutants (mutants.py) in parallel processes, and counts the runs until each violates its invariant.
 
 One that survives means that a fault or an invariant is missing in the simulator.
 """

@@ -1,4 +1,4 @@
-"""Besides random: every order in which the steps of a few hosts can come, with one fault at any point. Start reading at `explore`.
+"""Explores every order of a few hosts' steps, with one fault at any point. Start with `explore`.
 
 Each host is the agent's own code as a state machine (stepped.py); stepped_group.py says what can be next; here every next step is taken
 from each state, breadth first, each once. So the first schedule that breaks an invariant is one of the shortest.
@@ -24,7 +24,7 @@ from agent.simulation.stepped_group import Broken, State, Step, SteppedGroup
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """An invariant that does not hold, and the steps that lead there."""
+    """A violated invariant, and the steps that lead to it."""
 
     invariant: str
     sentence: str
@@ -33,7 +33,7 @@ class Violation:
 
 @dataclass(frozen=True, slots=True)
 class Explored:
-    """What was covered. `depth`: every schedule of so many steps; `steps`: how many of them by whom, in the most even one."""
+    """The coverage of a search. All schedules of `depth` steps were explored; `steps` counts each host's in the most even one."""
 
     configuration: str
     states: int
@@ -48,7 +48,7 @@ class Explored:
 
 
 class Search:
-    """Breadth first: what is found is as short as can be, and a search that is cut off has covered all shorter schedules."""
+    """A breadth-first search, so a violation has a shortest trace, and an interrupted search has covered all shorter schedules."""
 
     def __init__(self, group: SteppedGroup, limit: int) -> None:
         self._group = group

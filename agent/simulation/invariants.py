@@ -1,4 +1,4 @@
-"""What must never be, by name. The world tells of every event that could make one of them untrue; the first that is broken ends the run."""
+"""The safety invariants. The world reports every event that could violate one, and the first violation ends the run."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ VOTER_KEPT_S = 25.0
 
 
 class Broken(AssertionError):
-    """An invariant does not hold."""
+    """An invariant was violated."""
 
     def __init__(self, name: str, sentence: str, at_s: float) -> None:
         super().__init__(f"{name}: {sentence}")
@@ -58,7 +58,7 @@ class Broken(AssertionError):
 
 
 class Invariants:
-    """All of one world."""
+    """The invariant checker of one world."""
 
     def __init__(self, world: World) -> None:
         self._world = world

@@ -1,4 +1,4 @@
-"""What a host's kernel enforces by itself: the door to the service's port, and the lifetime of the VIP. Nobody of ours has to live."""
+"""The fences that a host's kernel enforces without any process: the port filter, and the lifetime of the VIP."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ VIP = "192.0.2.100/24"
 
 
 class InlineRunner:
-    """`agent.group.fences.kernel_lease.Runner` without a thread: the kernel answers in less than a tenth of a millisecond."""
+    """An `agent.group.fences.kernel_lease.Runner` without a thread, because the kernel responds in under 0.1 ms."""
 
     async def run(self, work: Callable[[Ticket], T], timeout_s: float) -> T:  # noqa: ARG002
         return work(Ticket())
@@ -31,7 +31,7 @@ class InlineRunner:
 
 
 class SimulatedPort:
-    """The door of one host: `agent.group.fences.kernel_lease.PortControl`. Its timers stand still while the host sleeps."""
+    """A host's port filter (`agent.group.fences.kernel_lease.PortControl`). Its timers stop while the host is suspended."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -108,7 +108,7 @@ class Address:
 
 
 class VipFollower:
-    """`agent.followers.vips.Follower` of one life."""
+    """The `agent.followers.vips.Follower` of one agent process."""
 
     name = "vip 192.0.2.100"
     address = VIP

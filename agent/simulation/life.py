@@ -1,4 +1,4 @@
-"""One life of one agent: the real control loop and executors, built as app.py builds them, over the simulated edges.
+"""One simulated agent process: the real control loop and executors, wired as in app.py to simulated I/O.
 
 A life that has ended never runs again: its tasks are kept until the world is thrown away, because to close them would run their last lines.
 """
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 
 class NoWatch:
-    """Deaths are told by the world."""
+    """A process watch that does nothing, because the world reports process exits."""
 
     def watch(self, pid: int, callback: Callable[[], None], start_time_ticks: int | None = None) -> Callable[[], None]:  # noqa: ARG002
         return lambda: None
@@ -46,7 +46,7 @@ class NoWatch:
 
 
 class Life:
-    """`runs`: it is alive and on a processor."""
+    """An agent process from its start to its exit. `runs` is true while it is alive and scheduled."""
 
     def __init__(self, host: Host, number: int) -> None:
         self.host = host

@@ -1,4 +1,4 @@
-"""The event loop of one agent's life, on virtual time: no thread, no file, no clock of its own. The world turns it.
+"""The event loop of one agent process, on virtual time. It has no threads, files or clock of its own; the world drives it.
 
 Only what the agent's own code uses of asyncio is here: futures, tasks, timers. Callbacks run in the order in which they were scheduled,
 so that one seed is one run. A loop that goes on for ever without time passing is a bug of the agent, and is said.
@@ -21,11 +21,11 @@ MOST_STEPS = 20_000
 
 
 class Livelock(AssertionError):
-    """An agent goes round and round without time passing."""
+    """An agent keeps running callbacks without time passing."""
 
 
 class Due(asyncio.TimerHandle):
-    """A callback that is to run once. Without context variables and what asyncio keeps for debugging: nothing here reads them."""
+    """A scheduled callback. It omits asyncio's context variables and debugging data, which the simulator does not use."""
 
     __slots__ = ("args", "callback", "is_cancelled")
 
@@ -43,7 +43,7 @@ class Due(asyncio.TimerHandle):
 
 
 class VirtualLoop(asyncio.AbstractEventLoop):
-    """`clock` gives the host's monotonic seconds. `died`: what ended a task or a callback by a bug."""
+    """The event loop. `clock` returns the host's monotonic time. `troubles` collects unexpected exceptions of tasks and callbacks."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock

@@ -1,4 +1,4 @@
-"""What a mutant is."""
+"""The definition of a mutant."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from agent.simulation.engines import EngineName
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One rule that is gone. `hole`: the family that it belongs to (tests/simulation/README.md); `invariant`: what must break without it.
+    """One removed rule. `hole` is its family (tests/simulation/README.md), and `invariant` is what must be violated without the rule.
 
     `schedule`: the directed schedule in which it shows; None: random seeds find it.
     """

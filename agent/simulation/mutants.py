@@ -1,4 +1,4 @@
-"""Mutants: each safety rule removed or bent, one at a time. The simulator's proof that it can fail.
+"""Mutants remove or weaken one safety rule at a time, which shows that the simulator can detect its absence.
 
 A mutant names the invariant that must break without its rule, and the schedules in which it does: random seeds, or a directed schedule
 where the rule matters in few worlds only. The whole agent passes the same schedules (tests/simulation). One that survives is a fault or an
@@ -49,7 +49,7 @@ BY_NAME = {mutant.name: mutant for mutant in MUTANTS}
 
 @dataclass(frozen=True, slots=True)
 class Hunted:
-    """How the hunt for one mutant went. `seed`: in which its invariant broke; None: it survived all `runs`.
+    """The result for one mutant. `seed` is the run that violated its invariant, or None if it survived all `runs`.
 
     `others`: runs in which another invariant broke: the mutant was noticed, but not as it was foretold.
     """

@@ -1,4 +1,4 @@
-"""Mutants of the engines beside Postgres: what a file says, what a restart lost, and when an instance may become the active one."""
+"""Mutants of the Redis and service engines: sealing, data loss on restart, and when an instance may become active."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mutants of what enforces the lease: watchdog, port, address, seal, pause, and the permission that each step asks for."""
+"""Mutants of fencing: the watchdog, port filter, VIP, seal and pause, and the permission check before each step."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mutants of a forced takeover: debts, receipts, the veto."""
+"""Mutants of forced takeovers: pending fencing waits, fencing confirmations and the veto."""
 
 from __future__ import annotations
 

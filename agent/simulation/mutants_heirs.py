@@ -1,4 +1,4 @@
-"""Mutants of whom a holder may hand the lease to that never led with it."""
+"""Mutants of the rules for passing the lease on after a failed promotion."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mutants of what guards against requests that come late, and against what nobody left remembers."""
+"""Mutants of the protections against delayed requests and lost state."""
 
 from __future__ import annotations
 

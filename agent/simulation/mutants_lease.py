@@ -1,4 +1,4 @@
-"""Mutants of the lease: how it is dated, when it is over for others, what its transactions check, and what its record carries."""
+"""Mutants of the lease: its dating and expiry, the conditions of its transactions, and the contents of its record."""
 
 from __future__ import annotations
 

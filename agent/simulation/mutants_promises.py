@@ -1,4 +1,4 @@
-"""Mutants of votes and promises: what excludes what, what is counted, what is remembered."""
+"""Mutants of votes and failsafe acknowledgements: their mutual exclusion, counting and persistence."""
 
 from __future__ import annotations
 

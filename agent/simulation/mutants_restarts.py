@@ -1,4 +1,4 @@
-"""Mutants of what an agent believes that begins anew."""
+"""Mutants of an agent's assumptions after a restart."""
 
 from __future__ import annotations
 

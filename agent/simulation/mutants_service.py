@@ -1,4 +1,4 @@
-"""Mutants of who may lead and with what data: the sync set, timelines, formation, what is remembered of the past."""
+"""Mutants of eligibility: the sync set, timelines, bootstrap and persistent state."""
 
 from __future__ import annotations
 

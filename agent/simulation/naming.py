@@ -1,4 +1,4 @@
-"""Names for states: two states of one host with one name behave alike from here on, whenever they are reached.
+"""Canonical names for host states. Two states with the same name behave identically from then on, whenever they are reached.
 
 A moment is named by how long ago it was; one past every bound, simply as long ago. What is only for people (sentences, since
 when a situation has its name) is left out; everything else is in. A coroutine is named by where each of its frames stands and what these
@@ -42,7 +42,7 @@ def _fields(kind: type) -> tuple[str, ...]:
 
 
 class Namer:
-    """Names what it is shown, as seen at `now`."""
+    """Computes the canonical names of values at the time `now`."""
 
     def __init__(self, now: Instant) -> None:
         self._now_ns = now.boot_ns

@@ -1,4 +1,4 @@
-"""The network between hosts: delays, losses, copies, cuts in one direction or both. Messages of one pair may overtake each other.
+"""The simulated network, with delay, loss, duplication, reordering, and partitions in one or both directions.
 
 A message over a cut is lost, or comes long after, as TCP sends again what nobody acknowledged. So what was sent before a cut may
 arrive after everything has changed.
@@ -23,7 +23,7 @@ LOST_FOR_GOOD = 0.3
 
 @dataclass(slots=True)
 class Weather:
-    """How messages fare, as shares of all of them."""
+    """The probabilities of message delay, loss and duplication."""
 
     loss: float = 0.0
     copies: float = 0.0
@@ -32,7 +32,7 @@ class Weather:
 
 @dataclass(slots=True)
 class Network:
-    """`cuts`: (from, to) pairs over which nothing passes."""
+    """The links between hosts. `cuts` holds the (from, to) pairs that drop every message."""
 
     world: World
     weather: Weather = field(default_factory=Weather)

@@ -1,4 +1,4 @@
-"""A service without data on one host, and an agent's hands on it: what runs on the leader alone, and what runs everywhere.
+"""A simulated service without data, and its adapters, for `runs: leader` and `runs: everywhere`.
 
 What runs on the leader alone is active while a process of it lives. Of what runs everywhere only the address says who leads; a mark on the
 host's disk keeps that for an agent that restarts, and a fence kills nothing.
@@ -22,7 +22,7 @@ from agent.watchdog.deadline import Kind
 
 
 class NoReplication(Replication):
-    """There is nothing to write and nothing to receive."""
+    """The replication of a service without data, which does nothing."""
 
     def step(self) -> None:
         """Nothing."""
@@ -32,7 +32,7 @@ class NoReplication(Replication):
 
 
 class Plain(Database):
-    """Without data there is nothing to tell of it."""
+    """The base class of simulated services without data."""
 
     __slots__ = ()
 
@@ -42,7 +42,7 @@ class Plain(Database):
 
 @dataclass(slots=True)
 class OnTheLeader(Plain):
-    """`runs: leader`. While it starts it has processes already, which a fence finds."""
+    """A service with `runs: leader`. It already has processes while it starts, and a fence finds them."""
 
     looked_at_every_s = 0.25
 
@@ -71,7 +71,7 @@ class OnTheLeader(Plain):
 
 @dataclass(slots=True)
 class Everywhere(Plain):
-    """`runs: everywhere`. `marked_in`: in which boot this node was promoted; a mark of another boot is none."""
+    """A service with `runs: everywhere`. `marked_in` is the boot in which this node was promoted; a marker of another boot is void."""
 
     falls_by_fence: ClassVar[bool] = False
 
@@ -120,7 +120,7 @@ class Everywhere(Plain):
 
 
 class LeaderHands(SimulatedService):
-    """On what runs on the leader alone. `_is_ready`: it was made ready by this life, and nothing has happened to it since."""
+    """The adapter for `runs: leader`. `_is_ready` means that this agent process prepared the service, and nothing has changed since."""
 
     guarded_as = Kind.FOLDER
     _is_ready = False
@@ -192,7 +192,7 @@ class LeaderHands(SimulatedService):
 
 
 class EverywhereHands(LeaderHands):
-    """On what runs everywhere: to lead is a mark."""
+    """The adapter for `runs: everywhere`, where promotion only sets a marker."""
 
     guarded_as = Kind.ADDRESSES
 

@@ -1,4 +1,4 @@
-"""What one run draws from its seed before anything happens: the group, the hosts, the weather, and the list of faults with their times.
+"""The plan that a run derives from its seed: the group, the hosts, the network conditions, and the timed faults.
 
 Swarm testing: each run uses only some kinds of fault, and its own mixture of the rest, so that no kind always hides another. The list
 stands before the run, so that it can be shortened when something broke.
@@ -23,7 +23,7 @@ CONSUL_NAMES = ("c1", "c2", "c3")
 
 @dataclass(frozen=True, slots=True)
 class FaultEvent:
-    """One fault: when, which, to whom by role (`leader`, `other`, or a host's name), for how long. `pick` in [0, 1) draws what is left."""
+    """One timed fault. The target is `leader`, `other` or a host name. `pick`, in [0, 1), decides any remaining choice."""
 
     at_s: float
     kind: str
@@ -37,7 +37,7 @@ class FaultEvent:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A run, before it runs. `rates`: of each host's two clocks."""
+    """The complete input of a run. `rates` holds the rates of each host's two clocks."""
 
     seed: int
     spec: GroupSpec

@@ -1,4 +1,4 @@
-"""The same work for many items, spread over processes that were forked from this one. What is patched here is patched there.
+"""Maps a function over items in forked processes, which inherit this process's patches.
 
 Who is free takes the next item, so the order of answers says nothing; each answer depends on its item alone. Nothing is queued: memory does
 not grow with the number of items. A Ctrl-C is the parent's to understand; a worker whose parent is gone ends.
@@ -27,7 +27,7 @@ JOIN_S = 5.0
 
 
 class WorkerDied(QuorateError):
-    """A process ended before its work, by a signal or for want of memory."""
+    """A worker process was killed by a signal or ran out of memory."""
 
 
 def cores() -> int:

@@ -1,4 +1,4 @@
-"""Postgres on one host: a list of writes, timelines that branch, standbys that stream, commits that wait, and a promotion that takes time.
+"""A simulated Postgres: a list of writes, branching timelines, streaming standbys, synchronous commits and a slow promotion.
 
 What it does goes on without its agent: a promotion that was asked for ends when it ends; who starts it finds it read-only if it is sealed
 and writable if it is not. LSNs count writes. What is in `log` is on the disk.
@@ -25,7 +25,7 @@ DROPPED_AFTER_S = 6.0
 
 @dataclass(slots=True)
 class Sender:
-    """The primary's process that serves one standby."""
+    """The primary's walsender for one standby."""
 
     number: int
     reply: str
@@ -45,7 +45,7 @@ class DiskSnapshot:
 
 @dataclass(slots=True)
 class Database:
-    """`host` runs it. Everything but `promoting` outlives its processes.
+    """The Postgres server on `host`. All fields except `promoting` survive its processes.
 
     An instance of another engine is one of these that differs where it must (engines.py).
     """
@@ -228,7 +228,7 @@ class Database:
 
 
 class Replication:
-    """Streams, writes and acknowledges, a step at a time, for all databases of a world."""
+    """Advances writes, streaming and acknowledgements for all databases of a world, one step at a time."""
 
     def __init__(self, world: World) -> None:
         self._world = world

@@ -1,4 +1,4 @@
-"""Redis on one host, and an agent's hands on it: a master in memory only, whose file always says that it is a replica.
+"""A simulated Redis and its adapter. The primary role exists only in memory; the configuration file always makes it a replica.
 
 A master acknowledges before any replica has the write. A replica takes up its master's stream where its replication id and offset say that
 it can; else it throws its data away for a whole copy. What was not saved when a server ended is gone, and with nothing saved its id, too.
@@ -31,7 +31,7 @@ UNSYNCED_WRITES = 10
 
 
 class Data(NamedTuple):
-    """A whole data set, in memory or in a file. `origin`: which empty server it began on."""
+    """A data set in memory or in a file. `origin` identifies the empty server on which it began."""
 
     log: tuple[int, ...]
     replication_id: int
@@ -44,7 +44,7 @@ class Data(NamedTuple):
 
 @dataclass(slots=True)
 class Server(Database):
-    """`timeline`: as which the group knows its replication id; 0: as none. Offsets count writes."""
+    """A Redis server. `timeline` is the group's number for its replication ID, or 0 if it has none. Offsets count writes."""
 
     forgets = True
     looked_at_every_s = 0.25
@@ -186,7 +186,7 @@ class Server(Database):
 
 
 class RedisReplication(Replication):
-    """Who cannot take up the stream is copied whole, by Redis itself: nobody asks whether that is wise."""
+    """Redis replication. A replica that cannot continue the stream gets a full sync, even if that destroys data."""
 
     def step(self) -> None:
         super().step()
@@ -210,7 +210,7 @@ class RedisReplication(Replication):
 
 
 class RedisHands(SimulatedService):
-    """One life's hands."""
+    """The Redis adapter of one agent process."""
 
     guarded_as = Kind.NOTED
     _ended_at: Position | None = None

@@ -1,4 +1,4 @@
-"""What many runs came to: counted as they end, in memory that does not grow with their number.
+"""Aggregates the results of many runs in constant memory.
 
 The same runs in any order give the same report, but for what they cost.
 """
@@ -22,7 +22,7 @@ BOUNDS_S = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0)
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """A run in which something broke."""
+    """A run that violated an invariant."""
 
     seed: int
     invariant: str
@@ -32,7 +32,7 @@ class Failed:
 
 @dataclass(frozen=True, slots=True)
 class Healing:
-    """How long after the end of all faults a primary led and all followed. None: no run got there."""
+    """The time from the end of all faults until every member followed one primary. None if no run recovered."""
 
     runs: int
     p50_s: float | None
@@ -43,7 +43,7 @@ class Healing:
 
 @dataclass(frozen=True, slots=True)
 class Bar:
-    """One row of a histogram: runs that took at most `upto_s` (None: any time), and longer than the row before."""
+    """A histogram bucket: the runs that took longer than the previous bucket and at most `upto_s` (None: no limit)."""
 
     upto_s: float | None
     runs: int
@@ -51,7 +51,7 @@ class Bar:
 
 @dataclass(frozen=True, slots=True)
 class MutantResult:
-    """How the hunt for a mutant ended. `caught`: its own invariant broke, in the last of `runs` runs; `seed`: that run's."""
+    """The result for one mutant. `caught` means that the last of `runs` runs, with `seed`, violated its invariant."""
 
     name: str
     invariant: str
@@ -63,7 +63,7 @@ class MutantResult:
 
 @dataclass(slots=True)
 class Tally:
-    """Add each run as it ends."""
+    """The running totals, to which each finished run is added."""
 
     runs: int = 0
     needs_person: int = 0

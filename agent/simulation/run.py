@@ -1,4 +1,4 @@
-"""One run and what must stand around it: silence, and no garbage collector that comes when it likes.
+"""Executes one run, with logging and automatic garbage collection turned off.
 
 A bug of the agent ends a run as a broken invariant does (`no-error`): an exception is never the end of the whole search.
 """
@@ -29,7 +29,7 @@ NO_ERROR = "no-error"
 
 @dataclass(frozen=True, slots=True)
 class Timed:
-    """An ending and what it cost. `cpu_s`: seconds of one core."""
+    """The result of a run, and its CPU time."""
 
     ending: Ending
     cpu_s: float

@@ -1,4 +1,4 @@
-"""What a directed schedule is, and the worlds that they are played in: calm ones, in which only the watchdog fences."""
+"""The definition of a directed schedule, and its worlds, which have no random faults and only the watchdog as a fence."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CALM = Weather(loss=0.0, copies=0.0, slow=0.0)
 
 @dataclass(frozen=True, slots=True)
 class Directed:
-    """One schedule. `plan`: the world of a seed; `moves`: what is done in it; `hole`: its family (tests/simulation/README.md)."""
+    """A directed schedule. `plan` builds a seed's world, `moves` acts on it, and `hole` is its family (tests/simulation/README.md)."""
 
     name: str
     sentence: str

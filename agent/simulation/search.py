@@ -1,4 +1,4 @@
-"""Many runs: the seeds from one number on, over all cores, until they are done or somebody has seen enough.
+"""Runs a range of seeds on all cores, until they are finished or the search is stopped.
 
 What is found is the same whatever the number of processes; only the time it takes is another.
 """
@@ -25,7 +25,7 @@ Told = Callable[[Tally, float], None]
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """`is_whole`: nobody interrupted it."""
+    """The result of a search. `is_whole` is false if it was interrupted."""
 
     tally: Tally
     seconds: float

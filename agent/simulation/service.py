@@ -1,4 +1,4 @@
-"""The agent's hands on the simulated Postgres: `agent.engines.contract.Service`, with the steps of the real actions in their order.
+"""The adapter for the simulated Postgres (`agent.engines.contract.Service`). It follows the steps of the real actions in order.
 
 Each change takes its time, may fail where the run draws it, and touches the database only while this agent lives; a promotion alone goes on
 by itself once it was asked for.
@@ -28,7 +28,7 @@ OUTDATED = "its settings are too low"
 
 
 class SimulatedService:
-    """One life's hands."""
+    """The Postgres adapter of one agent process."""
 
     data_dir = Path("/data")
     owner_uid = 1000

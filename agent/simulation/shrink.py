@@ -1,4 +1,4 @@
-"""A failing plan made smaller: fewer faults, shorter ones, a calmer world, as long as the same invariant breaks.
+"""Shrinks a failing plan to fewer and shorter faults in a calmer world, for as long as the same invariant is violated.
 
 Every try is a whole run, so tries and seconds are bounded: what comes out is small, not the smallest there is. Each plan that is kept
 has been run and has failed.
@@ -26,7 +26,7 @@ Runner = Callable[[Plan], Ending]
 
 @dataclass(frozen=True, slots=True)
 class Shrunk:
-    """The smallest plan that was found, and how it ends. `tries`: runs that it took."""
+    """The smallest failing plan that was found, and its result. `tries` counts the runs that it took."""
 
     plan: Plan
     ending: Ending

@@ -1,4 +1,4 @@
-"""What a directed schedule is played with: the world, by roles, and the few moves that random faults make only by luck.
+"""Helpers for directed schedules: hosts by role, and precise faults that random runs rarely produce.
 
 A schedule is a generator that runs beside the world: it yields how long it waits, or what it waits for, and does its moves in between.
 """
@@ -32,7 +32,7 @@ Moves = Iterator[Wait]
 
 @dataclass(slots=True)
 class Stage:
-    """`rng`: the schedule's own draws, so that one seed is one variant of it."""
+    """The world as a directed schedule sees it. `rng` makes each seed a different variant of the schedule."""
 
     world: World
     rng: Random

@@ -1,5 +1,5 @@
 # ruff: noqa: SLF001 - the loops of a GroupLoop are not started here: what each of them would do is done from outside
-"""One host as a state machine that is driven one step at a time.
+"""A host as a state machine that advances one step at a time.
 
 The agent's own control loop, executors and promise desk stand inside, and whatever they wait for waits until somebody says which of it
 happens next (stepped_group.py).
@@ -56,14 +56,14 @@ BASE_NS = 10_000 * NANOSECONDS
 
 
 class Given(NamedTuple):
-    """A promise that was answered, whatever its agent remembers of it."""
+    """A failsafe acknowledgement that was sent, whether or not its agent remembers it."""
 
     epoch: int
     at_ns: int
 
 
 class Facts(NamedTuple):
-    """What whoever chooses the next step must know of a state."""
+    """The properties of a state that are needed to choose the next step."""
 
     is_up: bool
     """An agent runs and has looked around."""
@@ -94,7 +94,7 @@ class Facts(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """A host at rest: nothing of its agent is in the middle of anything. All values, so that it can be gone back to."""
+    """An immutable snapshot of a host whose agent has no operation in progress."""
 
     tick: int
     lives: int
@@ -114,7 +114,7 @@ class Kept:
 
 
 class Setting(NamedTuple):
-    """What is the same for all states of a host. `snapshots`: every state of the store that was seen, by number."""
+    """The parameters that all states of a host share. `snapshots` holds every state of the store that was seen, by number."""
 
     name: str
     spec: GroupSpec
@@ -147,7 +147,7 @@ def copied(knowledge: Knowledge) -> Knowledge:
 
 
 class SteppedHost:
-    """Begin from what was `kept`, then `step`."""
+    """A host that is restored from a `Kept` snapshot and advanced with `step`."""
 
     def __init__(self, setting: Setting, kept: Kept) -> None:
         self.setting = setting

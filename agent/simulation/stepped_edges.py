@@ -1,4 +1,4 @@
-"""What the hands of a stepped host touch (stepped.py), each in the fewest steps that can still come in another order.
+"""The I/O of a stepped host (stepped.py). Each operation has the fewest steps that still expose every relevant order.
 
 A request to the coordinator, a question to another agent, a deadline for the watchdog, a promotion, and what is saved of a vote, a takeover
 or a promise each wait to be chosen; everything else is done at once. Nothing here decides, and nothing here knows time but by its host.
@@ -38,7 +38,7 @@ LSN = 100
 
 
 class Database(NamedTuple):
-    """The service: what is on its disk, and what runs."""
+    """The server's stored and running state."""
 
     state: ServiceState
     timeline: int = 1
@@ -49,7 +49,7 @@ class Database(NamedTuple):
 
 
 class Edge:
-    """Clock, coordinator, disk, journal and the way to the other agents, of one life."""
+    """The clock, coordinator, disk, journal and peer transport of one agent process."""
 
     def __init__(self, host: SteppedHost) -> None:
         self._host = host
@@ -134,7 +134,7 @@ class _NoJournal:
 
 
 class SteppedWatchdog:
-    """A life's line to its host's watchdog, which is registered from the beginning."""
+    """An agent's connection to its host's watchdog, with which the service is already registered."""
 
     alive = True
 
@@ -196,7 +196,7 @@ class SteppedWatchdog:
 
 
 class SteppedService:
-    """A life's hands on its host's service."""
+    """An agent's adapter for its host's server."""
 
     data_dir = Path("/data")
     owner_uid = 1000

@@ -1,4 +1,4 @@
-"""Hosts that take their steps one at a time (stepped.py), and what stands between them: the store, messages, time, the fault.
+"""A group of stepped hosts (stepped.py), with the store, the messages in flight, the time and the fault.
 
 `steps` says everything that can be next from a state. Time goes by in ticks, and a tick comes when nothing is left to be done first, so
 nothing is late but by the fault: one message, one host's agent, one host's links, held for any length. Invariants are looked at in
@@ -24,7 +24,7 @@ WAITS_TICKS = {"write": 2, "read": 2, "reply": 2, "look": 2, "await": 1}
 
 
 class Message(NamedTuple):
-    """Something on its way. `host`: whose it is; `is_orphan`: nobody waits for its answer; `is_held`: the fault holds it."""
+    """A message in flight for `host`. `is_orphan` means that its response is not awaited, and `is_held` that the fault delays it."""
 
     kind: str
     host: int
@@ -36,7 +36,7 @@ class Message(NamedTuple):
 
 
 class Trouble(NamedTuple):
-    """The faults: how many may still come, whose agent is frozen, whose links are cut (`cut_apart`: only those to the coordinator)."""
+    """The fault state: the remaining budget, frozen agents and cut links. `cut_apart` cuts only the links to the coordinator."""
 
     left: int
     frozen: int = -1
@@ -45,7 +45,7 @@ class Trouble(NamedTuple):
 
 
 class State(NamedTuple):
-    """All of it, by numbers."""
+    """The state of the whole group, as indexes into the tables of host and store states."""
 
     tick: int
     hosts: tuple[int, ...]
@@ -55,7 +55,7 @@ class State(NamedTuple):
 
 
 class Step(NamedTuple):
-    """What can be next: whose it is, what it is of (a message's kind), and where it leads. `is_urgent`: no time goes by before it."""
+    """A possible next step: its host, its message type and the resulting state. `is_urgent` means that no time can pass before it."""
 
     label: str
     host: int
@@ -65,7 +65,7 @@ class Step(NamedTuple):
 
 
 class Broken(AssertionError):
-    """An invariant does not hold after a step."""
+    """A step violated an invariant."""
 
     def __init__(self, invariant: str, sentence: str) -> None:
         super().__init__(f"{invariant}: {sentence}")
@@ -84,7 +84,7 @@ def _index(entries: Mapping[str, Entry], operation: Operation) -> int:
 
 
 class SteppedGroup:
-    """One configuration."""
+    """The transition system of one configuration."""
 
     def __init__(self, configuration: Configuration) -> None:
         self.configuration = configuration

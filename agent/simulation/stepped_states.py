@@ -1,4 +1,4 @@
-"""All states of one host, and of the store, that a search has found (interleavings.py), and where a host's steps lead.
+"""The tables of host and store states that a search has found (interleavings.py), with their transitions.
 
 A host's step is done once and remembered: whatever else is true elsewhere, the same step from the same state does the same. A host is gone
 back to by its last rest and the steps since; hosts that stand at a state already are parked for its next step.
@@ -25,7 +25,7 @@ COLLECT_EVERY = 3000
 
 @dataclass(slots=True)
 class Local:
-    """One state of one host: how to get there, and where its steps lead."""
+    """One state of a host, with the path to it and its transitions."""
 
     kept: Kept
     since: tuple[tuple[Event, Thought], ...]
@@ -51,7 +51,7 @@ def _own(facts: Facts) -> Iterator[tuple[str, Event, bool, bool]]:
 
 
 class Hosts:
-    """All states of one host that were found."""
+    """The states found for one host."""
 
     def __init__(self, setting: Setting, kept: Kept) -> None:
         self._setting = setting
@@ -94,7 +94,7 @@ class Hosts:
 
 
 class Stores:
-    """All states of the store that were found."""
+    """The states found for the store."""
 
     def __init__(self, snapshots: list[Snapshot]) -> None:
         self.snapshots = snapshots

@@ -1,4 +1,4 @@
-"""The simulated coordinator's state machine: keys, sessions and one index, changed by one transaction after another. No time in it.
+"""The simulated coordinator's state machine: keys, sessions and an index, changed by serial transactions. It has no notion of time.
 
 The semantics are Consul's as tests/contract/test_coordinator.py holds them for all coordinators: all or nothing; every write takes the next
 index; `cas` keeps the lock, `lock` and `unlock` change it; a session that ends releases its keys and moves their index.
@@ -14,7 +14,7 @@ from agent.decision.transaction import Entry, Operation, Transaction, Verb
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """Everything at one moment, as a snapshot of the store would keep it."""
+    """A snapshot of the store."""
 
     index: int
     entries: dict[str, Entry]
@@ -23,7 +23,7 @@ class Image:
 
 @dataclass(slots=True)
 class Store:
-    """`entries` is never changed in place: whoever has read it keeps what was read."""
+    """The key-value store. `entries` is replaced and never modified, so a reader's copy stays valid."""
 
     index: int = 1
     entries: dict[str, Entry] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""How a run reads: what the words of its trace mean, how it began, and where every host stood when it ended.
+"""Formats a run's trace: its legend, its initial conditions, and each host's final state.
 
 Every word that the world says is explained here; a test holds this table to the code.
 """
@@ -19,7 +19,7 @@ from agent.toolkit.instant import Instant, has_passed, remaining_s
 
 
 class Tone(Enum):
-    """How loud a line is."""
+    """The emphasis of a trace line."""
 
     FAULT = "fault"
     GOOD = "good"
@@ -29,7 +29,7 @@ class Tone(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Word:
-    """What one word in the third column means."""
+    """The meaning of an event name in the trace's third column."""
 
     meaning: str
     tone: Tone = Tone.PLAIN

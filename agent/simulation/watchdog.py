@@ -1,4 +1,4 @@
-"""A host's watchdog by the real rules of its deadline (agent/watchdog/deadline.py), and one agent's line to it.
+"""A simulated watchdog that uses the real deadline rules (agent/watchdog/deadline.py), and an agent's connection to it.
 
 What is simulated is only the process: it can be dead or frozen, a fence takes its time within fence_budget, and what is held is looked at
 now and then. It outlives the agent.
@@ -27,7 +27,7 @@ FOUND_S = 0.2
 
 
 class HostWatchdog:
-    """The process. Without a registration it knows no service; what was registered it remembers over its own restart."""
+    """The watchdog process. It guards only registered services, and remembers registrations across its own restart."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -191,7 +191,7 @@ class HostWatchdog:
 
 
 class WatchdogLine:
-    """One life's connection: `agent.group.tools.Watchdog`. It is lost with the process that it led to."""
+    """An agent's connection to the watchdog (`agent.group.tools.Watchdog`). It breaks when that watchdog process exits."""
 
     def __init__(self, life: Life) -> None:
         self._life = life

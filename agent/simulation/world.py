@@ -1,4 +1,4 @@
-"""The world of one run: time as a queue of events, hosts, a network, Consul, clients, and the faults that the plan lists.
+"""The world of one run: an event queue for time, the hosts, the network, Consul, the clients and the plan's faults.
 
 Phase one: the faults of the plan, with every invariant looked at whenever it could break. Phase two: all heals, and a primary must be
 there within a bound. Everything is drawn from the plan's seed; the same plan is the same world, event by event.
@@ -47,7 +47,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """How a run went. `broken`: the name of an invariant; `healed_s`: how long after the heal a primary was there."""
+    """The result of a run. `broken` names the violated invariant. `healed_s` is the time from healing until there was a primary."""
 
     seed: int
     broken: str | None
@@ -62,7 +62,7 @@ class Ending:
 
 
 class World:
-    """Build it, `run` it once."""
+    """A simulated world, which can be `run` once."""
 
     def __init__(self, plan: Plan, *, keeps_trace: bool = False) -> None:
         self.plan = plan

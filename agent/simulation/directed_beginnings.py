@@ -48,7 +48,7 @@ def die_as_the_group_is_formed(stage: Stage) -> Moves:
 
     writes = Fate(loses_answer=True)
     stage.gate(lambda request: writes_lease(request, primary, lambda record: record.state is LeaseState.HELD), writes, die)
-    yield from stage.another_leads(primary, "who formed the group is gone, and nobody else leads", within_s=40.0)
+    yield from stage.another_leads(primary, "no member took over after the first leader failed", within_s=40.0)
 
 
 def refuse_the_first_record(stage: Stage) -> Moves:
@@ -56,7 +56,7 @@ def refuse_the_first_record(stage: Stage) -> Moves:
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
     stage.gate(lambda request: writes_lease(request, primary), Fate(is_dropped=True), times=1 + stage.rng.randrange(3))
     yield from stage.until(lambda: stage.record is not None, 30.0)
-    yield from stage.somebody_leads("the first record was lost, and nobody leads")
+    yield from stage.somebody_leads("no leader was elected after the first record was lost")
 
 
 def crash_as_it_is_stopped(stage: Stage) -> Moves:
@@ -71,7 +71,7 @@ def crash_as_it_is_stopped(stage: Stage) -> Moves:
     yield from stage.until(is_being_stopped, 30.0)
     primary.kill_service("it crashed")
     yield from stage.until(lambda: stage.record is not None, 30.0)
-    yield from stage.somebody_leads("the primary crashed as it was stopped, and nobody leads")
+    yield from stage.somebody_leads("no leader was elected after the primary crashed during its shutdown")
 
 
 def _with_a_primary(seed: int) -> Plan:

@@ -113,7 +113,7 @@ def exclude_the_promised_one(stage: Stage) -> Moves:
         yield stage.rng.uniform(0.2, 1.0)
     yield 8.0
     holder.power_off()
-    yield from stage.another_leads(holder, "the promised standby may not lead, and nobody else may either")
+    yield from stage.another_leads(holder, "neither the synchronous standby nor any other member is eligible")
 
 
 def come_back_without_room(stage: Stage) -> Moves:
@@ -129,7 +129,7 @@ def come_back_without_room(stage: Stage) -> Moves:
     yield 1.0
     for host in (holder, heir, third):
         stage.join(host.name, stage.world.hosts)
-    yield from stage.another_leads(holder, "the holder has no room to promote, and nobody else may lead")
+    yield from stage.another_leads(holder, "the leader's disk is full, and no other member is eligible")
 
 
 def _write_alone(stage: Stage, lasts_s: float = 15.0) -> Moves:
@@ -184,7 +184,7 @@ def lose_power_and_the_newest_file(stage: Stage) -> Moves:
     yield stage.rng.uniform(1.0, 12.0)
     for host in stage.world.members:
         host.power_on()
-    yield from stage.another_leads(holder, "the last leader's file is damaged, and nobody else leads")
+    yield from stage.another_leads(holder, "no member took over from the last leader, whose file is damaged")
 
 
 def lose_power_alone(stage: Stage) -> Moves:
@@ -194,7 +194,7 @@ def lose_power_alone(stage: Stage) -> Moves:
     kept = set(holder.database.log)
     for host in stage.world.members:
         host.power_on()
-    yield from stage.somebody_leads("all files are whole, and nobody leads")
+    yield from stage.somebody_leads("no leader was elected although all files are intact")
     leader = next(host for host in stage.world.members if host.database.serves)
     if missing := kept.difference(leader.database.log):
         stage.world.invariants.broken("no-acknowledged-loss", f"{leader.name} leads without {len(missing)} writes that are on the disk")
@@ -217,7 +217,7 @@ SCHEDULES: tuple[Directed, ...] = (
     ),
     Directed(
         "master-ahead-of-all",
-        "A Redis that nobody had kept up with is killed.",
+        "A Redis whose replicas all lag is killed.",
         "late",
         lose_a_master_that_none_has_kept_up_with,
         lambda seed: replace(
@@ -248,8 +248,10 @@ SCHEDULES: tuple[Directed, ...] = (
     ),
     Directed("promised-one-excluded", "The standby in the set may not lead any more.", "B3", exclude_the_promised_one, usual(60.0)),
     Directed("forgotten-by-all", "The key and every state folder are lost, and the newest data starts last.", "A4", forget_all, usual()),
-    Directed("forgotten-growth", "Who records another standby starts anew.", "late", forget_a_growing_set, usual(40.0)),
-    Directed("hung-until-it-shrinks", "Nobody waits for a standby that the record promises.", "B3", hang_until_it_shrinks, usual()),
+    Directed(
+        "forgotten-growth", "The agent restarts while it records a new synchronous standby.", "late", forget_a_growing_set, usual(40.0)
+    ),
+    Directed("hung-until-it-shrinks", "Commits do not wait for a standby in the recorded sync set.", "B3", hang_until_it_shrinks, usual()),
     Directed("promised-one-lost", "Only a standby that lags is left.", "B3", lose_the_promised_one, usual()),
     Directed(
         "led-for-a-moment",

@@ -69,7 +69,7 @@ def pause_on_a_full_disk(stage: Stage) -> Moves:
     stage.ask(IntentKind.PAUSE)
     yield from stage.until(lambda: holder.database.state is not ServiceState.PRIMARY, 15.0)
     if holder.database.state is not ServiceState.PRIMARY:
-        stage.world.invariants.broken("progress-after-heal", "a healthy leader was fenced, for its own notes found no room")
+        stage.world.invariants.broken("progress-after-heal", "a healthy leader was fenced because its state disk was full")
     holder.disk.is_full = False
     stage.ask(IntentKind.RESUME)
 

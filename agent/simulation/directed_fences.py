@@ -59,7 +59,7 @@ def start_by_hand(stage: Stage) -> Moves:
     holder.kill_service("it crashed")
     yield from stage.until(lambda: stage.is_led_by_another(holder))
     yield stage.rng.uniform(0.0, 1.0)
-    holder.kill_service("somebody stops it")
+    holder.kill_service("an operator stops it")
     holder.start_service()
     stage.world.invariants.look()
 
@@ -145,10 +145,10 @@ SCHEDULES: tuple[Directed, ...] = (
         freeze_as_it_promotes,
         usual(durability=Durability.ASYNC),
     ),
-    Directed("foreign-hand", "Somebody starts the former primary's service while another leads.", "A8", start_by_hand, usual()),
+    Directed("foreign-hand", "The former primary is started manually while another member leads.", "A8", start_by_hand, usual()),
     Directed(
         "address-by-hand",
-        "The address stands on a host that nobody looks after.",
+        "The VIP is on a host without a running agent.",
         "fault 51",
         address_by_hand,
         lambda seed: replace(usual()(seed), has_vip=True),

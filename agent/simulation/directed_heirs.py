@@ -27,7 +27,7 @@ def take_over_without_room(stage: Stage) -> Moves:
     yield from stage.until(lambda: heir.database.is_full)
     yield stage.rng.uniform(0.0, 2.0)
     holder.power_on()
-    yield from stage.another_leads(heir, "who took over cannot lead, and nobody else may", within_s=25.0)
+    yield from stage.another_leads(heir, "the new leader cannot promote, and no other member is eligible", within_s=25.0)
 
 
 def die_before_the_first_write(stage: Stage) -> Moves:
@@ -42,7 +42,7 @@ def die_before_the_first_write(stage: Stage) -> Moves:
     yield from stage.until(lambda: not holder.is_up, 25.0)
     for host in (heir, third):
         stage.join(host.name, stage.world.hosts)
-    yield from stage.another_leads(holder, "the holder died before it led, and nobody else may", within_s=25.0)
+    yield from stage.another_leads(holder, "the leader died before its promotion, and no other member is eligible", within_s=25.0)
 
 
 def lead_without_a_record(stage: Stage) -> Moves:
@@ -70,7 +70,7 @@ def fail_everywhere(stage: Stage) -> Moves:
 
     def refuse(_: Host) -> None:
         if not mended:
-            raise ActionError("the schedule has it that nobody can promote")
+            raise ActionError("the schedule makes every promotion fail")
 
     stage.at_step("PromoteService", "promote", refuse)
     holder.power_off()
@@ -82,7 +82,7 @@ def fail_everywhere(stage: Stage) -> Moves:
     mended.append(True)
     if epochs > MOST_EPOCHS:
         stage.world.invariants.broken("progress-after-heal", f"the lease went through {epochs} epochs in a minute")
-    yield from stage.somebody_leads("everybody can promote again, and nobody does")
+    yield from stage.somebody_leads("no member was promoted although promotions work again")
 
 
 def fail_on_two(stage: Stage) -> Moves:
@@ -109,11 +109,11 @@ def outdated_standbys(stage: Stage) -> Moves:
         host.database.is_outdated = True
     yield from stage.until(lambda: not heir.database.is_outdated and not third.database.is_outdated, 15.0)
     if heir.database.is_outdated or third.database.is_outdated:
-        stage.world.invariants.broken("progress-after-heal", "nobody starts a standby anew that could not take over")
+        stage.world.invariants.broken("progress-after-heal", "a standby that needs a restart was not restarted")
     yield from stage.until(lambda: heir.database.receiving or third.database.receiving)
     yield stage.rng.uniform(0.0, 3.0)
     holder.power_off()
-    yield from stage.another_leads(holder, "the standbys could take over, and nobody does", within_s=25.0)
+    yield from stage.another_leads(holder, "no standby took over although they are eligible", within_s=25.0)
 
 
 def lapse_twice_alone(stage: Stage) -> Moves:

@@ -195,7 +195,7 @@ SCHEDULES: tuple[Directed, ...] = (
     Directed("vote-of-the-dead", "A voter died long ago with its vote standing.", "C3", vote_and_die, usual(60.0, patience_s=3.0)),
     Directed(
         "vote-of-who-died-in-a-gap",
-        "A voter spoke for the last time while the heir could read nothing.",
+        "A voter's last heartbeat arrives while the candidate cannot read.",
         "C3",
         vote_and_die_in_a_gap,
         usual(50.0),
@@ -245,6 +245,6 @@ SCHEDULES: tuple[Directed, ...] = (
         restart_a_counted_voter,
         usual(),
     ),
-    Directed("taker-restarts", "A takeover is on its way as its sender starts anew.", "votes", restart_the_taker, usual()),
+    Directed("taker-restarts", "An agent restarts while its takeover is in flight.", "votes", restart_the_taker, usual()),
     Directed("vote-of-an-older-epoch", "A vote against the holder of before still stands.", "C3", leave_an_old_vote, FORCED),
 )

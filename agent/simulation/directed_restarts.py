@@ -67,7 +67,7 @@ def restart_in_a_pause(stage: Stage) -> Moves:
     holder.kill_agent()
     yield from stage.until(lambda: holder.database.state is not ServiceState.PRIMARY, 6.0)
     if holder.database.state is not ServiceState.PRIMARY:
-        stage.world.invariants.broken("progress-after-heal", "a paused primary was fenced, for its agent had begun anew")
+        stage.world.invariants.broken("progress-after-heal", "a paused primary was fenced because its agent restarted")
     consul.down.clear()
     stage.world.changed()
     stage.ask(IntentKind.RESUME)
@@ -90,7 +90,7 @@ def restart_the_service_in_a_pause(stage: Stage) -> Moves:
     holder.kill_service("it crashed")
     holder.start_service()
     if holder.database.serves:
-        stage.world.invariants.broken("single-writer", "the pause is over, and a start by hand takes writes")
+        stage.world.invariants.broken("single-writer", "a manually started server is writable after the pause")
 
 
 SCHEDULES: tuple[Directed, ...] = (
@@ -115,5 +115,5 @@ SCHEDULES: tuple[Directed, ...] = (
         restart_the_service_in_a_pause,
         usual(60.0),
     ),
-    Directed("restarted-in-a-pause", "The agent of a paused leader begins anew without Consul.", "late", restart_in_a_pause, usual(60.0)),
+    Directed("restarted-in-a-pause", "The agent of a paused leader restarts without Consul.", "late", restart_in_a_pause, usual(60.0)),
 )

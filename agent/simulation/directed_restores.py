@@ -94,7 +94,7 @@ def restore_in_async(stage: Stage) -> Moves:
     for host in (standby, third):
         host.kill_agent(restart_s=5.0)
         host.kill_service("it crashed")
-    yield from stage.somebody_leads("the standbys are back and nobody leads")
+    yield from stage.somebody_leads("no leader was elected after the standbys returned")
     primary = stage.world.primary()
     if primary is not None and primary.database.history[-1].switch_lsn < written:
         stage.world.invariants.broken("no-acknowledged-loss", f"{primary.name} was promoted although a standby had more")

@@ -24,16 +24,16 @@ if TYPE_CHECKING:
     from agent.simulation.world import World
 
 SENTENCES: Mapping[str, str] = {
-    "single-writer": "at no instant do two hosts take writes from clients",
-    "no-acknowledged-loss": "in sync, who is promoted has every write that a client was told is safe, in async all but max_lag and the "
-    "last moments; no leader that came back empty has the others throw away what they have",
-    "one-history": "nobody streams from a history that is not a continuation of its own",
-    "single-vip": "the address is raised only where no host that is reached answers for it, and ends with its lease, rounded up",
-    "quorate-action": "a lease that was not given up changes hands only with the votes of a quorum",
-    "fence-before-promote": "when clients can write to a service from now on, nobody else believes that they may",
-    "epoch-monotonic": "the lease goes only forwards; each promotion is a new epoch's holder's and takes a new timeline",
+    "single-writer": "two hosts never accept client writes at the same time",
+    "no-acknowledged-loss": "a promoted member has every acknowledged write in sync, and all but max_lag and the latest in async; "
+    "a primary that restarts empty never wipes the other members",
+    "one-history": "a standby streams only from a history that continues its own",
+    "single-vip": "the VIP is assigned only if no reachable host answers for it, and expires with the lease, rounded up",
+    "quorate-action": "a lease that was not released is taken over only with the votes of a quorum",
+    "fence-before-promote": "when a server becomes writable, no other node believes that it holds the lease",
+    "epoch-monotonic": "the epoch never decreases, and each promotion has a new epoch and a new timeline",
     "pause-disarms": "from when a pause is reported as done until a resume is requested, nothing fences the leader's service",
-    "progress-after-heal": "when everything works again there is a primary within a bound, and all follow it",
+    "progress-after-heal": "after all faults end, a primary is elected in bounded time and every member follows it",
 }
 """Each with what it says."""
 NAMES = tuple(SENTENCES)
@@ -96,7 +96,7 @@ class Invariants:
         """Two that serve clients. Called when anybody may have begun to."""
         serving = [host.name for host in self._world.members if host.serves_clients]
         if len(serving) > 1:
-            self.broken("single-writer", f"{' and '.join(serving)} take writes at once")
+            self.broken("single-writer", f"{' and '.join(serving)} accept writes at the same time")
         if (paused := self._paused_leader()) is not None and paused.database.serves and not paused.lets_clients_in:
             self.broken("pause-disarms", f"the port of {paused.name} was closed during a pause")
 

@@ -45,7 +45,7 @@ MUTANTS = (
     ),
     Mutant(
         "redis-came-back-empty",
-        "A holder's Redis that was started anew is promoted without a look at what the others still have.",
+        "The leader's restarted Redis is promoted without comparing its data with the replicas'.",
         "loss",
         "no-acknowledged-loss",
         nothing_is_lost,
@@ -53,7 +53,7 @@ MUTANTS = (
     ),
     Mutant(
         "redis-undated",
-        "Nobody notes how far an append-only file has come.",
+        "The position of the append-only file is not recorded.",
         "loss",
         "progress-after-heal",
         notes_are_not_read,

@@ -162,10 +162,10 @@ MUTANTS = (
         disarmed_by_a_wish,
         "pause-asked-for-then-cut",
     ),
-    Mutant("no-seal", "A former primary that somebody starts comes up writable.", "A8", "single-writer", unsealed, "foreign-hand"),
+    Mutant("no-seal", "A former primary is writable after a manual start.", "A8", "single-writer", unsealed, "foreign-hand"),
     Mutant(
         "one-clock-ends",
-        "A holder's time is over by one of the two clocks only, which somebody may slew.",
+        "The leader's deadline uses only one of the two clocks, which can be slewed.",
         "A21",
         "single-writer",
         one_clock_ends,
@@ -173,7 +173,7 @@ MUTANTS = (
     ),
     Mutant(
         "one-clock-waits",
-        "Observers count by one of the two clocks, which somebody may slew.",
+        "Observers use only one of the two clocks, which can be slewed.",
         "A21",
         "single-writer",
         one_clock_waits,

@@ -54,7 +54,7 @@ MUTANTS = (
     ),
     Mutant(
         "veto-ignored",
-        "Who is elected promotes although an old primary is seen to take writes.",
+        "The new leader promotes although an old primary is seen to accept writes.",
         "veto",
         "single-writer",
         veto_ignored,

@@ -74,7 +74,7 @@ def any_pause_comes_first() -> AbstractContextManager[None]:
 
 def a_full_disk_stops_renewals() -> AbstractContextManager[None]:
     def with_charter_of(record: LeaseRecord, known: LeaseRecord) -> LeaseRecord:
-        raise StorageError(f"no room for {record.sequence}, after {known.sequence}")
+        raise StorageError(f"no space for {record.sequence}, after {known.sequence}")
 
     return everywhere(failsafe.with_charter_of, with_charter_of)
 
@@ -179,7 +179,7 @@ MUTANTS = (
     ),
     Mutant(
         "silent-questions",
-        "Nobody hears how far a leader writes that no renewal can tell of.",
+        "The leader's WAL position is not shared in failsafe mode.",
         "late",
         "no-acknowledged-loss",
         questions_say_nothing,
@@ -187,7 +187,7 @@ MUTANTS = (
     ),
     Mutant(
         "new-ttl-from-the-old-renewal",
-        "A shorter ttl counts from the last renewal, before anybody can have seen it.",
+        "A shorter ttl counts from the last renewal, before any observer can have seen it.",
         "late",
         "progress-after-heal",
         a_new_ttl_counts_from_the_old_renewal,
@@ -274,7 +274,14 @@ MUTANTS = (
         promises_after_a_loss,
         "forgotten-voters",
     ),
-    Mutant("silence-is-death", "Whoever is silent for long leads nowhere.", "late", "single-writer", silence_is_death, "hidden-leader"),
+    Mutant(
+        "silence-is-death",
+        "A node that has been silent for long is assumed not to be the leader.",
+        "late",
+        "single-writer",
+        silence_is_death,
+        "hidden-leader",
+    ),
     Mutant(
         "only-the-set-is-durable",
         "A pause or other terms that were seen are not on the disk.",

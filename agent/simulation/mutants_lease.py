@@ -264,7 +264,7 @@ MUTANTS = (
     ),
     Mutant(
         "prior-wait-dropped",
-        "After the terms became shorter nobody waits for the longer ones.",
+        "After the timeouts are shortened, observers do not wait for the earlier, longer ones.",
         "A11",
         "single-writer",
         no_prior_wait,
@@ -305,7 +305,7 @@ MUTANTS = (
     ),
     Mutant(
         "time-runs-on-over-changes",
-        "A renewal that is seen does not start the observer's time anew.",
+        "An observed renewal does not restart the observer's wait.",
         "D",
         "single-writer",
         time_runs_on_over_changes,

@@ -136,7 +136,7 @@ MUTANTS = (
     ),
     Mutant(
         "promise-ignored",
-        "A promise keeps nobody from voting and taking over.",
+        "A failsafe acknowledgement does not prevent a vote or a takeover.",
         "A10",
         "single-writer",
         ignored,

@@ -121,7 +121,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         "resumed-stays-open",
-        "After a pause whoever starts the old leader's service has one that takes writes.",
+        "After a pause, the old leader's server is writable when it is started manually.",
         "late",
         "single-writer",
         resumed_stays_open,

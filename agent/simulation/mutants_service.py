@@ -180,7 +180,7 @@ MUTANTS = (
     ),
     Mutant(
         "own-set-forgotten",
-        "A holder that takes its own lease back says that nobody else has every acknowledged write.",
+        "A leader that reacquires its own lease empties the sync set.",
         "lab",
         "progress-after-heal",
         forgets_its_own_set,
@@ -203,7 +203,11 @@ MUTANTS = (
         "hung-until-it-shrinks",
     ),
     Mutant(
-        "timeline-taken-twice", "A promotion takes the next number, whoever took it before.", "B4", "epoch-monotonic", no_number_reserved
+        "timeline-taken-twice",
+        "A promotion uses the next timeline number even if it was used before.",
+        "B4",
+        "epoch-monotonic",
+        no_number_reserved,
     ),
     Mutant(
         "formed-beside-who-remembers",
@@ -223,7 +227,7 @@ MUTANTS = (
     ),
     Mutant(
         "made-anew-from-the-disk",
-        "A lost key is made anew with a sequence below what was read of it before.",
+        "A lost key is recreated with a lower sequence number than was read before.",
         "A4",
         "epoch-monotonic",
         made_anew_from_the_disk,
@@ -255,7 +259,7 @@ MUTANTS = (
     ),
     Mutant(
         "others-are-not-heard",
-        "A holder that was away takes its lease back before anybody can say that a later epoch has begun.",
+        "A returning leader reacquires its lease before other nodes can report a later epoch.",
         "A20",
         "single-writer",
         others_are_not_heard,

@@ -133,7 +133,7 @@ class Database:
             return None
         if not self.is_running:
             return False, "it refuses connections"
-        return (True, "it takes writes") if self.state is ServiceState.PRIMARY else (False, "it is a standby")
+        return (True, "the server accepts writes") if self.state is ServiceState.PRIMARY else (False, "it is a standby")
 
     # ------------------------------------------------------------------ its processes
 

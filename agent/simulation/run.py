@@ -24,7 +24,7 @@ from agent.simulation.plan import Plan
 from agent.simulation.world import Ending, World
 
 NO_ERROR = "no-error"
-"""Beside the invariants: nothing of the agent ends by an exception that nobody meant."""
+"""Beside the invariants: no task of the agent ends with an unexpected exception."""
 
 
 @dataclass(frozen=True, slots=True)

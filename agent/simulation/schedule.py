@@ -30,7 +30,7 @@ class Directed:
 def plan_of(
     seed: int, spec: GroupSpec, *, lasts_s: float, rates: dict[str, tuple[float, float]] | None = None, slow_fences: bool = False
 ) -> Plan:
-    """Consul on hosts of its own, only the watchdog for a fence, a calm network: what goes wrong is the schedule's."""
+    """Consul on separate hosts, only the watchdog for a fence, a calm network: what goes wrong is the schedule's."""
     rng = Random(seed)  # noqa: S311 - a simulation is seeded, not secret
     drawn = {name: (1 + rng.uniform(-0.01, 0.01), 1 + rng.uniform(-0.01, 0.01)) for name in (*NAMES, *CONSUL_NAMES)}
     return Plan(

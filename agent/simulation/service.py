@@ -283,6 +283,6 @@ class SimulatedService:
         guard.permit()
         await self._pause(0.005, 0.05)
         if self._running().state is not ServiceState.PRIMARY:
-            raise ActionError("it takes no writes")
+            raise ActionError("the server is read-only")
         database.sync_names, database.effective_lsn = names, database.lsn
         self._world.replication.acknowledge(database)

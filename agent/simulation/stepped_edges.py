@@ -95,7 +95,7 @@ class Edge:
         return cast("Answer", await self._host.wait("ask", (node, question)))
 
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:  # noqa: ARG002
-        return None, f"whether {node} takes writes is a step of its own"
+        return None, f"whether {node} accepts writes is a separate step"
 
     # ------------------------------------------------------------------ the disk
 

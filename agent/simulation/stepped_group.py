@@ -193,7 +193,7 @@ class SteppedGroup:
 
     def _asking(self, state: State, host: int, facts: Facts) -> Iterator[Step]:
         if facts.may_see:
-            yield Step("sees that the leader takes writes", host, "", self._moved(state, host, ("see",)), is_urgent=False)
+            yield Step("sees that the leader accepts writes", host, "", self._moved(state, host, ("see",)), is_urgent=False)
         if not self._reaches_store(state, host):
             return
         if facts.is_looking:
@@ -318,7 +318,7 @@ class SteppedGroup:
         if trouble.frozen >= 0:
             yield self._trouble(state, "its agent is thawed", trouble.frozen, trouble._replace(frozen=-1))
         if trouble.cut >= 0:
-            yield self._trouble(state, "its links are mended", trouble.cut, trouble._replace(cut=-1, cut_apart=False))
+            yield self._trouble(state, "its links are restored", trouble.cut, trouble._replace(cut=-1, cut_apart=False))
         if not trouble.left or state.tick >= self.configuration.fault_ticks:
             return
         spent = trouble._replace(left=trouble.left - 1)
@@ -384,7 +384,7 @@ class SteppedGroup:
         all_facts = [self.facts(state, host) for host in range(len(self.names))]
         writers = [name for name, facts in zip(self.names, all_facts, strict=True) if facts.is_writable]
         if len(writers) > 1:
-            raise Broken("single-writer", f"{' and '.join(writers)} take writes at once")
+            raise Broken("single-writer", f"{' and '.join(writers)} accept writes at the same time")
         record = self.stores.record(state.store)
         for name, facts in zip(self.names, all_facts, strict=True):
             if (

@@ -36,27 +36,27 @@ class Word:
 
 
 WORDS: Mapping[str, Word] = {
-    "FAULT": Word("the run does this to the host, for so long (agent/simulation/faults.py)", Tone.FAULT),
-    "GATE": Word("a directed schedule holds up, loses or drops this request to Consul", Tone.FAULT),
-    "HEALED": Word("every fault is over; from here on a primary has to come back by itself", Tone.GOOD),
-    "is": Word("the agent there names its situation anew (agent/decision/situation.py), and why"),
-    "done": Word("a command of that agent ended well (renewals are left out)", Tone.GOOD),
-    "FAILED": Word("a command of that agent ended without success, and why", Tone.BAD),
+    "FAULT": Word("a fault is injected on the host for this long (agent/simulation/faults.py)", Tone.FAULT),
+    "GATE": Word("a directed schedule delays or drops this request to Consul, or its response", Tone.FAULT),
+    "HEALED": Word("all faults have ended; a primary must now come back automatically", Tone.GOOD),
+    "is": Word("the agent's state changed (agent/decision/situation.py)"),
+    "done": Word("a command succeeded (renewals are omitted)", Tone.GOOD),
+    "FAILED": Word("a command failed", Tone.BAD),
     "lease.taken": Word("a takeover was committed in Consul: this host holds the lease in a new epoch", Tone.GOOD),
-    "service.promoted": Word("its service takes writes, or is the active one, from now on", Tone.GOOD),
-    "service.down": Word("no process of its service is left, and by whose hand", Tone.BAD),
-    "agent.started": Word("the agent's process begins a new life"),
-    "agent.killed": Word("the agent's process is gone; its service and its watchdog go on", Tone.BAD),
-    "host.down": Word("the host lost its power", Tone.BAD),
-    "host.up": Word("the host boots: clocks, kernel and watchdog begin anew"),
-    "disk.restored": Word("its data directory is put back to an earlier state"),
-    "consul.leader": Word("this server leads Consul now"),
-    "vip.off": Word("the address is off this host, and by whose hand"),
-    "BROKEN": Word("the invariant that does not hold any more: the run ends here", Tone.BAD),
+    "service.promoted": Word("the server became the primary or the active instance", Tone.GOOD),
+    "service.down": Word("the server's last process has exited", Tone.BAD),
+    "agent.started": Word("the agent started"),
+    "agent.killed": Word("the agent was killed; the server and the watchdog keep running", Tone.BAD),
+    "host.down": Word("the host lost power", Tone.BAD),
+    "host.up": Word("the host booted, which resets its clocks, kernel and watchdog"),
+    "disk.restored": Word("the data directory was restored to an earlier state"),
+    "consul.leader": Word("this server became the Consul leader"),
+    "vip.off": Word("the VIP was removed from this host"),
+    "BROKEN": Word("an invariant was violated, which ends the run", Tone.BAD),
 }
 """What a line is about, by the first word of its third column."""
 
-COLUMNS = "seconds since the start, host (h: a member or witness with its agent, c: only a server of Consul, all), what, and its sentence"
+COLUMNS = "seconds since the start, host (h: a member or witness, c: a Consul server, or all), event name and message"
 
 
 def legend() -> Iterator[str]:
@@ -68,7 +68,7 @@ def legend() -> Iterator[str]:
 
 def meaning_of(invariant: str) -> str:
     """What it says."""
-    return SENTENCES.get(invariant, "nothing of the agent ends by an exception that nobody meant")
+    return SENTENCES.get(invariant, "no task of the agent ends with an unexpected exception")
 
 
 def tone(line: Line) -> Tone:
@@ -93,12 +93,12 @@ def describe(plan: Plan) -> Iterator[str]:
 
 
 def _world(plan: Plan) -> Iterator[str]:
-    yield "Consul on hosts of its own" if plan.consul_apart else "Consul on the same hosts"
-    yield "with the kernel's door" if plan.has_kernel_layer else "without the kernel's door"
+    yield "Consul on separate hosts" if plan.consul_apart else "Consul on the same hosts"
+    yield "with the kernel fence" if plan.has_kernel_layer else "without the kernel fence"
     yield "with a VIP" if plan.has_vip else "without a VIP"
     weather = plan.weather
     yield f"messages: {weather.loss:.0%} lost, {weather.copies:.0%} twice, {weather.slow:.0%} slow"
-    yield from (f"{plan.runs_before} leads before there is any agent",) * bool(plan.runs_before)
+    yield from (f"{plan.runs_before} is the primary before any agent starts",) * bool(plan.runs_before)
     if plan.spec.engine == "redis":
         saves = "nothing" if plan.saves_every_s is None else f"every {plan.saves_every_s:g} s"
         yield f"Redis saves {'each write' if plan.appends else saves}"
@@ -109,7 +109,7 @@ def _world(plan: Plan) -> Iterator[str]:
     if plan.action_failures:
         yield f"{plan.action_failures:.0%} of the actions fail"
     worst = max(abs(rate - 1) for rates in plan.rates.values() for rate in rates)
-    yield f"clocks wrong by up to {worst:.2%}" if worst else "clocks right"
+    yield f"clock drift up to {worst:.2%}" if worst else "no clock drift"
 
 
 # ------------------------------------------------------------------ the end
@@ -127,7 +127,7 @@ def _lease(world: World) -> Iterator[str]:
     record = world.invariants.record_in(snapshot)
     leader = f"led by {world.consul.leader}" if world.consul.leader is not None else "without a leader"
     if record is None:
-        yield f"Consul ({leader}): {'a lease that nobody can read' if lease_key(GROUP) in snapshot.entries else 'no lease'}"
+        yield f"Consul ({leader}): {'an unreadable lease' if lease_key(GROUP) in snapshot.entries else 'no lease'}"
         return
     yield f"Consul ({leader}): epoch {record.epoch}, sequence {record.sequence}, {record.state.value} by {record.holder}{_more(record)}"
     votes = []

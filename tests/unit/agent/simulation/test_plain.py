@@ -36,7 +36,7 @@ def another(world: World) -> Host:
 def test_a_singleton_runs_on_the_leader_alone() -> None:
     world = service_world(everywhere=False)
     assert [host.database.is_running for host in world.members].count(True) == 1
-    assert leader_of(world).database.answer() == (True, "it takes writes")
+    assert leader_of(world).database.answer() == (True, "the server accepts writes")
     assert another(world).database.answer() == (False, "it refuses connections")
 
 

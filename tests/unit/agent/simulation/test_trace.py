@@ -43,7 +43,7 @@ def test_loud_lines_are_told_from_quiet_ones() -> None:
 def test_a_plan_reads_as_what_will_be_done() -> None:
     told = list(trace.describe(plan_of(fault("isolate", "h2", 6.0, 3.5))))
     assert told[0].startswith("seed 1: members h1, h2, h3; sync, ttl 5 s")
-    assert "clocks right" in told[1]
+    assert "no clock drift" in told[1]
     assert told[-1].split() == ["6.00", "isolate", "of", "h2", "for", "3.50", "s"]
 
 

@@ -33,7 +33,7 @@ def test_a_saved_record_is_decided_as_it_was(path: Path) -> None:
     """When the core has changed its mind on purpose, keep the view as a scenario of its own and drop the record."""
     replayed = replay(load_record(path))
     assert not replayed.differences, "\n".join(map(str, replayed.differences))
-    assert replayed.decision.reason == replayed.record.sentence
+    assert [rule.name for rule in replayed.decision.rules if rule.sentence == replayed.decision.reason] == [replayed.record.rule]
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)

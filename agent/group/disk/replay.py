@@ -20,6 +20,8 @@ MAX_DIFFERENCES = 50
 """More tell nothing new: the two have little in common."""
 MAX_SHOWN = 120
 """Characters of a value that a difference shows."""
+MESSAGES = frozenset({"cause", "evidence", "sentence"})
+"""Fields that are not compared, because their wording may change between versions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +77,7 @@ def command_names(commands: tuple[Command, ...]) -> tuple[str, ...]:
 def _places(path: str, then: Json, now: Json) -> Iterator[Difference]:
     """Where two values of JSON part, as near to the leaves as can be told."""
     if isinstance(then, dict) and isinstance(now, dict):
-        for key in sorted(then.keys() | now.keys()):
+        for key in sorted((then.keys() | now.keys()) - MESSAGES):
             yield from _places(f"{path}.{key}", then.get(key), now.get(key))
     elif isinstance(then, list) and isinstance(now, list) and len(then) == len(now):
         for number, (one, other) in enumerate(zip(then, now, strict=True)):

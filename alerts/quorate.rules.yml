@@ -120,8 +120,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: the primary is down according to a quorum, but forced failover is suspended"
-          description: "The cooldown or the hourly limit for forced failovers prevents another one."
+          summary: "{{ $labels.group }}: the primary is down according to a quorum, but forced takeover is suspended"
+          description: "The cooldown or the hourly limit for forced takeovers prevents another one."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateforcedtakeoversheld
       - alert: QuorateStuck
         expr: |

@@ -65,91 +65,91 @@ checks:                                # health checks by name; each has a type,
   runners:
     type: cloudspace                   # a Kubernetes cluster with its node pools in one region (docs/cloudspaces.md)
     level: readiness
-    cloudspace: runners-east           # its name, as its provider knows it
-    region: us-east-1                  # a provider that names another region is believed
+    cloudspace: runners-east           # the name of the cluster at its provider
+    region: us-east-1                  # the status is unknown if the provider reports another region
     kubeconfig: /etc/quorate/runners-east.kubeconfig   # without it and url: the service account of the agent's own pod
-    #context: runners-east             # without it: the current one
-    #url: https://192.0.2.50:6443      # in place of a kubeconfig, with these
-    #token: secret                     # better: token_file
+    #context: runners-east             # default: the current context
+    #url: https://192.0.2.50:6443      # instead of a kubeconfig, with the next four keys
+    #token: secret                     # prefer token_file
     #token_file: /etc/quorate/runners-east.token
     #ca: /etc/quorate/runners-east.ca.pem   # as for http
     verify: true                       # false only with url
-    provider:                          # who runs it, and what its pools should have
-      type: kubernetes                 # nobody to ask; or spot or exec
-      #pool_label: example.test/pool   # the label of a node that names its pool; without it those that the big providers use
+    provider:                          # the cluster's provider and the expected pool sizes
+      type: kubernetes                 # queries only the cluster; the other types are spot and exec
+      #pool_label: example.test/pool   # the node label that names the pool; default: the labels of the major providers
       pools:
-        runners: {min: 4, max: 25}     # or {nodes: 4}; of other pools as many nodes are wanted as there are
+        runners: {min: 4, max: 25}     # or {nodes: 4}; for other pools, the number of registered nodes is expected
     #provider:                         # Rackspace Spot
       #type: spot
-      #ask_every: 30s                  # how often it is asked at most
+      #ask_every: 30s                  # the minimum interval between queries
       #organisation: example-org
-      #token_file: /etc/quorate/spot.token   # the refresh token of its console
-      #pools: {runners: 3f6d1c1e-0b52-4c39-9a57-6c1f0e5a7b01}   # names of your own for its pools
+      #token_file: /etc/quorate/spot.token   # the refresh token from the Spot console
+      #pools: {runners: 3f6d1c1e-0b52-4c39-9a57-6c1f0e5a7b01}   # your own names for the pools
       #api_url: https://spot.rackspace.com
-      #login_url: https://login.spot.rackspace.com   # where the refresh token is exchanged, as this public client:
+      #login_url: https://login.spot.rackspace.com   # where the refresh token is exchanged, using the public client_id
       #client_id: mwG3lUMV8KyeMqHe4fJ5Bb3nM1vBvRNa
-      #notices_file: /var/lib/spot/notices   # where your webhook puts what it sends before it takes a server back
-    #provider:                         # a command of your own, which prints JSON
+      #notices_file: /var/lib/spot/notices   # the file to which your webhook appends preemption notices
+    #provider:                         # a custom command that prints JSON
       #type: exec
       #command: [/usr/local/bin/runners-facts, --region, us-east]
-      #env: {PROFILE: ops}             # beside PATH, HOME, the language and the time zone
+      #env: {PROFILE: ops}             # in addition to PATH, HOME, the locale and the time zone
       #pool_label: example.test/pool
-    #service_url: https://east.runners.example.test/healthz   # what clients ask there: while it answers, a silent cluster API is degraded
-    service_status: [2xx, 3xx]         # by which it is well
-    pods_wait: 5m                      # how long a pod may be without a node before new pods count as not started
-    building_takes: 30m                # how long a new cloudspace, server or node may take
-    warn_before_expiry: 12h            # deep: how long before their end credentials are degraded that nobody renews
+    #service_url: https://east.runners.example.test/healthz   # while this URL responds, an unreachable cluster API is only degraded
+    service_status: [2xx, 3xx]         # status codes of service_url that count as healthy
+    pods_wait: 5m                      # how long a pod may remain unscheduled
+    building_takes: 30m                # how long provisioning a cluster, server or node may take
+    warn_before_expiry: 12h            # deep: degraded this long before credentials expire, unless they renew automatically
     every: 15s
     timeout: 5s
   consul:
     type: consul
     level: deep
-    url: http://127.0.0.1:8500         # one server; a check for each, so that the one that is cut off shows
-    #token: secret                     # better: token_file; deep needs operator:read, agent:read and key:read for read_key
+    url: http://127.0.0.1:8500         # define one check for each server, so that a partitioned server is detected
+    #token: secret                     # prefer token_file; deep needs operator:read, agent:read and key:read for read_key
     #token_file: /etc/quorate/consul-check.token
-    #peers: 3                          # readiness: how many servers there should be
-    read_key: quorate/check            # deep: read through the leader; it need not exist
-    slow_after: 500ms                  # deep: a read that takes longer is degraded
-    slow_raft: false                   # deep: whether raft_multiplier may be as slow as Consul's default (5)
+    #peers: 3                          # readiness: the expected number of servers
+    read_key: quorate/check            # deep: the key for a consistent read; it does not have to exist
+    slow_after: 500ms                  # deep: degraded if the read takes longer
+    slow_raft: false                   # deep: true accepts a raft_multiplier of 5 (Consul's default) or more
     #ca: /etc/quorate/tls/ca.pem       # as for http
     verify: true
-    #cert: /etc/quorate/tls/client.pem # certificate to show, where the server asks for one
+    #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
     #key: /etc/quorate/tls/client.key
   db-name:
     type: dns                            # needs the Python package dnspython: pip install 'quorate[dns]'
     name: db.example.test
-    expect: [192.0.2.10]                 # the addresses that it should have; without them any will do
-    #server: 192.0.2.53                  # without it: the name servers that this host uses
-    slow_after: 500ms                    # an answer that takes longer is degraded
+    expect: [192.0.2.10]                 # the expected addresses; by default, any address is accepted
+    #server: 192.0.2.53                  # default: the name servers in resolv.conf
+    slow_after: 500ms                    # degraded if the response takes longer
   shop-container:
-    type: docker                       # a container: it runs; readiness: its own health check passes; deep: no restarts, the right image
+    type: docker                       # liveness: running; readiness: its health check passes; deep: no restarts, expected image
     container: shop
     host: unix:///var/run/docker.sock  # or tcp://HOST:PORT
-    #image: shop:2                     # deep: what it should be made of, as `docker ps` shows it
+    #image: shop:2                     # deep: the expected image, as `docker ps` shows it
   disk:
-    type: exec                         # a command of yours, such as a monitoring plugin: 0 healthy, 1 degraded, 2 unhealthy, 3 unknown
+    type: exec                         # a custom command, such as a Nagios plugin: exit code 0 healthy, 1 degraded, 2 unhealthy, 3 unknown
     command: [/usr/lib/nagios/plugins/check_disk, -w, 15%, -c, 5%, -p, /var/lib/postgresql]
-    #env: {LC_MESSAGES: C}             # beside PATH, HOME, the language and the time zone
+    #env: {LC_MESSAGES: C}             # in addition to PATH, HOME, the locale and the time zone
     every: 1m
   web:
     type: http
-    url: http://127.0.0.1:8080/health  # what is asked; no login in it
+    url: http://127.0.0.1:8080/health  # the URL to request, without credentials
     method: GET                        # GET, HEAD, OPTIONS or POST
-    expect_status: [2xx]               # codes or classes that are well
-    #expect_text: ok                   # must be somewhere in the first MiB of the body
-    #headers: {Authorization: "Bearer secret"}   # sent with the request; taken for secrets
-    #ca: /etc/quorate/tls/ca.pem       # certificates to trust instead of the system's
-    verify: true                       # whether the certificate must be trusted
+    expect_status: [2xx]               # status codes or classes that count as healthy
+    #expect_text: ok                   # must occur in the first MiB of the body
+    #headers: {Authorization: "Bearer secret"}   # request headers; their values are treated as secrets
+    #ca: /etc/quorate/tls/ca.pem       # CA certificates to trust instead of the system's
+    verify: true                       # verify the server's certificate
   pg-lag:
     type: postgres
     level: deep
     on: [pg1, pg2]
-    dsn: host=127.0.0.1 port=5432 user=quorate dbname=postgres   # a libpq string of one server; no password
-    #password: secret                  # better: password_file
+    dsn: host=127.0.0.1 port=5432 user=quorate dbname=postgres   # a libpq connection string for one server, without a password
+    #password: secret                  # prefer password_file
     #password_file: /etc/quorate/monitor.password
     role: any                          # readiness: primary, standby or any
-    max_lag: 16MiB                     # deep: a standby further behind is degraded
-    slow_after: 5s                     # deep: a query that runs longer is degraded
+    max_lag: 16MiB                     # deep: degraded if a standby's replication lag is larger
+    slow_after: 5s                     # deep: degraded if a query runs for longer
     requires: [gateway]
   cache:
     type: redis                        # needs the Python package redis: pip install 'quorate[redis]'
@@ -159,77 +159,77 @@ checks:                                # health checks by name; each has a type,
     port: 6379
     db: 0
     tls: false
-    #user: quorate                     # without it: the default user
-    #password: secret                  # better: password_file
+    #user: quorate                     # default: the user named default
+    #password: secret                  # prefer password_file
     #password_file: /etc/quorate/redis.password
     #ca: /etc/quorate/tls/ca.pem       # as for http
     verify: true
-    #cert: /etc/quorate/tls/client.pem # certificate to show, where the server asks for one
-    #key: /etc/quorate/tls/client.key  # its private key, if it is not in the same file
+    #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
+    #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
     role: any                          # readiness: master, replica or any
-    min_replicas: 0                    # readiness: a master with fewer replicas online is degraded
-    max_lag: 16MiB                     # deep: a replica further behind is degraded
-    silent_after: 15s                  # deep: how long the other end of replication may say nothing
-    slow_after: 500ms                  # deep: a PING that takes longer is degraded
-    #write_key: quorate:check          # deep: a key of its own that a master must let be written; nothing is written without it
+    min_replicas: 0                    # readiness: degraded if a primary has fewer replicas online
+    max_lag: 16MiB                     # deep: degraded if a replica's replication lag is larger
+    silent_after: 15s                  # deep: degraded if a replication link is silent for longer
+    slow_after: 500ms                  # deep: degraded if PING takes longer
+    #write_key: quorate:check          # deep: a dedicated key for a test write on a primary; without it, nothing is written
   cache-sentinel:
     type: sentinel                     # needs the Python package redis, too
     level: deep
-    host: 127.0.0.1                    # one Sentinel; a check for each
+    host: 127.0.0.1                    # define one check for each Sentinel
     port: 26379
-    master: mymaster                   # its name in sentinel.conf
+    master: mymaster                   # the master's name in sentinel.conf
     tls: false
-    #user: quorate                     # without it: the default user
-    #password: secret                  # better: password_file
+    #user: quorate                     # default: the user named default
+    #password: secret                  # prefer password_file
     #password_file: /etc/quorate/sentinel.password
     #ca: /etc/quorate/tls/ca.pem       # as for http
     verify: true
-    #cert: /etc/quorate/tls/client.pem # certificate to show, where the server asks for one
-    #key: /etc/quorate/tls/client.key  # its private key, if it is not in the same file
+    #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
+    #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
   shared-files:
-    type: storage                        # a data disk, or a share of another host
+    type: storage                        # a data disk or a network share
     level: deep
     path: /srv/shared
-    mounted: true                        # whether a file system of its own must be mounted right there
-    writes: true                         # readiness: whether it must take a write, of a small file that is removed at once
-    degraded_below_percent: 10           # deep: with less room or fewer inodes left it is degraded, and unhealthy
+    mounted: true                        # require path to be a mount point
+    writes: true                         # readiness: test a write, with a small file that is removed at once
+    degraded_below_percent: 10           # deep: degraded if less space or fewer inodes are free
     unhealthy_below_percent: 3
     every: 1m
   exporter:
-    type: systemd                      # a unit of systemd
-    unit: node-exporter.service        # without it: no unit of this host may have failed
+    type: systemd                      # a systemd unit
+    unit: node-exporter.service        # without it, the check fails if any unit on this host has failed
   certificate:
-    type: tls                            # the certificate that a server shows
+    type: tls                            # a server's TLS certificate
     level: readiness
     address: db.example.test:5432
-    #names: [db.example.test]            # for whom it must have one; without them for the host of the address
-    protocol: postgres                   # what is spoken before the handshake: postgres, or tls for nothing
-    #ca: /etc/quorate/tls/ca.pem         # certificates to trust instead of the system's
-    degraded_before_expiry: 336h         # how long before its end it is degraded, and unhealthy
+    #names: [db.example.test]            # the names that need a valid certificate; default: the host in address
+    protocol: postgres                   # postgres negotiates TLS as a PostgreSQL client does; tls is a direct handshake
+    #ca: /etc/quorate/tls/ca.pem         # CA certificates to trust instead of the system's
+    degraded_before_expiry: 336h         # degraded this long before the certificate expires
     unhealthy_before_expiry: 72h
   edge:
     type: traefik
     level: deep
     url: http://127.0.0.1:8080         # the entry point with /ping (liveness) and the API (readiness, deep)
     #user: quorate                     # basic authentication
-    #password: secret                  # better: password_file
+    #password: secret                  # prefer password_file
     #password_file: /etc/quorate/traefik.password
-    entry_points: [web]                # readiness: entry points that must be there
-    routers: [web@file]                # readiness: routers that must be there and be enabled; without @PROVIDER: of any
-    services: [web@file]               # readiness: services that must be there and have servers that are up; deep looks at all
-    terminating_status: 503            # its ping.terminatingStatusCode: one that drains is alive (degraded), but not ready (unhealthy)
-    #entry_host: 192.0.2.13            # where its entry points listen, whatever names resolve to; without it the host of url
-    requests:                          # readiness: what clients ask; the service behind a router must answer, not Traefik itself
+    entry_points: [web]                # readiness: entry points that must exist
+    routers: [web@file]                # readiness: routers that must exist and be enabled; omit @PROVIDER to match any provider
+    services: [web@file]               # readiness: services that must exist and have a server that is up; deep checks all services
+    terminating_status: 503            # ping.terminatingStatusCode; a draining Traefik is degraded (liveness) or unhealthy (readiness)
+    #entry_host: 192.0.2.13            # where the entry points listen, regardless of DNS; default: the host in url
+    requests:                          # readiness: client requests that a backend must answer, not Traefik itself
       - url: http://shop.example.test/healthz   # host and path choose the router, the port the entry point
-        expect_status: [2xx]           # as for http; Traefik's own 404, 502, 503 and 504 are never well
+        expect_status: [2xx]           # as for http; Traefik's own 404, 502, 503 and 504 are never healthy
         #expect_text: ok
-    certificates: []                   # deep: names (NAME:PORT if it is not 443) whose certificate is looked at; those of requests are, too
-    degraded_before_expiry: 336h       # deep: how long before its end a certificate is degraded, and unhealthy
+    certificates: []                   # deep: names (NAME:PORT if not 443) whose certificates are checked, besides those of requests
+    degraded_before_expiry: 336h       # deep: degraded this long before a certificate expires
     unhealthy_before_expiry: 72h
-    #metrics_url: http://127.0.0.1:8080/metrics   # deep: tells of every certificate that it has loaded (degraded at most), and for
-    #config_files: [/etc/traefik/dynamic]   # files and folders of its file provider: whether it took them (Traefik 3 counts no failed
-                                       # reloads). Replace files as a whole, by a rename: one written in place may be taken half written
-    reload_within: 10s                 # how long that may take
+    #metrics_url: http://127.0.0.1:8080/metrics   # deep: checks every loaded certificate (degraded at worst); config_files needs it
+    #config_files: [/etc/traefik/dynamic]   # the file provider's files and directories; a change must cause a reload.
+                                       # Replace files with a rename: Traefik may load a partly written file
+    reload_within: 10s                 # how long that reload may take
     #ca: /etc/quorate/tls/ca.pem       # as for http; for requests and certificates, too
     verify: true
   # written:end
@@ -259,16 +259,16 @@ groups:                                # failover groups, each with one lease an
                                        # expires (needs nf_tables, CAP_NET_ADMIN, and IP addresses for all nodes)
     quorum:
       patience: 10s                    # how long a quorum must see the service as down while the leader still renews its lease. The leader
-                                       # then steps down or is replaced by a forced failover (never in a group of two voters, which has no
+                                       # then steps down or is replaced by a forced takeover (never in a group of two voters, which has no
                                        # majority against the leader)
-      forced_takeovers: 3              # maximum forced failovers per hour; after that, none until `quorate resume GROUP`
+      forced_takeovers: 3              # maximum forced takeovers per hour; after that, none until `quorate resume GROUP`
     durability: async                  # async: commits wait for no standby (the only mode for Redis). sync: commits wait for every standby
                                        # in the sync set
     max_lag: 1MiB                      # maximum replication lag of a failover candidate
     on_crash: failover                 # failover or restart: action of the leader when its service crashes
     restart_timeout: 10s               # with on_crash: restart, time allowed before the leader releases the lease
     sync_timeout: 3s                   # with sync: how long commits wait for an unresponsive standby before it is removed from the sync set
-    cooldown: 1m                       # minimum time between forced failovers; doubles with each further one within an hour; at least ttl.
+    cooldown: 1m                       # minimum time between forced takeovers; doubles with each further one within an hour; at least ttl.
                                        # It never delays a failover after the lease has expired
     #remote_fence:                     # fences an old primary that still accepts writes after its lease expired; set one method
       #docker:                         # kill its container
@@ -298,7 +298,7 @@ groups:                                # failover groups, each with one lease an
       #- vip:
           #mode: keepalived            # keepalived assigns the address, and quorate controls it through a track file. If the agent dies,
                                        # THE FILE KEEPS ITS LAST VALUE and the watchdog cannot remove the VIP, so keepalived also needs a
-                                       # vrrp_script that queries the agent (docs/followers.md has a complete keepalived.conf)
+                                       # vrrp_script that queries the agent (docs/routing.md has a complete keepalived.conf)
           #address: 192.0.2.101/24     # as in keepalived.conf; quorate checks every second whether it is assigned
           #interface: eth0             # interface on which to probe for address conflicts; default: as above
           #track_file: /run/quorate/pg-main.vip   # keepalived's track_file; the agent's user must be able to write to its directory
@@ -318,103 +318,103 @@ groups:                                # failover groups, each with one lease an
       # written:begin followers
       #- dns:
           #provider: cloudflare        # Cloudflare
-          #name: db                    # as for rfc2136, like what follows here without a word
+          #name: db                    # this key, and those below without a comment, work as for rfc2136
           #zone: example.test
           #ttl: 60                     # at least 60
           #addresses: {}
           #zone_id: 0123456789abcdef0123456789abcdef
-          #proxied: false              # true (HTTP only): clients reach Cloudflare, which asks the leader
-          #token_file: /etc/quorate/cloudflare.token   # without it: the variable CLOUDFLARE_API_TOKEN
+          #proxied: false              # true (HTTP only): clients connect through Cloudflare's proxy
+          #token_file: /etc/quorate/cloudflare.token   # default: the variable CLOUDFLARE_API_TOKEN
           #url: https://api.cloudflare.com/client/v4
       #- dns:
           #provider: consul            # NAME.query.consul and NAME.service.consul
-          #name: db                    # as for rfc2136, like what follows here without a word
-          #ttl: 5                      # of NAME.query.consul
+          #name: db                    # this key, and those below without a comment, work as for rfc2136
+          #ttl: 5                      # the TTL of NAME.query.consul
           #addresses: {}
           #url: http://127.0.0.1:8500
-          #token_file: /etc/quorate/consul-dns.token   # node quorate, service NAME and query NAME: write; or CONSUL_HTTP_TOKEN
+          #token_file: /etc/quorate/consul-dns.token   # or CONSUL_HTTP_TOKEN; needs write on node quorate, service and query NAME
       #- dns:
           #provider: powerdns          # the HTTP API of PowerDNS
-          #name: db                    # as for rfc2136, like what follows here without a word
+          #name: db                    # this key, and those below without a comment, work as for rfc2136
           #zone: example.test
           #ttl: 5
           #addresses: {}
           #url: http://192.0.2.53:8081
           #server_id: localhost
-          #api_key_file: /etc/quorate/powerdns.key   # without it: the variable PDNS_API_KEY
-      #- dns:                          # a name that points to the leader; it holds up nobody, and is looked at and mended every 10 s
-          #provider: rfc2136           # dynamic updates of your own server: BIND, Knot, PowerDNS (pip install 'quorate[dns]')
-          #name: db                    # below the zone; or several: [db, db-rw]; @ is the zone's own
+          #api_key_file: /etc/quorate/powerdns.key   # default: the variable PDNS_API_KEY
+      #- dns:                          # a DNS record for the leader; checked and corrected every 10 s, and never delays a failover
+          #provider: rfc2136           # dynamic updates on your own server: BIND, Knot, PowerDNS (pip install 'quorate[dns]')
+          #name: db                    # relative to the zone, or a list such as [db, db-rw]; @ is the zone apex
           #zone: example.test
-          #ttl: 5                      # seconds that resolvers may keep an answer
-          #addresses: {pg1: [192.0.2.11, "2001:db8::11"]}   # IPv4 and IPv6 by node; without it: its address of `nodes`
+          #ttl: 5                      # the TTL of the records, in seconds
+          #addresses: {pg1: [192.0.2.11, "2001:db8::11"]}   # IPv4 and IPv6 addresses by node; default: the address in `nodes`
           #server: 192.0.2.53          # the zone's primary, with :PORT if it is not 53
-          #tsig_file: /etc/quorate/tsig.key   # what tsig-keygen writes; it may change the name and _quorate.NAME (TXT)
-          #secondaries: [192.0.2.54]   # its other servers, which must have heard of it; without it: those of its NS records
+          #tsig_file: /etc/quorate/tsig.key   # from tsig-keygen; the key must be allowed to update NAME and _quorate.NAME (TXT)
+          #secondaries: [192.0.2.54]   # must serve a change before it is complete; default: the zone's NS records
       #- dns:
           #provider: route53           # Amazon Route 53 (pip install 'quorate[route53]')
-          #name: db                    # as for rfc2136, like what follows here without a word
+          #name: db                    # this key, and those below without a comment, work as for rfc2136
           #zone: example.test
           #ttl: 5
           #addresses: {}
           #zone_id: Z0123456789ABC
-          #set_identifier: quorate     # the PRIMARY one of failover records; without it: a plain record
-          #health_check: 01234567-89ab-cdef-0123-456789abcdef   # of that PRIMARY record
-          #profile: quorate            # of the shared AWS configuration; without it boto3 finds out who the agent is
-          #endpoint_url: https://route53.amazonaws.com   # another address of the API
-      #- consul_service:               # one instance in Consul's catalogue, the leader: NAME.service.consul
+          #set_identifier: quorate     # manage the PRIMARY record of a failover pair; default: a simple record
+          #health_check: 01234567-89ab-cdef-0123-456789abcdef   # the health check of that PRIMARY record
+          #profile: quorate            # a profile in the shared AWS configuration; default: boto3's credential chain
+          #endpoint_url: https://route53.amazonaws.com   # an alternative URL for the API
+      #- consul_service:               # a Consul service whose only instance is the leader: NAME.service.consul
           #name: pg-main
-          #port: 5432                  # without it: that of the group's service
+          #port: 5432                  # default: the port of the group's service
           #url: http://127.0.0.1:8500
-          #token_file: /etc/quorate/consul-signposts.token   # config/consul/signposts.hcl says what it needs
+          #token_file: /etc/quorate/consul-signposts.token   # config/consul/signposts.hcl lists the permissions
           #ca: /etc/quorate/consul-ca.pem
-          #timeout: 2s                 # a server that gives no answer for so long is given up until the next look; so below
-      #- haproxy:                      # the leader's server is ready, the others are not; told over the runtime socket
-          #sockets: [/run/haproxy/admin.sock, "192.0.2.13:9999"]   # of every HAProxy that clients use, with `level admin`
+          #timeout: 2s                 # a server that does not respond in time is retried at the next poll
+      #- haproxy:                      # enables only the leader's server, through the runtime socket
+          #sockets: [/run/haproxy/admin.sock, "192.0.2.13:9999"]   # one for every HAProxy that clients use, with `level admin`
           #backend: pg-main
-          #servers: {pg1: server1}     # where a server has another name than its node
-          #others: maint               # or drain: no new clients, but checks go on
-          #weight: 100                 # the leader's; without it: that of HAProxy's own configuration
-          #close_sessions: true        # clients of the other servers are cut off, to come again and reach the leader
+          #servers: {pg1: server1}     # for servers that are not named after their node
+          #others: maint               # or drain: no new clients, but health checks continue
+          #weight: 100                 # the leader's weight; default: the weight in HAProxy's configuration
+          #close_sessions: true        # disconnect the clients of the other servers, so that they reconnect to the leader
           #timeout: 2s
-      #- nginx:                        # an upstream of this host's nginx has the leader as its one server
-          #upstream: pg-main           # as `proxy_pass` names it
-          #path: /etc/nginx/quorate/pg-main.conf   # nginx includes it, and may not start without it; so at first it holds these two lines:
+      #- nginx:                        # an upstream of this host's nginx whose only server is the leader
+          #upstream: pg-main           # the name used in `proxy_pass`
+          #path: /etc/nginx/quorate/pg-main.conf   # nginx includes it and may not start without it, so create it with these lines:
                                       # # quorate: {"group": "pg-main", "epoch": 0, "node": "nobody"}
                                       # upstream pg-main { server 127.0.0.1:1 down; }
-          #block: stream               # where it does: stream or http
-          #listen: ["127.0.0.1:8098", "127.0.0.1:8099"]   # free here; there nginx says which file it uses, so that a reload is seen to be taken
-          #reload: [/usr/sbin/nginx, -s, reload]   # or [/usr/bin/systemctl, reload, nginx]; the agent's user needs the right to it
+          #block: stream               # the block that includes it: stream or http
+          #listen: ["127.0.0.1:8098", "127.0.0.1:8099"]   # two free ports, on which nginx reports the loaded file to confirm a reload
+          #reload: [/usr/sbin/nginx, -s, reload]   # or [/usr/bin/systemctl, reload, nginx]; the agent's user must be permitted to run it
           #port: 5432
-          #settings: {keepalive: "16"}   # more of the upstream's directives
+          #settings: {keepalive: "16"}   # additional directives for the upstream
           #timeout: 2s
-      #- pgbouncer:                    # clients move to the new leader, without losing their connection where that is possible
-          #consoles: ["192.0.2.13:6432"]   # of every PgBouncer that clients use
+      #- pgbouncer:                    # moves clients to the new leader, keeping them connected where possible
+          #consoles: ["192.0.2.13:6432"]   # the admin console of every PgBouncer that clients use
           #user: quorate               # one of its admin_users
           #password_file: /etc/quorate/pgbouncer.password
-          #databases: [app]            # by PgBouncer's names
-          #prepared: /etc/pgbouncer/leader-{node}.ini   # its own configuration for each leader; or, for one on the leader's host:
+          #databases: [app]            # as named in PgBouncer's configuration
+          #prepared: /etc/pgbouncer/leader-{node}.ini   # PgBouncer's configuration for each leader; or, if it runs on the leader's host:
           #include: /etc/pgbouncer/databases.ini        # a file that its configuration includes
           #settings: {app: dbname=app pool_size=20}     # with include
           #port: 5432
-          #patience: 3s                # for transactions that go on with the old leader; at most 5s
+          #patience: 3s                # how long a transaction may continue on the old leader; at most 5s
           #timeout: 2s
-      #- traefik_consul:               # a service of Traefik, which reads it from Consul
+      #- traefik_consul:               # a Traefik service, through Traefik's Consul provider
           #service: pg-main
           #protocol: tcp               # or http, https
           #port: 5432
           #root: traefik               # Traefik's providers.consul.rootKey
-          #epoch_root: quorate-signposts   # where the epoch is kept; Traefik must not read it
+          #epoch_root: quorate-signposts   # where the epoch is stored; must be outside the keys that Traefik reads
           #url: http://127.0.0.1:8500
           #token_file: /etc/quorate/consul-signposts.token
           #ca: /etc/quorate/consul-ca.pem
           #timeout: 2s
-      #- traefik_file:                 # the same by a file on the leader's host, or in a folder that all hosts share
+      #- traefik_file:                 # the same through a file on the leader's host, or in a directory that all hosts share
           #service: pg-main
           #protocol: tcp
           #port: 5432
-          #path: /etc/traefik/dynamic/pg-main.yaml   # nothing else may stand in it
-          #load_balancer: {}           # more of Traefik's settings for this service
+          #path: /etc/traefik/dynamic/pg-main.yaml   # a dedicated file; it must contain nothing else
+          #load_balancer: {}           # additional load balancer settings for this service
           #timeout: 2s
       # written:end
       #- hook:                         # custom commands (argument lists, no shell); each may run more than once
@@ -499,7 +499,7 @@ groups:                                # failover groups, each with one lease an
       runs: leader                     # leader: the service runs only on the leader, and fencing kills it. everywhere: it runs on all
                                        # members, only client routing (a VIP) moves, and fencing removes only that
       #unit: scheduler.service         # systemd unit, with Restart=no; or exactly one of container, program, and start with stop
-      #container: scheduler            # existing Docker container, with `restart: "no"` and without --rm; docs/engines.md explains what the
+      #container: scheduler            # existing Docker container, with `restart: "no"` and without --rm; docs/services.md explains what the
                                        # watchdog can kill
       #docker_host: unix:///var/run/docker.sock   # address of this node's Docker Engine; or tcp://127.0.0.1:2375
       #program: [/usr/local/bin/scheduler, --foreground]   # quorate runs it in `directory`; no shell

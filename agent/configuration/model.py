@@ -233,12 +233,12 @@ class Lease(Section):
 
 
 class Quorum(Section):
-    """Forced failover, in which a quorum of voters replaces a leader that still renews its lease."""
+    """Forced takeover, in which a quorum of voters replaces a leader that still renews its lease."""
 
     patience: Duration = 10.0
     """How long a quorum must see the service as down before it replaces a leader that still renews its lease."""
     forced_takeovers: Annotated[int, Field(ge=1, le=16)] = 3
-    """Maximum number of forced failovers per hour. After that, none happens until an operator resumes the group."""
+    """Maximum number of forced takeovers per hour. After that, none happens until an operator resumes the group."""
 
 
 class DockerFence(Section):
@@ -328,7 +328,7 @@ class Group(Section):
     fence: Literal["auto"] | tuple[FenceLayer, ...] = "auto"
     """Required fencing layers. auto: all that the host supports, at least seal and watchdog. An empty list DISABLES fencing."""
     quorum: Quorum = Quorum()
-    """Forced failover of a leader that still renews its lease."""
+    """Forced takeover of a leader that still renews its lease."""
     durability: Durability = Durability.ASYNC
     """Replication mode. async: commits wait for no standby. sync: commits wait for every standby in the sync set."""
     max_lag: Size = 1 << 20
@@ -340,7 +340,7 @@ class Group(Section):
     sync_timeout: Duration = 3.0
     """If `durability` is sync: how long commits wait for an unresponsive standby before it is removed from the sync set."""
     cooldown: Duration = 60.0
-    """Minimum time between forced failovers. It doubles with each further one within an hour."""
+    """Minimum time between forced takeovers. It doubles with each further one within an hour."""
     remote_fence: RemoteFence | None = None
     """How to fence an old primary from another host. Default: no remote fencing."""
     follows_leader: tuple[Follower, ...] = ()

@@ -1,4 +1,4 @@
-"""Limits the rate of forced failovers, in which a quorum replaces a leader that still renews. Pure.
+"""Limits the rate of forced takeovers, in which a quorum replaces a leader that still renews. Pure.
 
 It never delays taking an expired or released lease. The record lists the epochs that were ended by force, and each node dates them by its
 own clocks, from when it first saw them. A node that has just started dates them all to now, which only lengthens the cooldown. No wall
@@ -21,7 +21,7 @@ Forced = tuple[tuple[int, Instant], ...]
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """Forced failover is suspended until `until`; None: until an operator resumes the group."""
+    """Forced takeover is suspended until `until`; None: until an operator resumes the group."""
 
     until: Instant | None
     sentence: str
@@ -53,11 +53,11 @@ def hold(group: GroupSpec, forced: Forced, now: Instant) -> Hold | None:
     if not forced:
         return None
     if is_exhausted(group, forced):
-        return Hold(None, f"{group.forced_takeovers} forced failovers within an hour. Investigate, then run `quorate resume {group.name}`")
+        return Hold(None, f"{group.forced_takeovers} forced takeovers within an hour. Investigate, then run `quorate resume {group.name}`")
     until = hold_ends(group, forced, now)
     if until is None or observer_elapsed_s(until, now) >= 0:
         return None
-    return Hold(until, "the cooldown after the last forced failover has not ended")
+    return Hold(until, "the cooldown after the last forced takeover has not ended")
 
 
 def remembered(group: GroupSpec, epochs: tuple[int, ...], forced: Forced, now: Instant) -> tuple[int, ...]:

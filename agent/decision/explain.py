@@ -133,7 +133,7 @@ def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Ite
             Blocker.DEBTS, f"promotion waits until {waited_for} confirms that it is fenced, or its lease must have expired", stops=False
         )
     if ctx.hold is not None:
-        yield Reason(Blocker.COOLDOWN, f"forced failover is suspended: {ctx.hold.sentence}", stops=False)
+        yield Reason(Blocker.COOLDOWN, f"forced takeover is suspended: {ctx.hold.sentence}", stops=False)
 
 
 def _of_members(ranking: Ranking, heirs: tuple[str, ...]) -> Iterator[Reason]:

@@ -137,9 +137,9 @@ TABLE: tuple[Rule, ...] = (
     ),
     _service(
         "fence-forced-out",
-        "This node lost the lease in a forced failover. Fence the service in any state, so that the fencing can be confirmed.",
+        "This node lost the lease in a forced takeover. Fence the service in any state, so that the fencing can be confirmed.",
         conditions.must_prove_over,
-        orders.fence("the lease was taken in a forced failover"),
+        orders.fence("the lease was taken in a forced takeover"),
     ),
     _service(
         "fence-remains",
@@ -295,7 +295,7 @@ TABLE: tuple[Rule, ...] = (
     ),
     _receipt(
         "write-receipt",
-        "This node lost the lease in a forced failover and has fenced its service. Confirm it, so that the new leader need not wait.",
+        "This node lost the lease in a forced takeover and has fenced its service. Confirm it, so that the new leader need not wait.",
         conditions.may_write_receipt,
         orders.write_receipt,
     ),

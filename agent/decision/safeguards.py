@@ -88,7 +88,7 @@ def forbids_takeover(ctx: Context) -> tuple[str, ...]:
         (record.paused and not _resumes_own(ctx), "the group is paused"),
         (ctx.is_promised_to_holder and not ctx.is_holder_by_record, "this node's failsafe acknowledgement to the leader has not expired"),
         (bool(ctx.vetoes), "a former primary still accepts writes"),
-        (bool(ctx.own_receipt_due) and not ctx.is_proven_over, "the local service has not been fenced since the forced failover"),
+        (bool(ctx.own_receipt_due) and not ctx.is_proven_over, "the local service has not been fenced since the forced takeover"),
         (ctx.may_be_writable, f"the local service is {ctx.state.value}"),
         (bool(missing_before_promotion(ctx)), f"required fencing is not available: {', '.join(missing_before_promotion(ctx))}"),
     ]

@@ -36,7 +36,7 @@ class Situation(StrEnum):
     WITNESSING = "witnessing", "this node is a witness, which only monitors the primary and votes"
     SILENT = "silent", "the leader has not renewed its lease for more than half of the ttl"
     CALLED_UNUSABLE = "called_unusable", "a quorum reports the primary as down although its lease is being renewed, so it must step down"
-    FORCE_HELD = "force_held", "a quorum reports the primary as down, but forced failover is suspended after recent ones"
+    FORCE_HELD = "force_held", "a quorum reports the primary as down, but forced takeover is suspended after recent ones"
     VETOED = "vetoed", "a former primary still accepts writes after its lease expired, so failover is blocked to prevent split brain"
     VACANT = "vacant", "the leader released its lease after fencing; an election can start once no earlier leader remains to be fenced"
     EXPIRED = "expired", "the lease has expired; a failover needs the votes of a quorum"

@@ -50,7 +50,7 @@ _FACTS: Mapping[Situation, str] = {
     Situation.WITNESSING: "{node} is a witness, and monitors the {primary} {holder}",
     Situation.SILENT: "{holder} has not renewed its lease for more than half of the ttl",
     Situation.CALLED_UNUSABLE: "{service} on {holder} is down according to a quorum",
-    Situation.FORCE_HELD: "{service} on {holder} is down according to a quorum, but forced failover is suspended after recent ones",
+    Situation.FORCE_HELD: "{service} on {holder} is down according to a quorum, but forced takeover is suspended after recent ones",
     Situation.VACANT: "{holder} released its lease after fencing",
     Situation.EXPIRED: "the lease of {holder} has expired",
 }

@@ -1,4 +1,4 @@
-# ACLs and TLS for the Consul servers. Use it with the file from `quorate init --consul-config`; docs/install.md creates the certificates.
+# ACLs and TLS for the Consul servers. Use it with the file from `quorate init --consul-config`; docs/security.md creates the certificates.
 acl {
   enabled                  = true
   default_policy           = "deny"

@@ -69,7 +69,7 @@ def say(line: str) -> None:
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.bench", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("what", choices=("run", "table"))
-    parser.add_argument("--runs", type=int, default=5, help="runs a cell (default 5)")
+    parser.add_argument("--runs", type=int, default=5, help="runs per cell (default 5)")
     parser.add_argument("--only", type=_names(CONTENDERS), default=list(CONTENDERS), help=f"some of {', '.join(CONTENDERS)}")
     words = [fault.value for fault in Fault]
     parser.add_argument("--faults", type=_names(words), default=words, help=f"some of {', '.join(words)}")

@@ -38,8 +38,8 @@ class Fault(enum.Enum):
 HEADINGS = {
     Fault.SERVICE_KILLED: "service killed",
     Fault.HOST_DEAD: "host dead",
-    Fault.HOST_DEAD_CONSUL_LEADER: "host dead, it held Consul's leader",
-    Fault.CUT_OFF: "cut off from all",
-    Fault.CUT_FROM_MEMBERS: "cut off from the members, not from the client",
+    Fault.HOST_DEAD_CONSUL_LEADER: "host dead (was the Consul leader)",
+    Fault.CUT_OFF: "partitioned from all",
+    Fault.CUT_FROM_MEMBERS: "partitioned from members but not clients",
     Fault.AGENT_KILLED: "agent killed and not restarted",
 }

@@ -53,16 +53,16 @@ def notes(runs: Sequence[Run], left_out: str) -> list[str]:
     """What a reader has to know to judge the figures."""
     loads = sorted(run.load for run in runs) or [0.0]
     told = [
-        "Outages in seconds, median (min-max): the client's longest gap after the fault; it writes, or asks for a page, each 20 ms.",
-        f"Load of the machine at the ends of the runs: {loads[0]:.1f} to {loads[-1]:.1f} (median {loads[len(loads) // 2]:.1f}).",
+        "Downtime in seconds, median (min-max): the client's longest gap after the fault. It sends a request every 20 ms.",
+        f"Load average at the end of each run: {loads[0]:.1f} to {loads[-1]:.1f} (median {loads[len(loads) // 2]:.1f}).",
     ]
     cores = os.cpu_count() or 1
     if loads[len(loads) // 2] > cores:
         told.append(
-            f"More wanted to run than the {cores} cores could: what is well below some seconds here is mostly waiting for a core. "
-            "Measure on an idle machine before quoting it."
+            f"The {cores} cores were overloaded, so short times mostly show waiting for a CPU. "
+            "Measure on an idle machine before quoting them."
         )
     blind = sum(not run.counts for run in runs)
     if blind:
-        told.append(f"{blind} runs are not counted: their sampler was late by over 1 s in all.")
+        told.append(f"{blind} runs were discarded, because their sampler was late by more than 1 s in total.")
     return [*told, left_out] if left_out else told

@@ -22,7 +22,7 @@ class Service:
     @property
     def safety_heading(self) -> str:
         """What the columns about safety show."""
-        return "address on two hosts, in s" if self.behind_vip else "overlap in s; rows lost"
+        return "duplicate VIP in s" if self.behind_vip else "split brain in s, rows lost"
 
 
 POSTGRES = Service("postgres", "Postgres 15", ("Patroni", "repmgr", "Consul", "Postgres"))

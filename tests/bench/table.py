@@ -100,7 +100,7 @@ def markdown(service: Service, found: Sequence[Row], faults: Sequence[Fault]) ->
     """The service's table."""
     safety = [f"{service.safety_heading}: {fault.heading}" for fault in faults if fault.is_about_safety]
     outages = [fault.heading for fault in faults if not fault.is_about_safety]
-    headings = ["settings", *outages, *safety, "the same: the first four faults", "runs a cell"]
+    headings = ["settings", *outages, *safety, "the same for the first four faults", "runs per cell"]
     lines = [_line(headings), _line(["---"] * len(headings)), *(_line([row.label, *row.cells]) for row in found)]
     return "\n".join(lines)
 

@@ -1,4 +1,4 @@
-"""What docs/install.md tells applications to connect with finds the server that takes writes, whichever of the others is dead."""
+"""The connection string in docs/routing.md finds the primary, whichever other member is down."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import psycopg
 from tests.servers.misbehaving import blackhole
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
 
-PAGE = Path(__file__).parents[2] / "docs" / "install.md"
+PAGE = Path(__file__).parents[2] / "docs" / "routing.md"
 
 
 def test_a_string_with_all_members_finds_the_leader(make_postgres: Callable[[], PostgresServer]) -> None:

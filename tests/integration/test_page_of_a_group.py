@@ -1,6 +1,6 @@
 """The status page while a real group is in trouble: a failover, a pause, a dead leader in it, a lost host, and nobody who takes writes.
 
-In each state a person sees the verdict and the next step without scrolling, on a phone and at a desk. The pictures of docs/operations.md
+In each state a person sees the verdict and the next step without scrolling, on a phone and at a desk. The pictures of docs/status.md
 are taken here: `PICTURES=docs/images .venv/bin/python -m pytest tests/integration/test_page_of_a_group.py` renews those that the folder
 has; an empty one gets all.
 """
@@ -160,7 +160,7 @@ async def test_whoever_is_woken_sees_what_is_wrong_and_what_to_do(group: RedisGr
 
         end(group, third)
         gone = " and ".join(sorted((standby, third)))
-        await page.shows("nobody takes writes", "bad", "WRITE OUTAGE", f"{gone} are unreachable", command="systemctl start quorate-agent")
+        await page.shows("write outage", "bad", "WRITE OUTAGE", f"{gone} are unreachable", command="systemctl start quorate-agent")
 
 
 def end(group: RedisGroup, name: str) -> None:

@@ -1,6 +1,6 @@
 """Two hosts with real agents, and a VIP of each mode that follows the leader: where it should be, and nowhere else.
 
-keepalived runs with the very configuration that docs/followers.md shows, but for its folder, its interface and a faster beat.
+keepalived runs with the very configuration that docs/routing.md shows, but for its folder, its interface and a faster beat.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class Site:
         host, folder = self.hosts[name], self.network.folder
         host.run(["mount", "-t", "tmpfs", "none", "/run"])
         host.run(["mkdir", "/run/quorate"])
-        text = (ROOT / "docs" / "followers.md").read_text(encoding="utf-8")
+        text = (ROOT / "docs" / "routing.md").read_text(encoding="utf-8")
         shown = re.search(r"```\n(# /etc/keepalived/keepalived\.conf.*?)```", text, re.DOTALL)
         assert shown is not None
         own = {

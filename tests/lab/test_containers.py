@@ -84,7 +84,7 @@ def test_the_stack_fails_over_and_loses_nothing(docker: DockerHost, compose: Cli
     status = json.loads(docker.shell("docker compose exec -T quorate1 quorate status --output json"))
     assert status["groups"][0]["fences"]["standing"] == ["kernel", "seal", "watchdog"]
     assert docker.shell("docker exec quorate-pg1-1 ps -o uid= -C quorate,python3").split() == ["999"] * 3, "agent, watchdog, check worker"
-    docker.shell(script_of("See it fail over", "containers.md"))
+    docker.shell(script_of("Test a failover", "containers.md"))
     compose.write(not_on=first)
     compose.wait_until_whole("quorate-quorate1-1")
     until(docker, "docker inspect -f '{{.State.Health.Status}}' quorate-quorate2-1 | grep -x healthy")
@@ -109,7 +109,8 @@ def test_each_part_of_the_stack_may_end(docker: DockerHost, compose: Client) -> 
     for service in ("quorate", "pg"):
         docker.shell(f"docker compose stop {service}{leader[-1]}")
         before, leader = leader, compose.write(not_on=leader)
-        until(docker, f"docker compose exec -T quorate{leader[-1]} quorate history pg-main | tail -n 1 | grep 'pg{before[-1]} gave up'")
+        last_entry = f"docker compose exec -T quorate{leader[-1]} quorate history pg-main | tail -n 1"
+        until(docker, f"{last_entry} | grep -E 'on pg{before[-1]}|pg{before[-1]} released'")
         docker.shell("docker compose up -d")
         compose.wait_until_whole("quorate-quorate1-1")
 

@@ -1,4 +1,4 @@
-"""docs/install.md's ways from what a team runs today, as they stand there: real Patroni, repmgr, Sentinel and keepalived."""
+"""Runs the manual's migration scripts as written, against real Patroni, repmgr, Sentinel and keepalived."""
 
 from __future__ import annotations
 
@@ -45,19 +45,23 @@ def hosts(request: pytest.FixtureRequest, tree: Path, package: Path) -> Iterator
 def test_the_primary_runs_on_through_the_move_and_fails_over_after_it(hosts: DebianHosts, heading: str) -> None:
     hosts.sql("pg1", "CREATE TABLE orders AS SELECT 42")
     life = hosts.shell(LIFE)
-    hosts.shell(script_of(heading))
+    hosts.shell(script_of(heading, "migration.md"))
     assert hosts.shell(LIFE) == life
     assert hosts.sql("pg1", "SELECT slot_name FROM pg_replication_slots") == "quorate_pg2"
     hosts.shell("ssh pg1 runuser -u postgres -- quorate config check --node pg1 /etc/quorate/quorate.yaml")
     hosts.shell("ssh pg1 quorate check")
     hosts.shell(KILL)
-    hosts.until("pg2", "quorate status --check > /tmp/said && grep 'takes writes on pg2' /tmp/said")
+    hosts.until("pg2", "quorate status --check > /tmp/said && grep 'primary: pg2' /tmp/said")
     assert hosts.sql("pg2", "DELETE FROM orders RETURNING *") == "42"
 
 
-@pytest.mark.parametrize(("hosts", "heading"), [("sentinel", "From keepalived with Sentinel"), ("redis", "Redis")], indirect=["hosts"])
-def test_the_address_follows_the_master(hosts: DebianHosts, heading: str) -> None:
-    hosts.shell(script_of(heading))
+@pytest.mark.parametrize(
+    ("hosts", "heading", "page"),
+    [("sentinel", "From keepalived with Sentinel", "migration.md"), ("redis", "Redis", "install.md")],
+    indirect=["hosts"],
+)
+def test_the_address_follows_the_master(hosts: DebianHosts, heading: str, page: str) -> None:
+    hosts.shell(script_of(heading, page))
     hosts.until("redis3", f"{REDIS} set orders 42 | grep OK")
     for name in ("redis2", "redis3"):
         hosts.until(name, "redis-cli -a secret get orders | grep 42")
@@ -73,20 +77,20 @@ def test_a_locked_consul_the_proxies_and_the_way_out(hosts: DebianHosts, tmp_pat
     hosts.shell(f"{init} --consul-config /etc/quorate/consul.hcl --consul-policy /etc/quorate/policy.hcl")
     hosts.shell("ssh pg1 tar -C /etc -c quorate postgresql/15/main/pg_hba.conf | ssh pg2 tar -C /etc -x")
     hosts.shell("ssh pg1 tar -C /etc -c quorate | ssh edge1 tar -C /etc -x")
-    hosts.shell(script_of("Consul with access control and TLS"), tmp_path)
+    hosts.shell(script_of("Consul with access control and TLS", "security.md"), tmp_path)
     assert "Permission denied" in hosts.shell("! ssh pg1 consul kv put quorate/stranger 1")
-    hosts.shell(script_of("Connect applications"))
+    hosts.shell(script_of("Connect applications", "routing.md"))
     for name in hosts.hosts:
         hosts.shell(f"ssh {name} systemctl enable --now quorate-watchdog quorate-agent")
     for leader in ("pg1", "pg2"):
-        hosts.until(leader, f"quorate status --check > /tmp/said && grep 'takes writes on {leader}' /tmp/said")
+        hosts.until(leader, f"quorate status --check > /tmp/said && grep 'primary: {leader}' /tmp/said")
         for port in (5432, 5000, 5001, 6432):
             link = f"postgresql://shop:secret@192.0.2.100:{port}/postgres?connect_timeout=2"
             hosts.until("edge1", f"psql {link} -c 'CREATE TEMPORARY TABLE only_on_a_primary () ON COMMIT DROP'")
         if leader == "pg1":
             hosts.shell(KILL)
     life = hosts.shell(LIFE.replace("pg1", "pg2"))
-    hosts.shell(script_of("Remove"))
+    hosts.shell(script_of("Remove", "upgrade.md"))
     assert hosts.shell(LIFE.replace("pg1", "pg2")) == life
     hosts.sql("pg2", "CREATE TABLE afterwards ()")
     hosts.until("pg1", "runuser -u postgres -- psql -c 'TABLE afterwards'")

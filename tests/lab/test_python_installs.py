@@ -50,4 +50,4 @@ def test_an_installer_of_tools_brings_agent_and_watchdog(desk: Path, tmp_path: P
     shell(f"{desk}/tools/bin/{installer} 'quorate[net] @ {url}'", tmp_path)
     assert shell("quorate --version", tmp_path) == f"quorate {__version__}\n"
     assert "--state-dir" in shell("quorate watchdog --help", tmp_path)
-    assert ": right: " in shell(f"quorate config check {desk}/quorate/config/examples/postgres-three-hosts/quorate.yaml", tmp_path)
+    assert " is valid (" in shell(f"quorate config check {desk}/quorate/config/examples/postgres-three-hosts/quorate.yaml", tmp_path)

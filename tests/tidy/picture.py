@@ -1,7 +1,4 @@
-"""The picture of the rule table, drawn from the table itself: Markdown for docs/rules.md. Pure: text in, text out.
-
-`python -m tests.tidy.test_picture docs/rules.md` writes it anew; a test there says when it is out of date.
-"""
+"""Renders the rule table as Markdown for docs/rules.md. `python -m tests.tidy.written` updates the page."""
 
 from __future__ import annotations
 
@@ -31,20 +28,18 @@ def redraw(page: str) -> str:
 
 
 def _flow() -> str:
-    concerns = "\n".join(f'    name --> {c.value}["{c.value}: first of {len(_rows(c))} rows that holds"] --> commands' for c in Resource)
+    concerns = "\n".join(f'    name --> {c.value}["{c.value}: first match of {len(_rows(c))} rules"] --> commands' for c in Resource)
     return f"""```mermaid
 flowchart LR
-    view["view, memory, now"] --> name["one of {len(Situation)} situations gets its name"]
+    view["view, memory, now"] --> name["one of {len(Situation)} states"]
 {concerns}
-    commands["commands, at most one a resource"] --> wake["wake_up: the next moment that changes anything"]
+    commands["at most one command for each resource"] --> wake["the next wake-up time"]
 ```"""
 
 
 def _section(concern: Resource) -> str:
     rows = [f"| {n} | `{r.name}` | {r.sentence} | {_names(r)} |" for n, r in enumerate(_rows(concern), start=1)]
-    return "\n".join(
-        [f"**{concern.value}**", "", "| | rule | what is the case, and what is done | commands |", "| --- | --- | --- | --- |", *rows]
-    )
+    return "\n".join([f"**{concern.value}**", "", "| | rule | condition and action | commands |", "| --- | --- | --- | --- |", *rows])
 
 
 def _rows(concern: Resource) -> list[Rule]:

@@ -9,7 +9,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from agent.reporting.metric_table import TABLE
+from agent.decision.event_kind import EventKind
 from checks.base import AnyCheck, Level, RunLog, Status
 from tests.tidy import code
 
@@ -17,7 +17,7 @@ PAGES = tuple(path for path in code.files() if path.endswith(".md"))
 LINK = re.compile(r"\]\(([^()\s]+)\)|<img src=\"([^\"]+)\"")
 NAMED = re.compile(r"[\w./-]*\w\.md\b")
 ROUTE = re.compile(r'"(GET|POST)", "(/[^"]*)"')
-COMPATIBILITY = "docs/compatibility.md"
+API = "docs/api.md"
 OWN = {"/static/{name}", "/api/v1/peers/{group}/promise"}
 """Routes that nobody else may rely on."""
 
@@ -79,27 +79,27 @@ def test_the_readme_lists_every_page() -> None:
     code.want_none(f"README.md: its table of pages lacks {page}" for page in PAGES if page.startswith("docs/") and page not in linked)
 
 
-def test_every_metric_is_one_that_others_may_rely_on() -> None:
-    rows = (f"| `{metric.name}` | {', '.join(metric.labels)} | {metric.sentence} |" for metric in TABLE)
-    code.want_none(f"{COMPATIBILITY} lacks this line: {row}" for row in rows if row not in code.text_of(COMPATIBILITY))
+def test_every_event_is_documented() -> None:
+    page = code.text_of("docs/logging.md")
+    code.want_none(f"docs/logging.md lacks {event.value}" for event in EventKind if f"`{event.value}`" not in page)
 
 
 def test_every_route_is_one_that_others_may_rely_on() -> None:
-    told = code.text_of(COMPATIBILITY)
+    told = code.text_of(API)
     routes = [f"`{method} {path}`" for method, path in ROUTE.findall(code.text_of("agent/web/server.py")) if path not in OWN]
     assert routes
-    code.want_none(f"{COMPATIBILITY} lacks {route}" for route in routes if route not in told)
+    code.want_none(f"{API} lacks {route}" for route in routes if route not in told)
 
 
 async def test_the_check_that_a_package_brings_is_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    page = code.text_of("docs/checks.md")
+    page = code.text_of("docs/plugins.md")
     (example,) = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     ((module, name),) = re.findall(r'^spool = "(\w+):(\w+)"$', page, re.MULTILINE)
     (tmp_path / f"{module}.py").write_text(example, encoding="utf-8")
     monkeypatch.syspath_prepend(tmp_path)
     kind: type[AnyCheck] = getattr(import_module(module), name)
     for most, status in ((9, Status.HEALTHY), (0, Status.UNHEALTHY)):
-        check = kind(Level.READINESS, kind.options_model.model_validate({"folder": str(tmp_path), "most": most}))
+        check = kind(Level.READINESS, kind.options_model.model_validate({"directory": str(tmp_path), "max_files": most}))
         assert (await check.probe(1.0, RunLog())).status is status
 
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import sys
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -12,11 +10,9 @@ from agent.decision import orders
 from agent.decision.command import CastVote, Command, FenceService, Resource
 from agent.decision.rules import TABLE
 from tests.scenarios.reading import load_all, play
-from tests.tidy import code
 from tests.tidy.picture import BEGIN, END, draw, redraw
 from tests.tidy.picture import orders as ordered_by
 
-PAGE = "docs/rules.md"
 BY_NAME = {rule.name: rule for rule in TABLE}
 
 
@@ -72,17 +68,3 @@ def test_a_page_gets_the_picture_between_its_marks() -> None:
 def test_a_page_without_one_pair_of_marks_is_refused(page: str) -> None:
     with pytest.raises(ValueError, match="must have one"):
         redraw(page)
-
-
-def test_the_page_shows_the_table_as_it_is() -> None:
-    page = code.existing_text(PAGE)
-    assert page == redraw(page), f"{PAGE} is out of date: python -m tests.tidy.test_picture {PAGE}"
-
-
-def main(path: Path) -> None:
-    """Write the current picture into the file."""
-    path.write_text(redraw(path.read_text(encoding="utf-8")), encoding="utf-8")
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]))

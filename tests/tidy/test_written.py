@@ -1,16 +1,14 @@
-"""Whoever adds a kind of check or of follower writes nothing twice."""
+"""Generated text is up to date."""
 
 from __future__ import annotations
-
-import pytest
 
 from tests.tidy import code, written
 
 
-@pytest.mark.parametrize("path", ["config/quorate.yaml", "docs/checks.md", "docs/followers.md"])
-def test_what_is_written_from_the_classes_is_what_they_say(path: str) -> None:
-    assert written.files()[path] == code.text_of(path), "renew it: .venv/bin/python -m tests.tidy.written"
+def test_generated_text_matches_the_code() -> None:
+    outdated = (path for path, text in written.files().items() if text != code.text_of(path))
+    code.want_none(f"{path} is out of date; run .venv/bin/python -m tests.tidy.written" for path in outdated)
 
 
-def test_every_kind_says_what_it_asks() -> None:
-    code.want_none(f"{kind.__name__}: says not what it `asks`" for kind in written.kinds() if not kind.asks)
+def test_every_check_type_has_a_description() -> None:
+    code.want_none(f"{kind.__name__} has no `asks`" for kind in written.kinds() if not kind.asks)

@@ -1,6 +1,6 @@
-"""What is written from the classes of checks and followers: their entries of config/quorate.yaml, and the tables of the manual.
+"""Generates text from the code: the reference tables of the manual, the examples in config/quorate.yaml, and config/schema.json.
 
-python -m tests.tidy.written        # after a kind was added or an option changed; config/schema.json is renewed, too
+python -m tests.tidy.written
 """
 
 from __future__ import annotations
@@ -9,20 +9,25 @@ import json
 import re
 import sys
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
 from actions.loading import Folder
 from actions.loading import known_kinds as known_followers
 from actions.loading import load_kind as load_follower
 from actions.signpost import AnySignpost
+from agent.cli.main import whole_command
 from agent.configuration.model import Follower
 from agent.configuration.schema import schema, sentences
+from agent.reporting.metric_table import TABLE as METRICS
 from checks.base import AnyCheck
 from checks.loading import known_kinds, load_kind
+from tests.tidy.picture import redraw
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLLOWER_INDENT = " " * 6
+HELP_COLUMNS = 110
 
 
 def kinds() -> tuple[type[AnyCheck], ...]:
@@ -47,17 +52,41 @@ def follower_examples() -> str:
 
 
 def table() -> str:
-    """What each kind asks."""
-    return "| `type` | asks |\n| --- | --- |\n" + "".join(f"| `{kind.kind}` | {kind.asks} |\n" for kind in kinds())
+    """The check types."""
+    return "| `type` | what it checks |\n| --- | --- |\n" + "".join(f"| `{kind.kind}` | {kind.asks} |\n" for kind in kinds())
 
 
 def follower_table() -> str:
-    """What each kind turns."""
+    """The types of client routing."""
     own = sentences(Follower)
     rows = [(key, f"{own[key][0].lower()}{own[key][1:-1]}") for key in ("vip", "hook")]
     rows += [(f"dns: {{provider: {kind.kind}}}", kind.leads_by) for kind in followers(Folder.DNS)]
     rows += [(kind.kind, kind.leads_by) for kind in followers(Folder.PROXIES)]
-    return "| `follows_leader` | turns |\n| --- | --- |\n" + "".join(f"| `{key}` | {what} |\n" for key, what in rows)
+    return "| `follows_leader` | what points to the primary |\n| --- | --- |\n" + "".join(f"| `{key}` | {what} |\n" for key, what in rows)
+
+
+def metric_table() -> str:
+    rows = (f"| `{metric.name}` | {', '.join(metric.labels)} | {metric.sentence} |\n" for metric in METRICS)
+    return "| metric | labels | description |\n| --- | --- | --- |\n" + "".join(rows)
+
+
+def command_reference() -> str:
+    """An index of the commands, and the help of each."""
+    commands = list(_commands(whole_command(), None, "quorate"))
+    index = "".join(f"| [{name}](#{name.replace(' ', '-')}) | {summary} |\n" for name, summary, _ in commands)
+    sections = "".join(f"\n## {name}\n\n```text\n{text}\n```\n" for name, _, text in commands)
+    return f"| command | purpose |\n| --- | --- |\n{index}{sections}"
+
+
+def _commands(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str, str]]:
+    """The full name, summary and help text of each visible command."""
+    context = command.context_class(command, parent, name, terminal_width=HELP_COLUMNS, max_content_width=HELP_COLUMNS)
+    if not hasattr(command, "commands"):
+        yield context.command_path, command.get_short_help_str(limit=200), command.get_help(context)
+        return
+    for word, inner in command.commands.items():
+        if not inner.hidden:
+            yield from _commands(inner, context, word)
 
 
 def renewed(text: str, name: str, part: str) -> str:
@@ -72,13 +101,15 @@ def files() -> Mapping[str, str]:
     parts = {
         "config/quorate.yaml": {"checks": examples(), "followers": follower_examples()},
         "docs/checks.md": {"checks": table()},
-        "docs/followers.md": {"followers": follower_table()},
+        "docs/routing.md": {"followers": follower_table()},
+        "docs/metrics.md": {"metrics": metric_table()},
+        "docs/commands.md": {"commands": command_reference()},
     }
     texts = {path: (ROOT / path).read_text(encoding="utf-8") for path in parts}
     for path, written in parts.items():
         for name, part in written.items():
             texts[path] = renewed(texts[path], name, part)
-    return texts
+    return {**texts, "docs/rules.md": redraw((ROOT / "docs/rules.md").read_text(encoding="utf-8"))}
 
 
 def main() -> int:

@@ -19,7 +19,7 @@ steps:
       sed -i "s#passfile=[^ ']*#passfile=/tmp/copy/my.pgpass#" postgresql.auto.conf
       touch standby.signal; chown --reference=PG_VERSION my.pgpass standby.signal postgresql.conf pg_hba.conf pg_ident.conf postgresql.auto.conf
       $AS_POSTGRES pg_ctl -D /tmp/copy -l /tmp/copy/log -w -t 15 start
-  - {at: 20s, host: h1, shell: "quorate status | tee /dev/stderr | grep 'no member'"}
+  - {at: 20s, host: h1, shell: "quorate status | tee /dev/stderr | grep 'not a member'"}
   - {at: 22s, fault: host_down, host: h1}
   - {at: 23s, fault: host_up, host: h2}
   - {at: 33s, fault: host_up, host: h1}

@@ -1,4 +1,4 @@
-about: A major upgrade as docs/operations.md has it, here by pg_upgrade to a new cluster of the same version. No acknowledged row is lost (sync).
+about: A major upgrade as docs/upgrade.md describes it, here by pg_upgrade to a new cluster of the same version. No acknowledged row is lost (sync).
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}

@@ -9,7 +9,7 @@ steps:
       python -c "import sys, yaml; tree = yaml.safe_load(open(sys.argv[1])); del tree['groups']['main']['members']['h3']; yaml.safe_dump(tree, open(sys.argv[1], 'w'))" $QUORATE_CONFIG
       pkill -HUP -f '[a]gent agent --config'
       sleep 4
-  - {at: 14s, host: h1, shell: "quorate status | tee /dev/stderr | grep 'takes writes on h1'; ! quorate status | grep '^  h3 '"}
+  - {at: 14s, host: h1, shell: "quorate status | tee /dev/stderr | grep 'primary: h1'; ! quorate status | grep '^  h3 '"}
   - at: 15s
     host: [h3, h2, h1]
     shell: |

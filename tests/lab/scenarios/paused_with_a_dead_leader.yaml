@@ -2,9 +2,9 @@ about: The leader's Postgres dies in a pause, so nobody takes over. Every agent 
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
-  - {at: 1s, host: h2, shell: "quorate pause main --reason 'storage work'; quorate status | grep 'main takes writes on h1'; quorate status | grep 'nobody would take over: the group is paused'"}
+  - {at: 1s, host: h2, shell: "quorate pause main --reason 'storage work'; quorate status | grep 'primary: h1'; quorate status | grep 'main: PAUSED'"}
   - {at: 2s, fault: kill_service, host: h1}
-  - {at: 5s, host: h3, shell: "test $(quorate status --check > /dev/null; echo $?) = 2; quorate status | grep 'main has taken no writes for'; quorate status | grep 'quorate resume main'"}
+  - {at: 5s, host: h3, shell: "test $(quorate status --check > /dev/null; echo $?) = 2; quorate status | grep 'main: WRITE OUTAGE'; quorate status | grep 'quorate resume main'"}
   - {at: 6s, host: h3, shell: "quorate resume main; quorate history | grep 'storage work'"}
 until: takeover
 expect: {outage_s_max: 20, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true, told_off_s_max: 0.5}

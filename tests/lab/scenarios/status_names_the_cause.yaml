@@ -12,7 +12,7 @@ before:
       END
 steps:
   - {at: 1s, host: h1, shell: "psql -Xqc 'ALTER SYSTEM SET default_transaction_read_only = on' -c 'SELECT pg_reload_conf()'"}
-  - {at: 1s, host: h3, shell: "bash $LAB/shown 'status --check' 'no writes.*default_transaction_read_only'; bash $LAB/shown 'explain main' read_only"}
+  - {at: 1s, host: h3, shell: "bash $LAB/shown 'status --check' 'WRITE OUTAGE.*default_transaction_read_only'; bash $LAB/shown 'explain main' read_only"}
   - {at: 1s, host: h1, shell: "psql -Xqc 'ALTER SYSTEM RESET default_transaction_read_only' -c 'SELECT pg_reload_conf()'"}
   - {at: 1s, after: whole, host: h1, shell: "psql -Xqc \"SELECT pg_create_logical_replication_slot('orders', 'pgoutput')\""}
   - {at: 1s, host: h3, shell: "bash $LAB/shown 'explain main' 'slot orders is lost if h2 or h3'"}

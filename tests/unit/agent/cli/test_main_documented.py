@@ -1,4 +1,4 @@
-"""Every `quorate` command that a page shows is run here, against an agent that answers. What a page shows besides, it says so itself."""
+"""Runs every `quorate` command that the manual shows against a responding agent. Other programs' commands are not run here."""
 
 from __future__ import annotations
 
@@ -27,8 +27,6 @@ ROOT = Path(__file__).parents[4]
 PAGES = ("README.md", "alerts/README.md", "tests/simulation/README.md", *sorted(f"docs/{page.name}" for page in ROOT.glob("docs/*.md")))
 SHOWN = re.compile(r"^ *\$ (.+)$", re.MULTILINE)
 WITHIN_A_LINE = re.compile(r"`(quorate [a-z-]+[^`]*)`|^ {4}(quorate simulate .*)$", re.MULTILINE)
-NOT_RUN = "The tests do not run"
-"""How a page begins to say which of its commands no test runs as they stand, and why."""
 GROUPS = {"config", "notify", "remediation"}
 """Words with commands of their own."""
 LONG = {"agent", "watchdog", "demo", "simulate", "restart", "init"}
@@ -101,12 +99,6 @@ def test_a_command_that_is_shown_works(command: str, quorate: Run, here: Mapping
     ran = quorate(*(here.get(word, STANDS_FOR.get(word, word)) for word in words))
     assert ran.code in (0, 1, 2), ran.err
     assert "Usage" not in ran.err
-
-
-@pytest.mark.parametrize("page", PAGES)
-def test_a_page_says_which_commands_no_test_runs(page: str) -> None:
-    others = [command for command in shown(page) if not command.startswith(("quorate ", "make demo", "make test"))]
-    assert not others or NOT_RUN in (ROOT / page).read_text(encoding="utf-8"), others
 
 
 def test_the_smallest_file_is_right(quorate: Run, tmp_path: Path) -> None:

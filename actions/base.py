@@ -28,15 +28,15 @@ class ActionTooLate(ActionError):
     """The permission expired before the irreversible step, so that step was not performed."""
 
 
-class ActionStranded(ActionError):
+class ReinitRequired(ActionError):
     """The upstream no longer has the WAL that this instance needs next. It must be reinitialised from a new base backup."""
 
 
-class ActionLeft(ActionError):
+class ActionAbandoned(ActionError):
     """The action's wait was cancelled because its result is no longer needed. Changes already made remain."""
 
 
-class Patience:
+class CancellableWait:
     """A cancellable wait for another host, after the action's own part is done. It lasts until `end` or the action's deadline."""
 
     def __init__(self) -> None:
@@ -53,15 +53,15 @@ class Patience:
 
     @asynccontextmanager
     async def lasts(self) -> AsyncIterator[None]:
-        """Around what only waits, and may be cancelled at any await. Raises ActionLeft."""
+        """Around what only waits, and may be cancelled at any await. Raises ActionAbandoned."""
         if self._why:
-            raise ActionLeft(self._why)
+            raise ActionAbandoned(self._why)
         try:
             async with asyncio.timeout(None) as self._waiting:
                 yield
         except TimeoutError:
             if self._why:
-                raise ActionLeft(self._why) from None
+                raise ActionAbandoned(self._why) from None
             raise
         finally:
             self._waiting = None
@@ -82,4 +82,4 @@ class Guard:
 
     permit: Callable[[], None] = lambda: None
     step: Callable[[str], Awaitable[None]] = _no_step
-    patience: Patience = field(default_factory=Patience)
+    patience: CancellableWait = field(default_factory=CancellableWait)

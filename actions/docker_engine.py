@@ -17,7 +17,7 @@ from urllib.parse import quote
 import aiohttp
 
 from actions.base import ActionError
-from actions.http_exchange import GOOD, Answer, Request, exchange
+from actions.http_exchange import GOOD, HttpResponse, Request, exchange
 from agent.toolkit.words import quoted
 
 NOT_MODIFIED = 304
@@ -129,7 +129,7 @@ class DockerEngine:
             return f"{name} was not running"
         raise _refused(answer, "kill", name)
 
-    async def _ask(self, method: str, path: str, timeout_s: float | None = None) -> Answer:
+    async def _ask(self, method: str, path: str, timeout_s: float | None = None) -> HttpResponse:
         """By the API's version that the engine speaks; another engine may answer there by now, and refuses that of the last one."""
         if self._version is None:
             self._version = await self._speaks()
@@ -143,7 +143,7 @@ class DockerEngine:
         version = (await self._send("GET", "/_ping")).headers.get("Api-Version", "")
         return f"/v{version}" if re.fullmatch(r"\d+\.\d+", version) else ""
 
-    async def _send(self, method: str, path: str, timeout_s: float | None = None) -> Answer:
+    async def _send(self, method: str, path: str, timeout_s: float | None = None) -> HttpResponse:
         connector = None if self._socket is None else aiohttp.UnixConnector(path=self._socket)
         return await exchange("Docker", Request(method, f"{self._base}{path}"), {}, timeout_s or self._timeout_s, connector)
 
@@ -169,12 +169,12 @@ def _container(said: Any) -> Container:
     )
 
 
-def _want(answer: Answer, verb: str, name: str) -> None:
+def _want(answer: HttpResponse, verb: str, name: str) -> None:
     if answer.status not in GOOD and answer.status != NOT_MODIFIED:
         raise _refused(answer, verb, name)
 
 
-def _refused(answer: Answer, verb: str, name: str) -> ActionError:
+def _refused(answer: HttpResponse, verb: str, name: str) -> ActionError:
     try:
         said = str(json.loads(answer.text)["message"])
     except (ValueError, KeyError, TypeError):

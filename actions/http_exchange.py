@@ -26,7 +26,7 @@ HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class HttpResponse:
     """An HTTP response: its status code and the beginning of its body."""
 
     status: int
@@ -55,7 +55,7 @@ async def send(whom: str, request: Request, timeout_s: float) -> str:
 
 async def exchange(
     whom: str, request: Request, headers: Mapping[str, str], timeout_s: float, connector: aiohttp.BaseConnector | None = None
-) -> Answer:
+) -> HttpResponse:
     """The answer, whatever its status. Raises ActionError (late: ActionTimeout) with a sentence about `whom`."""
     async with open_session(connector) as session:
         return await ask(session, whom, request, headers, timeout_s)
@@ -71,7 +71,7 @@ def open_session(connector: aiohttp.BaseConnector | None = None) -> aiohttp.Clie
     )
 
 
-async def ask(session: aiohttp.ClientSession, whom: str, request: Request, headers: Mapping[str, str], timeout_s: float) -> Answer:
+async def ask(session: aiohttp.ClientSession, whom: str, request: Request, headers: Mapping[str, str], timeout_s: float) -> HttpResponse:
     """As `exchange`, by a session that is open."""
     async with (
         _failures_named(whom, timeout_s),
@@ -82,7 +82,7 @@ async def ask(session: aiohttp.ClientSession, whom: str, request: Request, heade
         begun = bytearray()
         while len(begun) < ANSWER_LIMIT_BYTES and (part := await response.content.read(ANSWER_LIMIT_BYTES - len(begun))):
             begun += part
-        return Answer(response.status, begun.decode("utf-8", "replace"), response.headers)
+        return HttpResponse(response.status, begun.decode("utf-8", "replace"), response.headers)
 
 
 @contextlib.asynccontextmanager

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from pathlib import Path
 
-from actions.signpost import AnySignpost, Signpost
+from actions.endpoint import AnyEndpoint, LeaderEndpoint
 
 _NAMES_ITSELF = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILINE)
 
@@ -32,9 +32,9 @@ def known_kinds(folder: Folder) -> Mapping[str, str]:
     return dict(sorted(found.items()))
 
 
-def load_kind(folder: Folder, kind: str) -> type[AnySignpost]:
+def load_kind(folder: Folder, kind: str) -> type[AnyEndpoint]:
     """The class of one of the known kinds; imports its file only."""
     for value in vars(importlib.import_module(known_kinds(folder)[kind])).values():
-        if isinstance(value, type) and issubclass(value, Signpost) and getattr(value, "kind", "") == kind:
+        if isinstance(value, type) and issubclass(value, LeaderEndpoint) and getattr(value, "kind", "") == kind:
             return value
     raise LookupError(f"{known_kinds(folder)[kind]} defines no client routing type {kind}")

@@ -29,7 +29,7 @@ SHORTEST_MS = 20
 """Nothing shorter is armed: kernels have taken a timeout below one of their ticks (10 ms at most) for none at all."""
 
 
-class DoorState(StrEnum):
+class PortFilterState(StrEnum):
     """The state of the port filter."""
 
     MISSING = "missing"
@@ -42,16 +42,16 @@ class DoorState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Door:
+class PortFilter:
     """The port filter as the kernel has it. `left_ms` is the remaining time of a lease, otherwise None."""
 
-    state: DoorState
+    state: PortFilterState
     left_ms: int | None = None
 
     @property
     def is_open(self) -> bool:
         """Whether clients come through by this door's leave."""
-        return self.state in (DoorState.LEASED, DoorState.STANDING)
+        return self.state in (PortFilterState.LEASED, PortFilterState.STANDING)
 
 
 class PortExpired(ActionError):
@@ -87,17 +87,17 @@ class Port:
 
     # ------------------------------------------------------------------ what stands
 
-    def read(self) -> Door:
+    def read(self) -> PortFilter:
         """The door as it stands. Raises ActionError when the kernel does not tell."""
         try:
             if any(self._filter.count_rules(self.table, self._chains[hook]) != len(rules) for hook, rules in self._rules.items()):
-                return Door(DoorState.MISSING)
+                return PortFilter(PortFilterState.MISSING)
             element = self._filter.find_element(self.table, self._set, self.port)
         except OSError as error:
             raise _refused(error) from error
         if element is None:
-            return Door(DoorState.CLOSED)
-        return Door(DoorState.STANDING) if element.left_ms is None else Door(DoorState.LEASED, element.left_ms)
+            return PortFilter(PortFilterState.CLOSED)
+        return PortFilter(PortFilterState.STANDING) if element.left_ms is None else PortFilter(PortFilterState.LEASED, element.left_ms)
 
     # ------------------------------------------------------------------ changes, each of them one batch
 

@@ -32,32 +32,32 @@ from agent.configuration.loader import load
 from agent.configuration.model import Configuration
 from agent.configuration.this_host import refuse_strange_users
 from agent.coordination.coordinator import Coordinator
+from agent.coordination.host_identity import whereabouts
 from agent.coordination.measured import MeasuredCoordinator
-from agent.coordination.peers.keys import FollowedKeys, KnownKeys
+from agent.coordination.peers.keys import KnownKeys, PeerKeyFile
 from agent.coordination.peers.signing import PeerVerifier
-from agent.coordination.whereabouts import whereabouts
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
-from agent.engines.contract import Judged
+from agent.engines.contract import SupportsHealthChecks
 from agent.engines.parts import follow_sentinel
 from agent.engines.sentinel.reporter import SentinelReporter
-from agent.followers.signposts_of_groups import signposts_here
+from agent.followers.endpoints_of_groups import signposts_here
 from agent.followers.vips import Vips
-from agent.followers.vips_of_groups import routes_of
+from agent.followers.vips_of_groups import build_vips
 from agent.group.commands.lease import farewell
 from agent.group.crash_points import CrashPoint
 from agent.group.disk.decision_record import RecordRing
 from agent.group.disk.decision_recorder import Recorder
 from agent.group.disk.journal import Journal, JournalEntry, JournalOutcome
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder, Writer
+from agent.group.failsafe_voter import FailsafeVoter, recall
 from agent.group.fences.kernel_lease import kernel_lease_of, take_away
 from agent.group.fences.own_watchdog import device_of, may_start_watchdog, needs_watchdog
 from agent.group.fences.watchdog_client import WatchdogClient
-from agent.group.knowledge import Knowledge
 from agent.group.loop import GroupLoop, Reports
-from agent.group.promise_desk import PromiseGiver, recall
-from agent.group.tools import GroupTools
+from agent.group.runtime_state import GroupRuntimeState
+from agent.group.tools import ExecutorContext
 from agent.monitoring.catalogue import catalogue_of, needs_workers
 from agent.monitoring.check_report import count_run, judge, note_change
 from agent.monitoring.gates import GateKeeper
@@ -77,7 +77,7 @@ from agent.toolkit.errors import ConfigurationError, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.machine import boot_id, machine_id
 from agent.toolkit.memory import give_back
-from agent.wiring import hooks_of, open_coordinator, peers_of, remote_means_of, tokens_of
+from agent.wiring import build_remote_fencer, hooks_of, open_coordinator, peers_of, tokens_of
 from checks.loading import is_plugin
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ if TYPE_CHECKING:
     from agent.monitoring.worker.pool import WorkerPool
     from agent.web.access import Access
     from agent.web.server import Serving
-    from agent.web.tokens import FollowedTokens
+    from agent.web.tokens import TokenFile
 
 log = structlog.get_logger()
 
@@ -119,14 +119,14 @@ class Parts:
     scheduler: Scheduler
     workers: WorkerPool | None = None
     """None on a node that is in no group: its checks run in the agent."""
-    tokens: FollowedTokens | None = None
+    tokens: TokenFile | None = None
     access: Access | None = None
     """Who may do what, once the agent listens."""
     keys: KnownKeys | None = None
     peers: PeerClient | None = None
-    desks: dict[str, PromiseGiver] = field(default_factory=dict)
+    desks: dict[str, FailsafeVoter] = field(default_factory=dict)
     groups: dict[str, GroupLoop] = field(default_factory=dict)
-    followed: dict[str, SentinelLoop] = field(default_factory=dict)
+    sentinel_groups: dict[str, SentinelLoop] = field(default_factory=dict)
     """Groups that Sentinel fails over."""
     refused: list[str] = field(default_factory=list)
     watches: dict[str, GroupWatch] = field(default_factory=dict)
@@ -137,7 +137,7 @@ class Parts:
     def __post_init__(self) -> None:
         self.gates = GateKeeper(self.node, self.clock, self.coordinator, self.scheduler, self.audit)
         known = (self.node, self.clock, self.coordinator, self.gates, self.audit)
-        self.remediations = Remediations(*known, self.groups, self.followed)
+        self.remediations = Remediations(*known, self.groups, self.sentinel_groups)
         self.notifications = Notifications(*known, self.metrics, self.folder.path)
 
 
@@ -212,16 +212,16 @@ class App:
             tokens=tokens,
         )
         if configuration.api.peer_key_file is not None:
-            parts.keys = FollowedKeys(configuration.api.peer_key_file, clock)
+            parts.keys = PeerKeyFile(configuration.api.peer_key_file, clock)
             parts.peers = peers_of(configuration, node, parts.keys, clock)
         for name, group in configuration.groups.items():
             spec = group_spec_of(configuration, name)
             if node in spec.voters and group.is_led_elsewhere:
-                routes = routes_of(name, group, node) if node in group.members else ()
-                parts.followed[name] = follow_sentinel(
-                    configuration, name, node, clock, audit, Remembered(folder, name), hooks_of(group), routes
+                routes = build_vips(name, group, node) if node in group.members else ()
+                parts.sentinel_groups[name] = follow_sentinel(
+                    configuration, name, node, clock, audit, PersistentGroupState(folder, name), hooks_of(group), routes
                 )
-                parts.followed[name].judged = SentinelReporter(name, node, clock, audit, metrics, coordinator).judged
+                parts.sentinel_groups[name].judged = SentinelReporter(name, node, clock, audit, metrics, coordinator).judged
             elif node in spec.voters:
                 parts.groups[name] = self._build_group(parts, spec, incarnation)
         host = await whereabouts(other.address for name, other in configuration.nodes.items() if name != node) if parts.groups else ""
@@ -233,9 +233,9 @@ class App:
         from agent.engines.parts import parts_of  # noqa: PLC0415 - an engine's client library only when there is a group
 
         engine = parts_of(parts.configuration, spec.name)
-        remembered = Remembered(parts.folder, spec.name)
+        remembered = PersistentGroupState(parts.folder, spec.name)
         highest = remembered.state.highest
-        knowledge = Knowledge(parts.node, incarnation, spec, highest)
+        knowledge = GroupRuntimeState(parts.node, incarnation, spec, highest)
         knowledge.own_timelines = remembered.own_timelines
         knowledge.took_writes = remembered.state.took_writes
         recall(knowledge, remembered.state, parts.clock.now())
@@ -247,7 +247,7 @@ class App:
             kernel, absence = kernel_lease_of(parts.configuration, spec, parts.node, parts.clock, on_cut)
             if kernel is None:
                 take_away(parts.configuration, spec, parts.node)
-        tools = GroupTools(
+        tools = ExecutorContext(
             clock=parts.clock,
             coordinator=parts.coordinator,
             knowledge=knowledge,
@@ -261,7 +261,7 @@ class App:
             hooks=hooks_of(group) if is_member else (),
             peers=parts.peers,
         )
-        parts.desks[spec.name] = PromiseGiver(knowledge, remembered, parts.clock)
+        parts.desks[spec.name] = FailsafeVoter(knowledge, remembered, parts.clock)
         knowledge.told = remembered.state.told
         reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, parts.coordinator, parts.folder.last_seen(spec.name))
         parts.watches[spec.name] = reporter.watch
@@ -272,11 +272,11 @@ class App:
             Reports(decided=(reporter.decided, recorder.decided), finished=(reporter.finished,)),
         )
         if is_member and group.remote_fence is not None:
-            tools.remote_fence = remote_means_of(parts.configuration, group.remote_fence)
-        if isinstance(tools.service, Judged):
+            tools.remote_fence = build_remote_fencer(parts.configuration, group.remote_fence)
+        if isinstance(tools.service, SupportsHealthChecks):
             parts.scheduler.subscribe(partial(judge, tools.service.hear, loop.look_anew))
-        if is_member and (routes := routes_of(spec.name, group, parts.node)):
-            tools.routes = Vips(routes, parts.clock, loop.routes_changed)
+        if is_member and (routes := build_vips(spec.name, group, parts.node)):
+            tools.vips = Vips(routes, parts.clock, loop.vips_changed)
         return loop
 
     # ------------------------------------------------------------------ living
@@ -294,10 +294,19 @@ class App:
         await asyncio.gather(*(self._start_group(loop) for loop in parts.groups.values()))  # one must not wait for another's first look
         with contextlib.suppress(StorageError):  # on a full disk they are dropped by a later life
             await self._drop(parts, cut_short)
-        for followed in parts.followed.values():
-            await followed.start()
+        for sentinel in parts.sentinel_groups.values():
+            await sentinel.start()
         await self._make_signposts(parts)
-        told = (parts.scheduler, parts.audit, parts.watchdog, parts.followed, parts.folder, parts.refused, parts.gates, parts.watches)
+        told = (
+            parts.scheduler,
+            parts.audit,
+            parts.watchdog,
+            parts.sentinel_groups,
+            parts.folder,
+            parts.refused,
+            parts.gates,
+            parts.watches,
+        )
         face = StatusService(parts.node, parts.clock, parts.coordinator, parts.groups, *told, parts.remediations, parts.notifications)
         parts.scheduler.subscribe(partial(note_change, parts.audit))
         if needs_workers(parts.configuration, parts.node):  # imported in a thread, so that no renewal waits for it
@@ -319,8 +328,8 @@ class App:
         for name, loop in parts.groups.items():
             loop.tools.signposts = await build(name, loop.tools.knowledge.take_signposts)
             loop.wake()
-        for name, followed in parts.followed.items():
-            followed.follower.signposts = await build(name, followed.take_signposts)
+        for name, sentinel in parts.sentinel_groups.items():
+            sentinel.follower.signposts = await build(name, sentinel.take_signposts)
 
     async def _serve(self, parts: Parts, face: StatusService) -> None:
         """Listen on this node's address of `nodes`. Imported only now, and in a thread: a restarted agent first renews, and goes on."""
@@ -349,7 +358,9 @@ class App:
 
     async def _take_catalogue(self, parts: Parts, catalogue: tuple[ScheduledCheck, ...]) -> None:
         await parts.scheduler.reload(catalogue)
-        parts.metrics.keep([CheckKey(c.name, c.check.kind, c.check.level.value) for c in catalogue], {*parts.groups, *parts.followed})
+        parts.metrics.keep(
+            [CheckKey(c.name, c.check.kind, c.check.level.value) for c in catalogue], {*parts.groups, *parts.sentinel_groups}
+        )
         await parts.gates.take(parts.configuration)
         await asyncio.gather(parts.remediations.take(parts.configuration), parts.notifications.take(parts.configuration))
         parts.metrics.reloaded(parts.clock.wall_s(), is_taken=True)
@@ -369,7 +380,9 @@ class App:
             stop.cancel()
             if reloading.done():
                 reloading.result()
-            failures = {name: loop.failed for name, loop in parts.groups.items()} | {n: loop.failed for n, loop in parts.followed.items()}
+            failures = {name: loop.failed for name, loop in parts.groups.items()} | {
+                n: loop.failed for n, loop in parts.sentinel_groups.items()
+            }
             for name, failure in failures.items():
                 if failure is not None:
                     log.error("agent.failed", group=name, reason=repr(failure))
@@ -441,8 +454,8 @@ class App:
         for leads in (False, True):  # a lease here has to last until the next agent renews it
             loops = [loop for loop in parts.groups.values() if (loop.tools.knowledge.tenure is not None) is leads]
             await asyncio.gather(*(loop.stop(STOP_COMMANDS_S) for loop in loops))
-        for followed in parts.followed.values():
-            await followed.stop()
+        for sentinel in parts.sentinel_groups.values():
+            await sentinel.stop()
         last_words = {name: farewell(loop.tools) for name, loop in parts.groups.items()}
         if parts.watchdog is not None:
             parts.watchdog.on_death = None

@@ -33,13 +33,18 @@ class Groups:
     """The groups that this node knows. Both mappings may yet be filled. `followed`: those that Sentinel fails over."""
 
     def __init__(
-        self, clock: Clock, coordinator: Coordinator, audit: EventLog, loops: Mapping[str, GroupLoop], followed: Mapping[str, SentinelLoop]
+        self,
+        clock: Clock,
+        coordinator: Coordinator,
+        audit: EventLog,
+        loops: Mapping[str, GroupLoop],
+        sentinel_groups: Mapping[str, SentinelLoop],
     ) -> None:
         self._clock = clock
         self._coordinator = coordinator
         self._audit = audit
         self._loops = loops
-        self._followed = followed
+        self._sentinel_groups = sentinel_groups
 
     def busy(self, node: str) -> str:
         """Why a group of the node must not be disturbed now; empty: nothing speaks against it."""
@@ -47,7 +52,7 @@ class Groups:
             decision, view = loop.decision, loop.view
             if decision is not None and view is not None and node in view.group.members and decision.situation in CHANGING:
                 return f"group {name}: {decision.situation.sentence}"
-        changing = (name for name, loop in self._followed.items() if loop.is_restless and loop.has(node))
+        changing = (name for name, loop in self._sentinel_groups.items() if loop.is_restless and loop.has(node))
         return next((f"Sentinel is failing over group {name}" for name in changing), "")
 
     def led_by(self, node: str) -> tuple[str, ...]:
@@ -59,7 +64,7 @@ class Groups:
             record = None if loop.view is None else loop.view.lease.record
             if record is not None and record.holder == node and not record.is_vacant:
                 yield name
-        yield from (name for name, loop in self._followed.items() if loop.verdict.leader == node)
+        yield from (name for name, loop in self._sentinel_groups.items() if loop.verdict.leader == node)
 
     async def switch_over(self, group: str, node: str) -> str:
         """Ask for another leader, if `node` leads; a sentence. Raises CoordinationRefused and CoordinationError."""
@@ -75,12 +80,12 @@ class Groups:
 
     def _is_seen(self, group: str) -> bool:
         loop = self._loops.get(group)
-        return group in self._followed or (loop is not None and loop.view is not None and loop.view.lease.record is not None)
+        return group in self._sentinel_groups or (loop is not None and loop.view is not None and loop.view.lease.record is not None)
 
     async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
         """Store a wish, or hand it to a Sentinel; its identity. It speaks of the epoch that this node sees now."""
-        if group in self._followed:
-            return await self._followed[group].submit(kind, node, who, why)
+        if group in self._sentinel_groups:
+            return await self._sentinel_groups[group].submit(kind, node, who, why)
         loop = self._loops.get(group)
         record = None if loop is None or loop.view is None else loop.view.lease.record
         if record is None:

@@ -17,7 +17,7 @@ from agent.coordination.history import HistoryEntry, read_history
 from agent.coordination.intents import StoredIntent
 from agent.coordination.reading import LONG_AGO_S
 from agent.coordination.values import decode
-from agent.decision.alert_calls import Calls
+from agent.decision.alert_calls import MatchedAlerts
 from agent.decision.alert_message import AlertMessage
 from agent.decision.context import BLIND_PERIODS
 from agent.decision.event_kind import EventKind
@@ -73,7 +73,7 @@ class StatusService:
         scheduler: Scheduler,
         audit: EventLog,
         watchdog: WatchdogClient | None = None,
-        followed: Mapping[str, SentinelLoop] | None = None,
+        sentinel_groups: Mapping[str, SentinelLoop] | None = None,
         folder: StateFolder | None = None,
         refused: Sequence[str] = (),
         gates: GateKeeper | None = None,
@@ -88,13 +88,13 @@ class StatusService:
         self._scheduler = scheduler
         self._audit = audit
         self._watchdog = watchdog
-        self._followed = followed or {}
+        self._sentinel_groups = sentinel_groups or {}
         self._folder = folder
         self._refused = refused
         self._gates = gates
         self._watches = {} if watches is None else watches
         self._remediations = remediations
-        self._asked = Groups(clock, coordinator, audit, groups, self._followed)
+        self._asked = Groups(clock, coordinator, audit, groups, self._sentinel_groups)
         self._notifications = notifications
         if notifications is not None:
             notifications.status = self.status
@@ -111,7 +111,9 @@ class StatusService:
             wall_s=self._clock.wall_s(),
             coordination=CoordinationStatus(self._coordinator.description, self._is_up(age_s) and not is_cut_off, age_s),
             checks=tuple(self._check(state, now) for _, state in sorted(self._scheduler.states().items())),
-            groups=tuple(status for name in sorted({*self._groups, *self._followed}) if (status := self._group(name, now)) is not None),
+            groups=tuple(
+                status for name in sorted({*self._groups, *self._sentinel_groups}) if (status := self._group(name, now)) is not None
+            ),
             watchdog=None if self._watchdog is None else _watchdog_status(self._watchdog),
             state_problems=(
                 *(() if self._folder is None else self._folder.problems),
@@ -131,7 +133,7 @@ class StatusService:
         return None if self._gates is None else self._gates.ha(self.gates())
 
     def group(self, name: str) -> GroupStatus | None:
-        return self._group(name, self._clock.now()) if name in self._groups or name in self._followed else None
+        return self._group(name, self._clock.now()) if name in self._groups or name in self._sentinel_groups else None
 
     def _is_up(self, age_s: float | None) -> bool:
         """A node without groups asks nothing of its coordinator. In one in which nothing happens a group hears once in a renew period."""
@@ -144,8 +146,8 @@ class StatusService:
         return min(ages, default=None)
 
     def _group(self, name: str, now: Instant) -> GroupStatus | None:
-        if name in self._followed:
-            return self._followed[name].status()
+        if name in self._sentinel_groups:
+            return self._sentinel_groups[name].status()
         loop = self._groups[name]
         if loop.view is None or loop.decision is None:
             return None
@@ -196,7 +198,7 @@ class StatusService:
                 return False, f"the control loop of group {name} has stopped"
             if loop.decision is None:
                 return False, f"group {name} has not been evaluated yet"
-        ended = [name for name, followed in self._followed.items() if followed.failed is not None]
+        ended = [name for name, sentinel in self._sentinel_groups.items() if sentinel.failed is not None]
         if ended:
             return False, f"the control loop of group {ended[0]} has stopped"
         age_s = self._answered_age_s(self._clock.now())
@@ -205,14 +207,14 @@ class StatusService:
         return True, "running"
 
     def serves(self, group: str) -> ServesAs | None:
-        if group in self._followed:
-            return self._followed[group].serves()
+        if group in self._sentinel_groups:
+            return self._sentinel_groups[group].serves()
         loop = self._groups.get(group)
         return None if loop is None or loop.view is None else serves_as(loop.fresh_view(), self._clock.now())
 
     def explain(self, group: str) -> Explanation | None:
-        if group in self._followed:
-            return self._followed[group].explain()
+        if group in self._sentinel_groups:
+            return self._sentinel_groups[group].explain()
         loop = self._groups.get(group)
         status = self.group(group)
         if loop is None or loop.decision is None or status is None:
@@ -238,8 +240,8 @@ class StatusService:
         self._audit.note(EventKind.INTENT_SUBMITTED, group, view.lease.record.epoch, f"restart of {self._node} requested by {who}: {why}")
         loop.wake()
 
-    async def hear_alerts(self, message: AlertMessage) -> Calls:
-        return Calls({}) if self._remediations is None else await self._remediations.intake.hear(message)
+    async def hear_alerts(self, message: AlertMessage) -> MatchedAlerts:
+        return MatchedAlerts({}) if self._remediations is None else await self._remediations.intake.hear(message)
 
     async def remediation_runs(self) -> tuple[RemediationStatus, ...]:
         return () if self._remediations is None else await self._remediations.runs()
@@ -257,14 +259,14 @@ class StatusService:
 
     def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
         """A Sentinel's script says that something happened to its `master` (empty: to itself); the groups that look again now."""
-        concerned = {name: loop for name, loop in self._followed.items() if master in ("", loop.settings.master)}
+        concerned = {name: loop for name, loop in self._sentinel_groups.items() if master in ("", loop.settings.master)}
         for loop in concerned.values():
             loop.hear_of(sentence)
         return tuple(sorted(concerned))
 
     async def intent(self, group: str, identity: str) -> StoredIntent | None:
-        if group in self._followed:
-            return self._followed[group].intent(identity)
+        if group in self._sentinel_groups:
+            return self._sentinel_groups[group].intent(identity)
         key = intent_key(group, identity)
         snapshot = await self._coordinator.read(key, TIMEOUT_S)
         entry = snapshot.entries.get(key)

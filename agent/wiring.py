@@ -15,15 +15,15 @@ from agent.toolkit.secrets import read_secret
 
 if TYPE_CHECKING:
     from agent.coordination.peers.client import PeerClient
-    from agent.web.tokens import FollowedTokens
+    from agent.web.tokens import TokenFile
 
 
-def tokens_of(configuration: Configuration) -> FollowedTokens | None:
+def tokens_of(configuration: Configuration) -> TokenFile | None:
     """Who may do what over HTTP. A mistake in that file is found before anything turns."""
-    from agent.web.tokens import FollowedTokens  # noqa: PLC0415 - only where there is such a file
+    from agent.web.tokens import TokenFile  # noqa: PLC0415 - only where there is such a file
 
     file = configuration.api.tokens_file
-    return None if file is None else FollowedTokens(file)
+    return None if file is None else TokenFile(file)
 
 
 def peers_of(configuration: Configuration, node: str, keys: KnownKeys, clock: Clock) -> PeerClient:
@@ -35,11 +35,11 @@ def peers_of(configuration: Configuration, node: str, keys: KnownKeys, clock: Cl
     return PeerClient(node, addresses, keys, clock, None if tls is None else tls_to_peers(tls))
 
 
-def remote_means_of(configuration: Configuration, fence: RemoteFence) -> Means:
+def build_remote_fencer(configuration: Configuration, fence: RemoteFence) -> Means:
     """The operator's means to end an old primary on another host."""
-    from agent.group.fences.remote_fence import RemoteMeans  # noqa: PLC0415 - only where there is one
+    from agent.group.fences.remote_fence import RemoteFencer  # noqa: PLC0415 - only where there is one
 
-    return RemoteMeans(fence, {name: node.address for name, node in configuration.nodes.items()})
+    return RemoteFencer(fence, {name: node.address for name, node in configuration.nodes.items()})
 
 
 def hooks_of(group: Group) -> tuple[HookSpec, ...]:
@@ -56,11 +56,11 @@ async def open_coordinator(configuration: Configuration, clock: Clock) -> Coordi
 
         return await LocalCoordinator.open(given.local.path, clock)
     assert given.consul is not None
-    from agent.coordination.consul.access import Access, ConsulPlace  # noqa: PLC0415
+    from agent.coordination.consul.access import Access, ConsulConfig  # noqa: PLC0415
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - its client library only where it is configured
 
     token = given.consul.token
-    place = ConsulPlace(
+    place = ConsulConfig(
         urls=given.consul.urls,
         prefix=given.consul.prefix,
         token=None if token is None else token.get_secret_value(),

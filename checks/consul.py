@@ -20,7 +20,7 @@ from agent.toolkit.option_types import Duration
 from agent.toolkit.units import parse_duration_s
 from agent.toolkit.words import clean
 from checks.base import CheckOptions, Facts, Level, Result, Status
-from checks.http_client import Answer, BaseUrl, HttpClient, HttpSession, parse_json
+from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 from checks.secret_file import at_most_one, secret_of
 from checks.tls_trust import Trust
@@ -216,12 +216,12 @@ async def _raft_multiplier(session: HttpSession) -> float | None:
         return None
 
 
-def _parse(adapter: TypeAdapter[T], answer: Answer, name: str, also: int = 200) -> T:
+def _parse(adapter: TypeAdapter[T], answer: HttpResponse, name: str, also: int = 200) -> T:
     _judge_code(answer, name, also)
     return parse_json(adapter, answer, name)
 
 
-def _judge_code(answer: Answer, name: str, also: int = 200) -> None:
+def _judge_code(answer: HttpResponse, name: str, also: int = 200) -> None:
     """ProbeFailed unless it answered 200 or `also`."""
     if answer.code in {200, also}:
         return

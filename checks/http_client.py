@@ -19,7 +19,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from pydantic import AfterValidator, BeforeValidator, TypeAdapter, ValidationError
 from yarl import URL
 
-from checks.network import RESOLVER, Look, ProbeFailed, Progress, Reason, Resolver, explain_os_error
+from checks.network import RESOLVER, LastKnownResolver, ProbeFailed, Progress, Reason, Resolver, explain_os_error
 from checks.tls_trust import Trust, explain_certificate, explain_handshake
 
 BODY_LIMIT_BYTES = 4 << 20
@@ -69,7 +69,7 @@ HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class HttpResponse:
     """A complete HTTP response."""
 
     code: int
@@ -133,7 +133,9 @@ class HttpSession:
     session: aiohttp.ClientSession
     progress: Progress
 
-    async def ask(self, method: str, url: str, *, limit_bytes: int = BODY_LIMIT_BYTES, form: Mapping[str, str] | None = None) -> Answer:
+    async def ask(
+        self, method: str, url: str, *, limit_bytes: int = BODY_LIMIT_BYTES, form: Mapping[str, str] | None = None
+    ) -> HttpResponse:
         """One request; `limit_bytes`: how much of the body is read (0: it is not waited for); `form`: fields to send."""
         began_s = self.progress.elapsed_s
         async with self.session.request(method, url, allow_redirects=False, data=form) as response:
@@ -143,14 +145,14 @@ class HttpSession:
             headers = dict(response.headers)
             if not response.content.at_eof():
                 response.close()
-        return Answer(response.status, body, headers, self.progress.elapsed_s - began_s)
+        return HttpResponse(response.status, body, headers, self.progress.elapsed_s - began_s)
 
-    async def get(self, path: str) -> Answer:
+    async def get(self, path: str) -> HttpResponse:
         """A part of the server's API."""
         self.progress.enter(f"requesting {path}")
         return await self.ask("GET", f"{self.url}{path}")
 
-    async def get_lines(self, path: str, *beginnings: bytes) -> Answer:
+    async def get_lines(self, path: str, *beginnings: bytes) -> HttpResponse:
         """A long page of which only the lines that begin so are kept. Raises ProbeFailed(LOCAL) when it is longer than PAGE_LIMIT_BYTES."""
         self.progress.enter(f"requesting {path or self.url}")
         began_s = self.progress.elapsed_s
@@ -165,7 +167,7 @@ class HttpSession:
                     response.close()
                     raise ProbeFailed(Reason.LOCAL, f"the response of {self.name} is too large to read")
         kept += rest if rest.startswith(beginnings) else b""
-        return Answer(response.status, bytes(kept), dict(response.headers), self.progress.elapsed_s - began_s)
+        return HttpResponse(response.status, bytes(kept), dict(response.headers), self.progress.elapsed_s - began_s)
 
 
 def _tells_when_connected(progress: Progress) -> aiohttp.TraceConfig:
@@ -179,7 +181,7 @@ def _tells_when_connected(progress: Progress) -> aiohttp.TraceConfig:
     return trace
 
 
-def parse_json(adapter: TypeAdapter[T], answer: Answer, name: str) -> T:
+def parse_json(adapter: TypeAdapter[T], answer: HttpResponse, name: str) -> T:
     """The body as a typed value. ProbeFailed(GARBAGE) when it is something else."""
     try:
         return adapter.validate_json(answer.body)
@@ -188,7 +190,7 @@ def parse_json(adapter: TypeAdapter[T], answer: Answer, name: str) -> T:
         raise ProbeFailed(Reason.GARBAGE, f"{name} sent an invalid response{cut}") from None
 
 
-def time_of(answer: Answer, name: str) -> float:
+def time_of(answer: HttpResponse, name: str) -> float:
     """The time of the response by the server's own clock, in seconds since 1970."""
     try:
         return parsedate_to_datetime(answer.headers["Date"]).timestamp()
@@ -226,7 +228,7 @@ def _explain(error: aiohttp.ClientError, name: str) -> ProbeFailed:
 class NameResolver(AbstractResolver):
     """Resolves names with quorate's resolver, so that a hung lookup is reported and blocks no thread pool. `at` is as in HttpClient."""
 
-    def __init__(self, progress: Progress, at: str | None = None, resolver: Resolver | Look = RESOLVER) -> None:
+    def __init__(self, progress: Progress, at: str | None = None, resolver: Resolver | LastKnownResolver = RESOLVER) -> None:
         self._progress = progress
         self._at = at
         self._resolver = resolver

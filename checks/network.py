@@ -340,7 +340,7 @@ LAST_KNOWN = LastKnown()
 """The same for the looks at leaders."""
 
 
-class Look:
+class LastKnownResolver:
     """The resolver for one probe of a primary. If the name no longer resolves, it returns the last known addresses."""
 
     def __init__(self) -> None:
@@ -351,7 +351,7 @@ class Look:
         addresses, self._is_sure = await LAST_KNOWN.find(host)
         return addresses
 
-    def vouch(self, sentence: str) -> tuple[bool | None, str]:
+    def qualify(self, sentence: str) -> tuple[bool | None, str]:
         """What it is worth that somebody takes writes there: True, or None where that may be a stranger who has the address by now."""
         if self._is_sure:
             return True, sentence

@@ -8,7 +8,7 @@ from pathlib import Path
 from pydantic import SecretStr
 
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.followed_files import Followed
+from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.secrets import first_line
 from checks.network import ProbeFailed, Reason
 
@@ -27,8 +27,8 @@ def secret_of(key: str, value: SecretStr | None, path: Path | None) -> SecretStr
 
 
 @lru_cache(maxsize=4096)
-def _followed(key: str, path: Path) -> Followed[SecretStr]:
-    return Followed((path,), partial(read_secret, key, path))
+def _followed(key: str, path: Path) -> ReloadingFile[SecretStr]:
+    return ReloadingFile((path,), partial(read_secret, key, path))
 
 
 def at_most_one(key: str, value: SecretStr | None, path: Path | None) -> None:

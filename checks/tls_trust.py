@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.toolkit.files import open_regular
-from agent.toolkit.followed_files import FollowedContext
+from agent.toolkit.reloading_files import ReloadingTlsContext
 from agent.toolkit.words import clean
 from checks.network import Failure, ProbeFailed, Reason
 
@@ -30,7 +30,7 @@ class Trust:
     def lasting_context(self) -> ssl.SSLContext:
         """One for all connections: it follows its files when they change. ProbeFailed(TLS) when one cannot be read now."""
         files = [file for file in (self.ca, self.cert, self.key) if file is not None]
-        return FollowedContext(files, self.context) if files else self.context()
+        return ReloadingTlsContext(files, self.context) if files else self.context()
 
     def context(self) -> ssl.SSLContext:
         """That of this moment. Slow where it reads the system's certificates. ProbeFailed(TLS) when a file cannot be read."""

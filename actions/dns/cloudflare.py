@@ -14,7 +14,7 @@ from pydantic import BaseModel, Field
 from actions.base import ActionError
 from actions.dns.http_api import HttpApi
 from actions.dns.options import ZonedOptions
-from actions.dns.zone import Change, DnsSignpost, Found, Place, Records, RecordType, grouped, normal, secret_of
+from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, grouped, normal, secret_of
 from actions.proxies.options import BaseUrl
 from agent.toolkit.option_types import AbsolutePath
 
@@ -37,7 +37,7 @@ class CloudflareOptions(ZonedOptions):
     """The URL of the API."""
 
 
-class Cloudflare(DnsSignpost[CloudflareOptions]):
+class Cloudflare(DnsEndpoint[CloudflareOptions]):
     """Updates the records of one Cloudflare zone."""
 
     kind: ClassVar[str] = "cloudflare"

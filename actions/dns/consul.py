@@ -17,8 +17,8 @@ from actions.base import ActionError, Guard
 from actions.dns.http_api import HttpApi
 from actions.dns.options import DnsOptions
 from actions.dns.zone import addresses_of, secret_of
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Overtaken
 from actions.proxies.options import BaseUrl
-from actions.signpost import Direction, Leader, Overtaken, Signpost
 from agent.toolkit.option_types import AbsolutePath
 
 NODE = "quorate"
@@ -53,7 +53,7 @@ class Instance:
     index: int = 0
 
 
-class ConsulName(Signpost[ConsulOptions]):
+class ConsulName(LeaderEndpoint[ConsulOptions]):
     """Updates one or more names in Consul's DNS."""
 
     kind: ClassVar[str] = "consul"
@@ -81,7 +81,7 @@ class ConsulName(Signpost[ConsulOptions]):
     def name(self) -> str:
         return f"dns {self._options.names[0]}.query.consul (consul)"
 
-    async def look(self, leader: Leader) -> Direction:
+    async def read_state(self, leader: Leader) -> EndpointState:
         epochs: list[int] = []
         wrong = ""
         queries = await self._queries()
@@ -92,9 +92,9 @@ class ConsulName(Signpost[ConsulOptions]):
                 wrong = wrong or f"{name} points to {', '.join(each.address for each in found) or 'nothing'} instead of {leader.node}"
             elif not self._is_right(queries.get(name), name):
                 wrong = wrong or f"the prepared query {name} {'has a different definition' if name in queries else 'does not exist'}"
-        return Direction(not wrong, max(epochs, default=None), wrong or f"{self.name} points to {leader.node}")
+        return EndpointState(not wrong, max(epochs, default=None), wrong or f"{self.name} points to {leader.node}")
 
-    async def turn(self, leader: Leader, guard: Guard) -> None:
+    async def update(self, leader: Leader, guard: Guard) -> None:
         found = {name: await self._instances(name) for name in self._options.names}
         _refuse_older(self.name, leader, found)
         operations = [operation for name, instances in found.items() for operation in self._moves(name, instances, leader)]

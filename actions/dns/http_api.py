@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from actions.base import ActionError
-from actions.signpost import AskedToWait
+from actions.endpoint import AskedToWait
 from agent.toolkit.words import quoted
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ TOO_MANY = 429
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
+class JsonResponse:
     """An API response: its status code and its JSON body, or None if it is not JSON."""
 
     status: int
@@ -44,7 +44,7 @@ class HttpApi:
         self._headers = headers
         self._session: aiohttp.ClientSession | None = None
 
-    async def ask(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> Said:
+    async def ask(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> JsonResponse:
         """The answer, whatever its status; but raises ActionError without an answer, or where access is denied, and AskedToWait."""
         from actions import http_exchange  # noqa: PLC0415 - whoever judges a file imports this one, and speaks to nobody
 
@@ -59,7 +59,7 @@ class HttpApi:
             raise AskedToWait(f"{self.name} is rate limiting requests and asks for a delay of {wait_s:g} s", wait_s)
         if status in DENIED:
             raise ActionError(f"{self.name} denied access (HTTP {status}): the key is invalid or lacks the permission")
-        return Said(status, _parsed(answer.text))
+        return JsonResponse(status, _parsed(answer.text))
 
     async def want(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> Any:
         """The JSON of a good answer. Raises ActionError for any other."""

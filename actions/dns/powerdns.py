@@ -14,7 +14,7 @@ from pydantic import BaseModel, Field
 from actions.base import ActionError
 from actions.dns.http_api import HttpApi
 from actions.dns.options import ZonedOptions
-from actions.dns.zone import Change, DnsSignpost, Found, Place, Records, RecordType, normal, secret_of
+from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, normal, secret_of
 from actions.proxies.options import BaseUrl
 from agent.toolkit.option_types import AbsolutePath
 
@@ -37,7 +37,7 @@ class PowerDnsOptions(ZonedOptions):
     """A file that contains the API key. Defaults to the variable PDNS_API_KEY."""
 
 
-class PowerDns(DnsSignpost[PowerDnsOptions]):
+class PowerDns(DnsEndpoint[PowerDnsOptions]):
     """Updates the records of one PowerDNS zone."""
 
     kind: ClassVar[str] = "powerdns"

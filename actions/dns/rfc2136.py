@@ -11,7 +11,7 @@ from typing import ClassVar, Literal
 from pydantic import BaseModel
 
 from actions.dns.options import Server, ZonedOptions
-from actions.dns.zone import Answer, Change, DnsSignpost, Found, Place
+from actions.dns.zone import Change, DnsEndpoint, Found, Place, ServerRecords
 from agent.toolkit.option_types import AbsolutePath
 
 
@@ -27,7 +27,7 @@ class Rfc2136Options(ZonedOptions):
     """The secondary servers that must serve a change before it is complete. Defaults to the zone's NS records, at the primary's port."""
 
 
-class Rfc2136(DnsSignpost[Rfc2136Options]):
+class Rfc2136(DnsEndpoint[Rfc2136Options]):
     """Updates the records of one zone and verifies them on all its servers."""
 
     kind: ClassVar[str] = "rfc2136"
@@ -54,7 +54,7 @@ class Rfc2136(DnsSignpost[Rfc2136Options]):
     async def read(self, places: tuple[Place, ...]) -> Found:
         return await self._servers.read(places)
 
-    async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[Answer, ...]:
+    async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[ServerRecords, ...]:
         return await self._servers.read_everywhere(places)
 
     async def write(self, changes: tuple[Change, ...]) -> None:

@@ -19,7 +19,7 @@ import dns.update
 from actions.base import ActionError
 from actions.dns.options import endpoint
 from actions.dns.rfc2136 import Rfc2136Options
-from actions.dns.zone import Answer, Change, Contested, Found, Place, Records, RecordType, normal
+from actions.dns.zone import Change, Contested, Found, Place, Records, RecordType, ServerRecords, normal
 from agent.toolkit.names import addresses_of
 from agent.toolkit.words import reason_of
 
@@ -49,9 +49,9 @@ class ZoneServers:
         """What the primary says."""
         return await self._read_at(self._primary, places)
 
-    async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[Answer, ...]:
+    async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[ServerRecords, ...]:
         """The primary first, and it must answer. What is wrong with another server is that one's problem."""
-        at_primary = Answer(self._options.server, await self.read(places))
+        at_primary = ServerRecords(self._options.server, await self.read(places))
         given = self._options.secondaries
         asked = [self._ask_other(*endpoint(server), places) for server in given or ()]
         if given is None:
@@ -59,20 +59,20 @@ class ZoneServers:
         answers = await asyncio.gather(*asked)
         return (at_primary, *(answer for answer in answers if answer is not None))
 
-    async def _ask_other(self, host: str, port: int, places: tuple[Place, ...]) -> Answer | None:
+    async def _ask_other(self, host: str, port: int, places: tuple[Place, ...]) -> ServerRecords | None:
         try:
-            return Answer(host, await self._read_at((host, port), places))
+            return ServerRecords(host, await self._read_at((host, port), places))
         except ActionError as error:
-            return Answer(host, {}, str(error))
+            return ServerRecords(host, {}, str(error))
 
-    async def _ask_named(self, name: str, places: tuple[Place, ...]) -> Answer | None:
+    async def _ask_named(self, name: str, places: tuple[Place, ...]) -> ServerRecords | None:
         """Ask a server of the NS records at the primary's port; None: it is the primary."""
         host, port = self._primary
         try:
             address = await self._address_of(name)
             return None if address == await _address_of_host(host) else await self._ask_other(address, port, places)
         except ActionError as error:
-            return Answer(name, {}, str(error))
+            return ServerRecords(name, {}, str(error))
 
     async def _name_servers(self) -> list[str]:
         answer = await self._ask(self._primary, self._zone, dns.rdatatype.NS)

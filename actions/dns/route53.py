@@ -10,7 +10,7 @@ from typing import Annotated, ClassVar, Literal, Self
 from pydantic import BaseModel, Field, model_validator
 
 from actions.dns.options import ZonedOptions
-from actions.dns.zone import Change, DnsSignpost, Found, Place, Records, RecordType, normal
+from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, normal
 from actions.proxies.options import BaseUrl
 
 
@@ -36,7 +36,7 @@ class Route53Options(ZonedOptions):
         return self
 
 
-class Route53(DnsSignpost[Route53Options]):
+class Route53(DnsEndpoint[Route53Options]):
     """Updates the records of one hosted zone."""
 
     kind: ClassVar[str] = "route53"

@@ -12,7 +12,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from actions.base import ActionError
 from actions.dns.route53 import Route53Options
 from actions.dns.zone import Contested
-from actions.signpost import AskedToWait
+from actions.endpoint import AskedToWait
 from agent.toolkit.threads import in_thread
 
 PARTS = Config(connect_timeout=2, read_timeout=4, retries={"total_max_attempts": 1}, region_name="us-east-1")

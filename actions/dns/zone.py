@@ -19,7 +19,7 @@ from typing import NamedTuple, TypeVar
 
 from actions.base import ActionError, Guard
 from actions.dns.options import DnsOptions, ZonedOptions
-from actions.signpost import Direction, Leader, Overtaken, Signpost
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Overtaken
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import first_line
 
@@ -75,7 +75,7 @@ class Change:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ServerRecords:
     """One server's records. `problem` is the reason why it did not respond, or empty."""
 
     server: str
@@ -87,7 +87,7 @@ class Contested(Exception):
     """The records changed after they were read, so nothing was updated. The text is the provider's message, if any."""
 
 
-class DnsSignpost(Signpost[ZonedOptionsT]):
+class DnsEndpoint(LeaderEndpoint[ZonedOptionsT]):
     """The base class of DNS providers, for one or more names in a zone. All methods raise ActionError, without secrets in the message."""
 
     def __init__(self, options: ZonedOptionsT) -> None:
@@ -98,14 +98,14 @@ class DnsSignpost(Signpost[ZonedOptionsT]):
     def name(self) -> str:
         return f"dns {self._options.full_names[0]} ({self._options.provider})"
 
-    async def look(self, leader: Leader) -> Direction:
+    async def read_state(self, leader: Leader) -> EndpointState:
         wanted = self._wanted(leader)
         answers = await self.read_everywhere(tuple(wanted))
         epochs = [epoch for answer in answers if (epoch := epoch_in(answer.found.get(self._mark))) is not None]
         said = next((sentence for answer in answers if (sentence := _difference(answer, wanted))), "")
-        return Direction(not said, max(epochs, default=None), said or f"{self.name} points to {leader.node}")
+        return EndpointState(not said, max(epochs, default=None), said or f"{self.name} points to {leader.node}")
 
-    async def turn(self, leader: Leader, guard: Guard) -> None:
+    async def update(self, leader: Leader, guard: Guard) -> None:
         wanted = self._wanted(leader)
         found = await self.read(tuple(wanted))
         self._refuse_older(leader, found)
@@ -125,9 +125,9 @@ class DnsSignpost(Signpost[ZonedOptionsT]):
     async def read(self, places: tuple[Place, ...]) -> Found:
         """Read the current records from the server that accepts updates."""
 
-    async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[Answer, ...]:
+    async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[ServerRecords, ...]:
         """Read the records that each server returns to clients. There is one answer if the provider propagates changes itself."""
-        return (Answer("", await self.read(places)),)
+        return (ServerRecords("", await self.read(places)),)
 
     @abc.abstractmethod
     async def write(self, changes: tuple[Change, ...]) -> None:
@@ -170,7 +170,7 @@ def epoch_in(records: Records | None) -> int | None:
     return max((int(matched[1]) for matched in said if matched), default=None)
 
 
-def _difference(answer: Answer, wanted: Mapping[Place, Records | None]) -> str:
+def _difference(answer: ServerRecords, wanted: Mapping[Place, Records | None]) -> str:
     """What one server says that it should not; empty: nothing."""
     where = f" at {answer.server}" if answer.server else ""
     if answer.problem:

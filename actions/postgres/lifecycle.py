@@ -49,7 +49,7 @@ from actions.postgres.process import (
 from actions.postgres.recovery import lock, must_recover_alone, needs_more_wal, recover_alone, unlock
 from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession
-from actions.postgres.settings import NO_TARGET, read_standing
+from actions.postgres.settings import NO_TARGET, read_recovery_status
 
 KILL_BUDGET_S = 5.0
 ARCHIVE_POLL_S = 1.0
@@ -122,7 +122,7 @@ class Start(PostgresAction[Process]):
                 await asyncio.to_thread(unlock, data_dir)
             await self._launch()
         await until(self._answers)
-        if not (await read_standing(self.session)).in_recovery:
+        if not (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot start Postgres read-only: it is already running and accepts writes")
         postmaster = current_postmaster(data_dir)
         if postmaster is None:
@@ -308,7 +308,7 @@ def _is_shut_down(data_dir: Path, strangers: frozenset[int]) -> bool:
 async def flush(session: PostgresSession, timeout_s: float) -> None:
     """Have a server write, while it still serves, what a shutdown would have to write. Best effort: the shutdown does the rest."""
     with contextlib.suppress(ActionError, psycopg.Error):
-        if not (await read_standing(session)).in_recovery:
+        if not (await read_recovery_status(session)).in_recovery:
             await session.rows("SELECT set_config('statement_timeout', %s, false)", (f"{round(timeout_s * 1000)}ms",))
             await session.rows("CHECKPOINT", timeout_s=timeout_s, once=True)
     await session.drop()
@@ -351,7 +351,7 @@ class Unseal(PostgresAction[None]):
     """Make a primary restart writable, regardless of who restarts it."""
 
     async def _apply(self, guard: Guard) -> None:
-        if (await read_standing(self.session)).in_recovery:
+        if (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot remove standby.signal from a standby: it would accept writes after a restart")
         await guard.step("unseal")
         await asyncio.to_thread(unseal, self.instance.data_dir)

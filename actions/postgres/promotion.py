@@ -19,7 +19,7 @@ from actions.postgres.instance import PostgresInstance, parse_lsn, sync_setting
 from actions.postgres.process import current_postmaster
 from actions.postgres.recovery import note_primary
 from actions.postgres.session import Connection, PostgresSession, fetch, within
-from actions.postgres.settings import ReplayProgress, change_settings, checkpointer_has_taken, read_standing, refuse_target
+from actions.postgres.settings import ReplayProgress, change_settings, checkpointer_has_taken, read_recovery_status, refuse_target
 
 NOBODY = "quorate nobody"
 """A name that no member can bear (it holds a space), so that a list with it is never satisfied."""
@@ -73,7 +73,7 @@ class Promote(PostgresAction[Promoted]):
         await change_settings(self.instance, self.session, {"synchronous_standby_names": sync_setting(self.sync_names)})
         if self.sync_names:
             await checkpointer_has_taken(self.instance, self.session)
-        was_standby = (await read_standing(self.session)).in_recovery
+        was_standby = (await read_recovery_status(self.session)).in_recovery
         if was_standby:
             await refuse_target(self.instance, self.session)
             await guard.step("place_history")
@@ -96,7 +96,7 @@ class Promote(PostgresAction[Promoted]):
         try:
             await within(connection, fetch(connection, "SELECT pg_wal_replay_resume(), pg_promote(false)"), self.instance.query_timeout_s)
             replay = ReplayProgress(self.session, self.goes_on)  # a backlog takes its time; killed, it would begin from its last checkpoint
-            while (await read_standing(self.session)).in_recovery:
+            while (await read_recovery_status(self.session)).in_recovery:
                 await self._keep_permission(guard)
                 await replay.look()
                 await asyncio.sleep(POLL_S)
@@ -161,7 +161,7 @@ class SetSyncNames(PostgresAction[int]):
         self.sync_names = names
 
     async def _apply(self, guard: Guard) -> int:
-        if (await read_standing(self.session)).in_recovery:
+        if (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot set synchronous standbys on a standby")
         await guard.step("set_sync_names")
         await self._set(self.sync_names)

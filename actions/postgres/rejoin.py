@@ -23,7 +23,7 @@ from pathlib import Path
 
 import psycopg
 
-from actions.base import ActionError, ActionStranded, Guard
+from actions.base import ActionError, Guard, ReinitRequired
 from actions.instance import Login
 from actions.ownership import give_path
 from actions.postgres import files, keep, places
@@ -172,7 +172,7 @@ class Rewind(_Rejoin):
         files.write_role_settings(data_dir, standby_settings(self.instance, self.upstream, facts.slot))
 
     async def _refuse_without_wal(self, facts: UpstreamFacts) -> None:
-        """Raise ActionStranded when the start would wait for WAL for ever: before 18, pg_rewind removes here what the source has not."""
+        """Raise ReinitRequired when the start would wait for WAL for ever: before 18, pg_rewind removes here what the source has not."""
         sends = True
         with contextlib.suppress(ActionError, psycopg.Error):  # only a clear no is worth a copy
             if not await read_setting(self.instance, "restore_command"):
@@ -182,7 +182,7 @@ class Rewind(_Rejoin):
                 async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_S, replication=True) as connection:
                     sends = await sends_wal_from(connection, timeline, lsn)
         if not sends:
-            raise ActionStranded(
+            raise ReinitRequired(
                 f"{self.upstream.node} no longer has the WAL needed after the rewind, so this member needs a new base backup"
             )
 

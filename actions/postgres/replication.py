@@ -21,7 +21,7 @@ from psycopg.pq import DiagnosticField, ExecStatus
 from psycopg.rows import TupleRow
 from psycopg.sql import SQL, Identifier
 
-from actions.base import ActionError, ActionStranded, Guard
+from actions.base import ActionError, Guard, ReinitRequired
 from actions.instance_process import POLL_S
 from actions.postgres import files, half_record
 from actions.postgres.action import PostgresAction
@@ -33,7 +33,7 @@ from actions.postgres.settings import (
     GRACE_POLLS,
     change_settings,
     has_replayed_all,
-    read_standing,
+    read_recovery_status,
     refuse_target,
     replay_is_at_the_end,
     replay_is_delayed,
@@ -89,7 +89,7 @@ class StopReceiving(PostgresAction[FinalPosition]):
         self._starts_anew = False
 
     async def _apply(self, guard: Guard) -> FinalPosition:
-        if not (await read_standing(self.session)).in_recovery:
+        if not (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot stop replication: Postgres is a primary")
         await refuse_target(self.instance, self.session)
         await guard.step("stop_receiving")
@@ -98,7 +98,7 @@ class StopReceiving(PostgresAction[FinalPosition]):
             await startup_has_taken(self.instance, self.session)
         except ArchiveHangs:
             await self._start_anew(guard, has_archive=False)
-        reached = (await read_standing(self.session)).position_lsn
+        reached = (await read_recovery_status(self.session)).position_lsn
         await asyncio.to_thread(files.complete_first_segment, self.instance.data_dir, reached)
         position = await self._position()
         futures = await asyncio.to_thread(files.unreached_futures, self.instance.data_dir, position.timeline, position.lsn)
@@ -132,13 +132,13 @@ async def final_position(
     One that has received nothing since its start has more than it replayed so far. Taken for one that is behind it would follow a leader
     that it is ahead of, and its word "flushed" would release commits that it has not got. So its replay is waited for; `goes_on` is told.
     """
-    standing = await read_standing(session)
+    standing = await read_recovery_status(session)
     if standing.in_recovery and not standing.received_lsn:
         await replay_is_at_the_end(instance, session, goes_on)
-        standing = await read_standing(session)
+        standing = await read_recovery_status(session)
     lsn = standing.position_lsn
     if lsn > standing.replayed_lsn and await has_replayed_all(instance, session, archive_polls):
-        lsn = (await read_standing(session)).replayed_lsn
+        lsn = (await read_recovery_status(session)).replayed_lsn
     return FinalPosition(await asyncio.to_thread(files.newest_timeline, instance.data_dir), lsn)
 
 
@@ -280,7 +280,7 @@ class Follow(PostgresAction[None]):
         return False
 
     async def _apply(self, guard: Guard) -> None:
-        if not (await read_standing(self.session)).in_recovery:
+        if not (await read_recovery_status(self.session)).in_recovery:
             raise ActionError(f"cannot follow {self.upstream.node}: the local Postgres is a primary")
         await refuse_target(self.instance, self.session)
         async with guard.patience.lasts():
@@ -343,7 +343,7 @@ class Follow(PostgresAction[None]):
         own = await final_position(self.instance, self.session, self.goes_on)
         if not self._timeline:
             return own
-        return replace(own, lsn=min(own.lsn, (await read_standing(self.session)).replayed_lsn))
+        return replace(own, lsn=min(own.lsn, (await read_recovery_status(self.session)).replayed_lsn))
 
     async def _wait(self) -> None:
         polls = 0
@@ -356,8 +356,8 @@ class Follow(PostgresAction[None]):
                 await self.session.rows("SELECT pg_reload_conf()")
 
     async def _look_at_replay(self) -> None:
-        """What it finds here or in an archive brings this one nearer, up to where the upstream was at first. Raises ActionStranded."""
-        before, self._replayed = self._replayed, (await read_standing(self.session)).replayed_lsn
+        """What it finds here or in an archive brings this one nearer, up to where the upstream was at first. Raises ReinitRequired."""
+        before, self._replayed = self._replayed, (await read_recovery_status(self.session)).replayed_lsn
         self._vain_nudges = 0 if self._replayed > before else self._vain_nudges + 1
         if before < self._replayed <= self._upstream_lsn or await replay_is_delayed(self.session):
             self.goes_on()
@@ -365,13 +365,13 @@ class Follow(PostgresAction[None]):
             await self._refuse_when_stranded()
 
     async def _refuse_when_stranded(self) -> None:
-        """Raises ActionStranded when the upstream has thrown away what comes next, which no archive has either."""
+        """Raises ReinitRequired when the upstream has thrown away what comes next, which no archive has either."""
         own = await final_position(self.instance, self.session, self.goes_on)
         segment = int((await self.session.rows("SELECT setting FROM pg_settings WHERE name = 'wal_segment_size'"))[0][0])
         async with upstream_connection(self.instance, self.upstream, self.instance.replication, UPSTREAM_S, replication=True) as connection:
             if await sends_wal_from(connection, own.timeline, own.lsn - own.lsn % segment):
                 return
-        raise ActionStranded(
+        raise ReinitRequired(
             f"{self.upstream.node} no longer has the WAL after {format_lsn(own.lsn)}, so this standby needs a new base backup"
         )
 

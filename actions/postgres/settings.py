@@ -187,7 +187,7 @@ class ReplayEnd:
     def __init__(self, instance: PostgresInstance, session: PostgresSession) -> None:
         self._instance = instance
         self._session = session
-        self._woken_at: Standing | None = None
+        self._woken_at: RecoveryStatus | None = None
         self._polls = 0
 
     @property
@@ -200,7 +200,7 @@ class ReplayEnd:
         if not await startup_is_idle(self._session):
             self._polls += 1
             return self._polls % STUCK_POLLS == 0 and await self._only_asks_the_archive()
-        standing = await read_standing(self._session)
+        standing = await read_recovery_status(self._session)
         if standing == self._woken_at:
             return True
         self._woken_at = standing
@@ -258,7 +258,7 @@ async def _replayed(session: PostgresSession) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class RecoveryStatus:
     """The recovery status of a running server."""
 
     in_recovery: bool
@@ -271,7 +271,7 @@ class Standing:
         return max(self.received_lsn, self.replayed_lsn)
 
 
-async def read_standing(session: PostgresSession) -> Standing:
+async def read_recovery_status(session: PostgresSession) -> RecoveryStatus:
     """Ask whether it is in recovery and how far it has come. Raises ActionError."""
     try:
         rows = await session.rows(
@@ -282,4 +282,4 @@ async def read_standing(session: PostgresSession) -> Standing:
     except psycopg.Error as error:
         raise ActionError(f"cannot read the recovery status of Postgres: {words_of(error)}") from None
     recovering, received, replayed = rows[0]
-    return Standing(bool(recovering), *(0 if lsn is None else parse_lsn(str(lsn)) for lsn in (received, replayed)))
+    return RecoveryStatus(bool(recovering), *(0 if lsn is None else parse_lsn(str(lsn)) for lsn in (received, replayed)))

@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
 
 from actions.base import ActionError
-from actions.proxies.options import ConsulPlace
+from actions.proxies.options import ConsulConfig
 from actions.proxies.parts import read_secret
 from agent.toolkit.words import clean
 
 if TYPE_CHECKING:
-    from actions.http_exchange import Answer
+    from actions.http_exchange import HttpResponse
 
 CONFLICT = 409
 FORBIDDEN = 403
@@ -57,7 +57,7 @@ class ConsulRefused(Exception):
 class ConsulClient:
     """The client for one Consul cluster. Its methods raise ActionError with a message for the operator."""
 
-    def __init__(self, options: ConsulPlace) -> None:
+    def __init__(self, options: ConsulConfig) -> None:
         self._options = options
         self._name = f"Consul at {options.url}"
         self._tls: ssl.SSLContext | None = None
@@ -84,7 +84,7 @@ class ConsulClient:
     def _denied(self) -> ActionError:
         return ActionError(f"{self._name} denied access: the token is invalid or lacks a permission")
 
-    def _parsed(self, answer: Answer) -> Any:
+    def _parsed(self, answer: HttpResponse) -> Any:
         if answer.status == FORBIDDEN or answer.headers.get(FILTERED) == "true" or "Permission denied" in answer.text[:1000]:
             raise self._denied()
         if answer.status not in GOOD:
@@ -94,7 +94,7 @@ class ConsulClient:
         except ValueError:
             raise ActionError(f"{self._name} sent an invalid response") from None
 
-    async def _ask(self, method: str, path: str, body: object) -> Answer:
+    async def _ask(self, method: str, path: str, body: object) -> HttpResponse:
         import aiohttp  # noqa: PLC0415 - whoever judges a file imports this one, and speaks to nobody
 
         from actions.http_exchange import Request, exchange  # noqa: PLC0415 - the same

@@ -13,15 +13,15 @@ from typing import Annotated, Any, ClassVar, Final
 from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.consul_client import ConsulClient, Operation, insist
-from actions.proxies.options import ConsulPlace, Port
+from actions.proxies.options import ConsulConfig, Port
 from actions.proxies.parts import Mark, join_address, may_turn, port_of
-from actions.signpost import Direction, Leader, Signpost
 
 TAG: Final = "primary"
 
 
-class ConsulServiceOptions(ConsulPlace):
+class ConsulServiceOptions(ConsulConfig):
     """Options for a Consul service whose only instance is the leader."""
 
     name: Annotated[str, Field(pattern=r"^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?$")]
@@ -40,7 +40,7 @@ class Instance:
     mark: Mark | None = None
 
 
-class ConsulServiceSignpost(Signpost[ConsulServiceOptions]):
+class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
     """Updates one service in Consul's catalogue."""
 
     kind: ClassVar[str] = "consul_service"
@@ -65,15 +65,15 @@ class ConsulServiceSignpost(Signpost[ConsulServiceOptions]):
     def name(self) -> str:
         return f"consul_service {self._options.name}"
 
-    async def look(self, leader: Leader) -> Direction:
+    async def read_state(self, leader: Leader) -> EndpointState:
         own, strangers = await self._read()
         epoch = None if own.mark is None else own.mark.epoch
         if strangers:
-            return Direction(here=False, epoch=epoch, sentence=self._complaint(strangers))
+            return EndpointState(here=False, epoch=epoch, sentence=self._complaint(strangers))
         here = self._is_right(own, leader)
-        return Direction(here, epoch, f"Consul service {self._options.name} points to {own.where or 'nothing'}")
+        return EndpointState(here, epoch, f"Consul service {self._options.name} points to {own.where or 'nothing'}")
 
-    async def turn(self, leader: Leader, guard: Guard) -> None:
+    async def update(self, leader: Leader, guard: Guard) -> None:
         if strangers := await insist(lambda: self._turn(leader, guard), f"Consul service {self._options.name}"):
             raise ActionError(self._complaint(strangers))
 

@@ -16,9 +16,9 @@ from typing import Annotated, ClassVar
 from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
-from actions.proxies.options import SignpostOptions, Socket, Word
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint
+from actions.proxies.options import EndpointOptions, Socket, Word
 from actions.proxies.parts import asking, look_at_all, split_socket, turn_all
-from actions.signpost import Direction, Leader, Signpost
 from agent.toolkit.words import clean
 
 ANSWER_LIMIT_BYTES = 1 << 20
@@ -37,7 +37,7 @@ class Others(StrEnum):
     """No new clients; checks go on, and clients with a persistence cookie still come."""
 
 
-class HAProxyOptions(SignpostOptions):
+class HAProxyOptions(EndpointOptions):
     """Options for HAProxy, controlled through its runtime socket."""
 
     sockets: Annotated[tuple[Socket, ...], Field(min_length=1)]
@@ -75,7 +75,7 @@ class Server:
         return bool(self.admin_state & (_MAINT if how is Others.MAINT else _DRAIN | _MAINT))
 
 
-class HAProxySignpost(Signpost[HAProxyOptions]):
+class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
     """Updates one backend on one or more HAProxy instances. All of them must apply the change."""
 
     kind: ClassVar[str] = "haproxy"
@@ -96,13 +96,13 @@ class HAProxySignpost(Signpost[HAProxyOptions]):
     def name(self) -> str:
         return f"haproxy {self._options.backend}"
 
-    async def look(self, leader: Leader) -> Direction:
+    async def read_state(self, leader: Leader) -> EndpointState:
         return await look_at_all(self._look(socket, leader) for socket in self._options.sockets)
 
-    async def turn(self, leader: Leader, guard: Guard) -> None:
+    async def update(self, leader: Leader, guard: Guard) -> None:
         await turn_all(self._turn(socket, leader, guard) for socket in self._options.sockets)
 
-    async def _look(self, socket: str, leader: Leader) -> Direction:
+    async def _look(self, socket: str, leader: Leader) -> EndpointState:
         async with asking(_named(socket), self._options.timeout):
             return self._judge(socket, await self._servers(socket), self._server_of(leader))
 
@@ -129,13 +129,15 @@ class HAProxySignpost(Signpost[HAProxyOptions]):
         except (ValueError, KeyError):
             raise ActionError(f"{_named(socket)} did not return the state of backend {self._options.backend}: {clean(answer)}") from None
 
-    def _judge(self, socket: str, servers: Sequence[Server], wanted: str) -> Direction:
+    def _judge(self, socket: str, servers: Sequence[Server], wanted: str) -> EndpointState:
         """Where this one HAProxy sends clients."""
         ready = [server.name for server in servers if server.is_ready and server.weight]
         if any(self._commands(servers, wanted)):
-            return Direction(here=False, sentence=f"{_named(socket)} routes clients to {', '.join(ready) or 'no server'}")
+            return EndpointState(here=False, sentence=f"{_named(socket)} routes clients to {', '.join(ready) or 'no server'}")
         down = any(server.name == wanted and not server.running for server in servers)
-        return Direction(here=True, sentence=f"{_named(socket)} has {wanted} ready{', but its health check reports DOWN' if down else ''}")
+        return EndpointState(
+            here=True, sentence=f"{_named(socket)} has {wanted} ready{', but its health check reports DOWN' if down else ''}"
+        )
 
     def _commands(self, servers: Sequence[Server], wanted: str) -> Iterator[str]:
         """What is missing. The leader comes before the others go: at no moment is there nobody."""

@@ -27,9 +27,9 @@ from pydantic import AfterValidator, BaseModel, Field, model_validator
 
 from actions.base import ActionError, Guard
 from actions.command import ended_badly, kept_environment, run_command
-from actions.proxies.options import Command, Port, SignpostOptions
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint
+from actions.proxies.options import Command, EndpointOptions, Port
 from actions.proxies.parts import Mark, MarkedFile, WholeFile, asking, join_address, look_until, may_turn, port_of, split_socket
-from actions.signpost import Direction, Leader, Signpost
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.words import clean
 
@@ -62,7 +62,7 @@ def _two(places: tuple[str, ...]) -> tuple[str, ...]:
     return places
 
 
-class NginxOptions(SignpostOptions):
+class NginxOptions(EndpointOptions):
     """Options for an nginx upstream, defined in a file on the leader's host."""
 
     upstream: Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+$")]
@@ -87,17 +87,17 @@ class NginxOptions(SignpostOptions):
         return self
 
 
-class Answer(NamedTuple):
+class LoadedUpstream(NamedTuple):
     """The running nginx's report of the file that it has loaded."""
 
     text: str
     mark: Mark | None
 
 
-Answers = Mapping[str, Answer]
+Answers = Mapping[str, LoadedUpstream]
 
 
-class NginxSignpost(Signpost[NginxOptions]):
+class NginxEndpoint(LeaderEndpoint[NginxOptions]):
     """Updates one upstream of this host's nginx."""
 
     kind: ClassVar[str] = "nginx"
@@ -126,16 +126,16 @@ class NginxSignpost(Signpost[NginxOptions]):
     def name(self) -> str:
         return f"nginx {self._options.upstream}"
 
-    async def look(self, leader: Leader) -> Direction:
+    async def read_state(self, leader: Leader) -> EndpointState:
         text, mark = await self._file.read()
         answers = await self._answers()
         epoch = max((each.epoch for each in (mark, *(answer.mark for answer in answers.values())) if each is not None), default=None)
         if not self._is_taken(leader, answers):
-            return Direction(here=False, epoch=epoch, sentence=self._said(answers))
+            return EndpointState(here=False, epoch=epoch, sentence=self._said(answers))
         here = text == self._text(leader, *answers)
-        return Direction(here, epoch, self._said(answers) if here else f"{self._options.path} was changed manually")
+        return EndpointState(here, epoch, self._said(answers) if here else f"{self._options.path} was changed manually")
 
-    async def turn(self, leader: Leader, guard: Guard) -> None:
+    async def update(self, leader: Leader, guard: Guard) -> None:
         before, _ = await self._file.read()
         answers = await self._until(lambda answers: len(answers) < 2)
         for listen, answer in answers.items():
@@ -145,7 +145,7 @@ class NginxSignpost(Signpost[NginxOptions]):
         free = [each for each in self._options.listen if each not in answers]
         if not free:
             raise ActionError(f"{self.name} still has workers from an earlier reload that accept clients")
-        await self._file.turn(leader, self._body(leader, free[0]), guard)
+        await self._file.update(leader, self._body(leader, free[0]), guard)
         guard.permit()
         await self._reload(before, self._text(leader, free[0]), runs=bool(answers))
         answers = await self._until(lambda answers: free[0] in answers and self._is_taken(leader, answers))
@@ -209,7 +209,7 @@ class NginxSignpost(Signpost[NginxOptions]):
         """By where they come from: none when it does not run with a file of ours, two while the workers of before leave."""
         return {listen: answer for listen in self._options.listen if (answer := await self._ask(listen)) is not None}
 
-    async def _ask(self, listen: str) -> Answer | None:
+    async def _ask(self, listen: str) -> LoadedUpstream | None:
         """None: nobody listens there. ActionError: somebody else does, or nobody answers in time."""
         found = bytearray()
         async with asking(f"nginx at {listen}", self._options.timeout):
@@ -229,7 +229,9 @@ class NginxSignpost(Signpost[NginxOptions]):
         said = found.decode("utf-8", "replace").rpartition("\n")[2]
         if found and not said.startswith(self._begin):
             raise ActionError(f"`listen` needs free ports, but another server responds on {listen}: {clean(said)}")
-        return Answer(said, Mark.read(said.removeprefix(self._begin).rpartition(" ")[0]))  # an empty one: of a worker that just leaves
+        return LoadedUpstream(
+            said, Mark.read(said.removeprefix(self._begin).rpartition(" ")[0])
+        )  # an empty one: of a worker that just leaves
 
 
 def _reached(listen: str) -> tuple[str, int]:

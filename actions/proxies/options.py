@@ -54,7 +54,7 @@ Folder = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*$")]
 """The beginning of Consul's keys."""
 
 
-class SignpostOptions(BaseModel):
+class EndpointOptions(BaseModel):
     """The options common to all proxy types."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
@@ -63,7 +63,7 @@ class SignpostOptions(BaseModel):
     """The timeout for each server. One that does not respond in time is retried at the next poll."""
 
 
-class ConsulPlace(SignpostOptions):
+class ConsulConfig(EndpointOptions):
     """The options for connecting to Consul."""
 
     url: BaseUrl = "http://127.0.0.1:8500"

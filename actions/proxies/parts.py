@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from actions.base import ActionError, ActionTimeout, ActionTooLate, Guard
+from actions.endpoint import EndpointState, Leader, Overtaken
 from actions.ownership import give
-from actions.signpost import Direction, Leader, Overtaken
 from agent.toolkit import names
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import first_line
@@ -155,7 +155,7 @@ class MarkedFile:
         """All that it holds when this leader has turned it."""
         return f"{self._begin}{Mark.of(leader).text}\n{body}"
 
-    async def turn(self, leader: Leader, body: str, guard: Guard) -> None:
+    async def update(self, leader: Leader, body: str, guard: Guard) -> None:
         """Have it hold that. Raises Overtaken, and ActionError when it is somebody else's file or cannot be written."""
         held, mark = await self.read()
         may_turn(leader, mark, str(self.path))
@@ -232,17 +232,17 @@ async def look_until(look: Callable[[], Awaitable[T]], is_enough: Callable[[T], 
     return found
 
 
-async def look_at_all(looks: Iterable[Awaitable[Direction]]) -> Direction:
+async def look_at_all(looks: Iterable[Awaitable[EndpointState]]) -> EndpointState:
     """Several servers as one signpost: `here` when all are. One that cannot be asked is not; ActionError when none can be."""
     found = await asyncio.gather(*looks, return_exceptions=True)
     failed = _failures(found)
-    directions = [each for each in found if isinstance(each, Direction)]
+    directions = [each for each in found if isinstance(each, EndpointState)]
     if not directions:
         raise ActionError(_said(map(str, failed)))
     off = [each.sentence for each in directions if not each.here]
     sentence = _said((*off, *map(str, failed))) or directions[0].sentence
     epochs = [each.epoch for each in directions if each.epoch is not None]
-    return Direction(not off and not failed, max(epochs, default=None), sentence)
+    return EndpointState(not off and not failed, max(epochs, default=None), sentence)
 
 
 async def turn_all(turns: Iterable[Awaitable[None]]) -> None:

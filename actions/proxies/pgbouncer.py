@@ -23,9 +23,9 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Self
 from pydantic import BaseModel, Field, model_validator
 
 from actions.base import ActionError, Guard
-from actions.proxies.options import Port, SignpostOptions, Socket, Word
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint
+from actions.proxies.options import EndpointOptions, Port, Socket, Word
 from actions.proxies.parts import MarkedFile, addresses_of, join_address, look_at_all, look_until, port_of, turn_all
-from actions.signpost import Direction, Leader, Signpost
 from agent.toolkit.option_types import AbsolutePath, Duration
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 POLL_S = 0.1
 
 
-class PgBouncerOptions(SignpostOptions):
+class PgBouncerOptions(EndpointOptions):
     """Options for PgBouncer, controlled through its admin console. Set either `prepared` or `include`."""
 
     consoles: Annotated[tuple[Socket, ...], Field(min_length=1)]
@@ -68,7 +68,7 @@ class PgBouncerOptions(SignpostOptions):
 
 
 @dataclass(frozen=True, slots=True)
-class Bearings:
+class DatabaseTargets:
     """Where one PgBouncer routes the clients of each database, by database name."""
 
     astray: Mapping[str, str]
@@ -93,7 +93,7 @@ class Bearings:
         return ", ".join(said) or "routes clients to the leader"
 
 
-class PgBouncerSignpost(Signpost[PgBouncerOptions]):
+class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
     """Updates one or more PgBouncer instances. All of them must apply the change."""
 
     kind: ClassVar[str] = "pgbouncer"
@@ -124,19 +124,19 @@ class PgBouncerSignpost(Signpost[PgBouncerOptions]):
     def name(self) -> str:
         return f"pgbouncer {' '.join(self._options.databases)}"
 
-    async def look(self, leader: Leader) -> Direction:
+    async def read_state(self, leader: Leader) -> EndpointState:
         found = await look_at_all(self._look(socket, leader) for socket in self._options.consoles)
         if self._file is None:
             return found
         text, mark = await self._file.read()
         epoch = None if mark is None else mark.epoch
         if found.here and text != self._file.text(leader, self._body(leader)):
-            return Direction(here=False, epoch=epoch, sentence=f"{self._file.path} points to another node, or was changed manually")
-        return Direction(found.here, epoch, found.sentence)
+            return EndpointState(here=False, epoch=epoch, sentence=f"{self._file.path} points to another node, or was changed manually")
+        return EndpointState(found.here, epoch, found.sentence)
 
-    async def turn(self, leader: Leader, guard: Guard) -> None:
+    async def update(self, leader: Leader, guard: Guard) -> None:
         if self._file is not None:
-            await self._file.turn(leader, self._body(leader), guard)
+            await self._file.update(leader, self._body(leader), guard)
         await turn_all(self._turn(socket, leader, guard) for socket in self._options.consoles)
 
     def _body(self, leader: Leader) -> str:
@@ -144,10 +144,10 @@ class PgBouncerSignpost(Signpost[PgBouncerOptions]):
         lines = (f"{name} = {where} {self._options.settings.get(name, '')}".rstrip() for name in self._options.databases)
         return "\n".join(("[databases]", *lines, ""))
 
-    async def _look(self, socket: str, leader: Leader) -> Direction:
+    async def _look(self, socket: str, leader: Leader) -> EndpointState:
         async with self._console(socket) as console:
             bearings = await self._bearings(console, leader)
-            return Direction(bearings.here, sentence=f"{console.name} {bearings.sentence}")
+            return EndpointState(bearings.here, sentence=f"{console.name} {bearings.sentence}")
 
     async def _turn(self, socket: str, leader: Leader, guard: Guard) -> None:
         async with self._console(socket) as console:
@@ -183,7 +183,7 @@ class PgBouncerSignpost(Signpost[PgBouncerOptions]):
     def _file_for(self, leader: Leader) -> str:
         return str(self._options.include or self._options.prepared).replace("{node}", leader.node)
 
-    async def _bearings(self, console: Console, leader: Leader) -> Bearings:
+    async def _bearings(self, console: Console, leader: Leader) -> DatabaseTargets:
         wanted, port = self._options.databases, port_of(leader, self._options.port)
         addresses = await addresses_of(leader.address, console.timeout_s)
         known = {str(row["name"]): row for row in await console.ask("SHOW DATABASES")}
@@ -198,7 +198,7 @@ class PgBouncerSignpost(Signpost[PgBouncerOptions]):
             if row["close_needed"] and (row["addr"] not in addresses or row["port"] != port)
         }
         paused = tuple(name for name in wanted if name in known and known[name]["paused"])
-        return Bearings(astray, paused, tuple(name for name in wanted if name in old), await console.all_paused())
+        return DatabaseTargets(astray, paused, tuple(name for name in wanted if name in old), await console.all_paused())
 
 
 async def _addresses(host: str, timeout_s: float) -> frozenset[str]:

@@ -19,10 +19,10 @@ from typing import Annotated, ClassVar, Self
 from pydantic import AfterValidator, BaseModel, Field, JsonValue, model_validator
 
 from actions.base import Guard
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.consul_client import ConsulClient, Operation, insist, key
-from actions.proxies.options import ConsulPlace, Folder, Port, SignpostOptions
+from actions.proxies.options import ConsulConfig, EndpointOptions, Folder, Port
 from actions.proxies.parts import Mark, MarkedFile, join_address, may_turn, port_of
-from actions.signpost import Direction, Leader, Signpost
 from agent.toolkit.option_types import AbsolutePath
 
 
@@ -34,7 +34,7 @@ class Protocol(StrEnum):
     TCP = "tcp"
 
 
-class RouteOptions(SignpostOptions):
+class RouteOptions(EndpointOptions):
     """The options common to both Traefik providers."""
 
     service: Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+$")]
@@ -58,7 +58,7 @@ def _field(protocol: Protocol) -> str:
 # ------------------------------------------------------------------ keys in Consul
 
 
-class TraefikConsulOptions(RouteOptions, ConsulPlace):
+class TraefikConsulOptions(RouteOptions, ConsulConfig):
     """Options for Traefik's Consul provider."""
 
     root: Folder = "traefik"
@@ -73,7 +73,7 @@ class TraefikConsulOptions(RouteOptions, ConsulPlace):
         return self
 
 
-class TraefikConsulSignpost(Signpost[TraefikConsulOptions]):
+class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
     """Updates the Consul keys of one Traefik service, in one transaction with the epoch."""
 
     kind: ClassVar[str] = "traefik_consul"
@@ -103,13 +103,13 @@ class TraefikConsulSignpost(Signpost[TraefikConsulOptions]):
     def name(self) -> str:
         return f"traefik_consul {self._options.service}"
 
-    async def look(self, leader: Leader) -> Direction:
+    async def read_state(self, leader: Leader) -> EndpointState:
         _, mark, keys = await self._read()
         where = ", ".join(sorted(value for name, value in keys.items() if self._is_address(name))) or "nothing"
         is_done = mark == Mark.of(leader) and not any(self._missing(keys, leader))
-        return Direction(is_done, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {where}")
+        return EndpointState(is_done, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {where}")
 
-    async def turn(self, leader: Leader, guard: Guard) -> None:
+    async def update(self, leader: Leader, guard: Guard) -> None:
         await insist(lambda: self._turn(leader, guard), f"Consul key {self._epoch_key}")
 
     async def _turn(self, leader: Leader, guard: Guard) -> None:
@@ -168,7 +168,7 @@ class TraefikFileOptions(RouteOptions):
     """Additional load balancer settings for this service, such as healthCheck, as in Traefik's documentation."""
 
 
-class TraefikFileSignpost(Signpost[TraefikFileOptions]):
+class TraefikFileEndpoint(LeaderEndpoint[TraefikFileOptions]):
     """Updates one file of Traefik's file provider, replacing it atomically."""
 
     kind: ClassVar[str] = "traefik_file"
@@ -192,14 +192,14 @@ class TraefikFileSignpost(Signpost[TraefikFileOptions]):
     def name(self) -> str:
         return f"traefik_file {self._options.service}"
 
-    async def look(self, leader: Leader) -> Direction:
+    async def read_state(self, leader: Leader) -> EndpointState:
         text, mark = await self._file.read()
         here = text == self._file.text(leader, self._body(leader))
         where = "nothing" if mark is None else f"{mark.node}{'' if here else ', or was changed since'}"
-        return Direction(here, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {where}")
+        return EndpointState(here, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {where}")
 
-    async def turn(self, leader: Leader, guard: Guard) -> None:
-        await self._file.turn(leader, self._body(leader), guard)
+    async def update(self, leader: Leader, guard: Guard) -> None:
+        await self._file.update(leader, self._body(leader), guard)
 
     def _body(self, leader: Leader) -> str:
         """JSON is YAML, too."""

@@ -19,7 +19,7 @@ from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance_process import until
 from actions.redis import files
 from actions.redis.action import RedisAction
-from actions.redis.dates import last_date
+from actions.redis.aof_position import last_date
 from actions.redis.files import Line
 from actions.redis.instance import NOBODY, Address, RedisInstance, Upstream
 from actions.redis.process import find_server

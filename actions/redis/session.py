@@ -15,7 +15,7 @@ from actions.redis.instance import Address
 MOST_BYTES = 8 << 20
 """Of one answer: whoever is at the other end may announce a gigabyte, and send it."""
 
-Answer = str | int | None | list["Answer"]
+RedisReply = str | int | None | list["RedisReply"]
 
 
 class RedisRefused(ActionError):
@@ -40,7 +40,7 @@ class RedisSession:
         parts = [str(word).encode() for word in words]
         self._writer.write(b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%b\r\n" % (len(part), part) for part in parts))
 
-    async def do(self, *words: str | int) -> Answer:
+    async def do(self, *words: str | int) -> RedisReply:
         """The answer to one command. Raises RedisRefused, or ActionError when the connection ends."""
         self.tell(*words)
         self._left = MOST_BYTES
@@ -55,7 +55,7 @@ class RedisSession:
         lines = str(await self.do("INFO")).splitlines()
         return dict(line.split(":", 1) for line in lines if ":" in line and not line.startswith("#"))
 
-    async def _answer(self, command: str) -> Answer:
+    async def _answer(self, command: str) -> RedisReply:
         line = (await self._reader.readuntil(b"\r\n"))[:-2].decode("utf-8", "replace")
         kind, rest = line[:1], line[1:]
         if kind == "-":

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from actions.base import ActionError, ActionTooLate, Guard, Lifetime
 from actions.vip.link import Link, announce, rival_of
-from actions.vip.netlink import Interface, Netlink, Standing, conversation
+from actions.vip.netlink import Interface, InterfaceAddress, Netlink, conversation
 from actions.vip.packets import mac_text
 
 SHORTEST_S = 1
@@ -123,11 +123,11 @@ async def _remove_all(vip: Vip, kernel: Netlink) -> None:
         await kernel.remove(standing)
 
 
-def _of(vip: Vip, standings: tuple[Standing, ...]) -> list[Standing]:
+def _of(vip: Vip, standings: tuple[InterfaceAddress, ...]) -> list[InterfaceAddress]:
     return [standing for standing in standings if standing.interface.ip == vip.address.ip]
 
 
-def _is_covered(vip: Vip, link: Link, standings: tuple[Standing, ...]) -> bool:
+def _is_covered(vip: Vip, link: Link, standings: tuple[InterfaceAddress, ...]) -> bool:
     """Whether another address of that interface brings the route to the VIP's network along."""
     others = (standing.interface for standing in standings if standing.index == link.index and standing.interface.ip != vip.address.ip)
     return any(interface.network == vip.address.network for interface in others)

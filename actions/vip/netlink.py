@@ -61,7 +61,7 @@ Interface = IPv4Interface | IPv6Interface
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class InterfaceAddress:
     """An address on an interface. `valid_s` is its remaining lifetime, or None if it is permanent."""
 
     index: int
@@ -103,7 +103,7 @@ class Netlink:
         own = frozenset(mac for mac in macs.values() if mac is not None)
         return tuple(Link(message["index"], message.get_attr("IFLA_IFNAME"), macs[message["index"]], own) for message in found)
 
-    async def standings(self) -> tuple[Standing, ...]:
+    async def standings(self) -> tuple[InterfaceAddress, ...]:
         """Every address of every interface."""
         return tuple([_standing(message) async for message in await self._route.addr("dump")])
 
@@ -128,7 +128,7 @@ class Netlink:
             **labelled,
         )
 
-    async def remove(self, standing: Standing) -> None:
+    async def remove(self, standing: InterfaceAddress) -> None:
         """Remove it; harmless when it is gone already."""
         try:
             await self._route.addr(
@@ -215,11 +215,11 @@ def _mac(message: dict[str, object]) -> bytes | None:
     return mac if len(mac) == _MAC_LENGTH else None
 
 
-def _standing(message: dict[str, object]) -> Standing:
+def _standing(message: dict[str, object]) -> InterfaceAddress:
     attribute = message.get_attr  # type: ignore[attr-defined]  # the same
     address = attribute("IFA_LOCAL") or attribute("IFA_ADDRESS")
     cache = attribute("IFA_CACHEINFO")
     valid_s = FOREVER_S if cache is None else cache["ifa_valid"]
     index = message["index"]
     assert isinstance(index, int)
-    return Standing(index, ip_interface(f"{address}/{message['prefixlen']}"), None if valid_s == FOREVER_S else valid_s)
+    return InterfaceAddress(index, ip_interface(f"{address}/{message['prefixlen']}"), None if valid_s == FOREVER_S else valid_s)

@@ -22,7 +22,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.remediations import places_of, remediation_specs
 from agent.coordination.coordinator import Committed, Coordinator
 from agent.coordination.remediation_runs import FOLDER, StoredRun, opened, runs_in, writing
-from agent.decision.alert_calls import Calls, calls_of, shown
+from agent.decision.alert_calls import MatchedAlerts, calls_of, shown
 from agent.decision.alert_message import AlertMessage
 from agent.decision.event_kind import EventKind
 from agent.decision.remediation import RemediationSpec
@@ -54,7 +54,7 @@ class AlertIntake:
         """Listen for what this file wants."""
         self._specs, self._places = remediation_specs(configuration), places_of(configuration)
 
-    async def hear(self, message: AlertMessage) -> Calls:
+    async def hear(self, message: AlertMessage) -> MatchedAlerts:
         """Record what the firing alerts call for. Raises CoordinationError when that is not sure within RECORD_S."""
         firing = (alert.labels for alert in message.alerts if alert.is_firing)
         calls = await calls_in_turns(self._clock, self._specs, self._places, firing)
@@ -98,7 +98,7 @@ class TookTooLong(Exception):
 
 async def calls_in_turns(
     clock: Clock, specs: Iterable[RemediationSpec], places: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]
-) -> Calls:
+) -> MatchedAlerts:
     """As `calls_of`; an alert on whose labels a pattern takes too long calls for nothing."""
     wanted: dict[tuple[str, str], str] = {}
     lost: dict[str, None] = {}
@@ -108,13 +108,13 @@ async def calls_in_turns(
             with _at_most(MOST_S):
                 calls = calls_of(remediations, places, (labels,))
         except TookTooLong:
-            calls = Calls({}, (f"ignored alert {shown(labels)} because a pattern in `matchers` took too long on its labels",))
+            calls = MatchedAlerts({}, (f"ignored alert {shown(labels)} because a pattern in `matchers` took too long on its labels",))
         wanted = {**calls.wanted, **wanted}
         lost |= dict.fromkeys(calls.lost)
         if has_passed(turn_ends, clock.now()):
             await asyncio.sleep(0)
             turn_ends = clock.now().after(TURN_S)
-    return Calls(wanted, tuple(lost))
+    return MatchedAlerts(wanted, tuple(lost))
 
 
 @contextmanager

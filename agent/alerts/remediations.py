@@ -42,10 +42,10 @@ class Remediations:
         gates: GateKeeper,
         audit: EventLog,
         loops: Mapping[str, GroupLoop],
-        followed: Mapping[str, SentinelLoop],
+        sentinel_groups: Mapping[str, SentinelLoop],
     ) -> None:
         self._clock, self._coordinator, self._audit = clock, coordinator, audit
-        self._known = (node, clock, coordinator, gates, audit, Groups(clock, coordinator, audit, loops, followed))
+        self._known = (node, clock, coordinator, gates, audit, Groups(clock, coordinator, audit, loops, sentinel_groups))
         self.intake = AlertIntake(clock, coordinator, audit)
         self._remediator: Remediator | None = None
 

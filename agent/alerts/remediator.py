@@ -18,12 +18,12 @@ from agent.alerts.intake import ask_open_alerts, calls_in_turns
 from agent.alerts.steps import take_step
 from agent.configuration.model import Configuration
 from agent.configuration.remediations import AGENT, ALL, Remediation, Step, limits_of, places_of, remediation_specs, way_of
-from agent.coordination.bulletin import ToldCheck
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
+from agent.coordination.health_report import ReportedCheck
 from agent.coordination.remediation_runs import FOLDER, MAX_SENTENCE, KeptRun, StoredPast, StoredRun, pause_in, runs_in, writing
-from agent.decision.alert_calls import Calls
+from agent.decision.alert_calls import MatchedAlerts
 from agent.decision.event_kind import EventKind
-from agent.decision.remediation import Evidence, Limits, PastRun, RemediationSpec, Run, Situation, Verdict, judge
+from agent.decision.remediation import Evidence, Limits, PastRun, RemediationInput, RemediationSpec, Run, Verdict, judge
 from agent.decision.remediation_turn import turn_of
 from agent.decision.transaction import Operation, Verb
 from agent.groups import Groups
@@ -151,7 +151,7 @@ class Remediator:
             if left != kept.run.past and kept.run.end is not None:
                 await self._write(where, replace(kept.run, past=left), kept.index)
 
-    async def _open_calls(self) -> tuple[Calls, Calls] | None:
+    async def _open_calls(self) -> tuple[MatchedAlerts, MatchedAlerts] | None:
         """What open alerts call for, and what silenced ones do; None: no Alertmanager answers."""
         found = await ask_open_alerts(self._alertmanagers)
         if found is None:
@@ -172,7 +172,7 @@ class Remediator:
         kept: KeptRun,
         runs: Mapping[Where, KeptRun],
         living: frozenset[str],
-        calls: tuple[Calls, Calls] | None,
+        calls: tuple[MatchedAlerts, MatchedAlerts] | None,
         snapshot: Snapshot,
     ) -> None:
         name, node = where
@@ -199,8 +199,13 @@ class Remediator:
             await self._end(where, kept, verdict, sentence)
 
     def _situation(
-        self, where: Where, kept: KeptRun, runs: Mapping[Where, KeptRun], living: frozenset[str], calls: tuple[Calls, Calls] | None
-    ) -> Situation:
+        self,
+        where: Where,
+        kept: KeptRun,
+        runs: Mapping[Where, KeptRun],
+        living: frozenset[str],
+        calls: tuple[MatchedAlerts, MatchedAlerts] | None,
+    ) -> RemediationInput:
         name, node = where
         run, said = kept.run, self._gates.said()
         unhealthy, well = _who_says(said, Status.UNHEALTHY), _who_says(said, Status.HEALTHY, Status.DEGRADED)
@@ -228,7 +233,7 @@ class Remediator:
             past=past,
         )
         state = Run(node, self.dated[run.identity], run.next_step, began, bool(run.approved_by))
-        return Situation(self._specs[name], self._limits, state, seen, self._clock.now())
+        return RemediationInput(self._specs[name], self._limits, state, seen, self._clock.now())
 
     # ------------------------------------------------------------ acting
 
@@ -283,7 +288,7 @@ class Remediator:
         self._audit.note(kind, None, None, sentence, run=run.identity, remediation=where[0], node=where[1], **fields)
 
 
-def _who_says(said: Mapping[str, Mapping[str, ToldCheck]], *statuses: Status) -> dict[str, frozenset[str]]:
+def _who_says(said: Mapping[str, Mapping[str, ReportedCheck]], *statuses: Status) -> dict[str, frozenset[str]]:
     return {check: frozenset(node for node, told in of.items() if told.status in statuses) for check, of in said.items()}
 
 

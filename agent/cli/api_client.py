@@ -35,7 +35,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ApiResponse:
     """A node's HTTP response."""
 
     node: str
@@ -65,10 +65,10 @@ class ApiClient:
         """The same client for this node alone."""
         return replace(self, addresses=tuple(address for address in self.addresses if address[0] == node))
 
-    def get(self, path: str, also: int = http.client.OK) -> Answer:
+    def get(self, path: str, also: int = http.client.OK) -> ApiResponse:
         """The first good answer (status 200 or `also`). Raises Refused when an agent said no, NobodyAnswered when none could say."""
         silent: list[str] = []
-        said_no: Answer | None = None
+        said_no: ApiResponse | None = None
         for node, host, port in self.addresses:
             try:
                 answer = self._ask(node, host, port, "GET", path, None)
@@ -95,7 +95,7 @@ class ApiClient:
         except ValidationError:
             raise NobodyAnswered(f"this version cannot read the response from {answer.node}") from None
 
-    def post(self, path: str, body: object) -> Answer:
+    def post(self, path: str, body: object) -> ApiResponse:
         """Send a write to the first node that takes the connection. Raises like `get`; after a lost answer it may have been done."""
         silent: list[str] = []
         for node, host, port in self.addresses:
@@ -115,8 +115,8 @@ class ApiClient:
             raise NobodyAnswered(f"{node} reported an error: {answer.sentence}")
         raise NobodyAnswered("cannot get an answer from any agent (" + "; ".join(silent) + ")")
 
-    def _ask(self, node: str, host: str, port: int, method: str, path: str, body: bytes | None) -> Answer:
-        def ask() -> Answer:
+    def _ask(self, node: str, host: str, port: int, method: str, path: str, body: bytes | None) -> ApiResponse:
+        def ask() -> ApiResponse:
             connection = self._connection(host, port)
             try:
                 _connect(connection)
@@ -125,7 +125,7 @@ class ApiClient:
                 content = response.read(MAX_ANSWER_BYTES + 1)
                 if len(content) > MAX_ANSWER_BYTES:
                     raise http.client.HTTPException("the response is too large")
-                return Answer(node, response.status, content)
+                return ApiResponse(node, response.status, content)
             finally:
                 connection.close()
 

@@ -16,7 +16,7 @@ from agent.cli.options import DEFAULT_FILE, ConfigOption, GroupArgument, NodeOpt
 from agent.toolkit.errors import ConfigurationError
 
 if TYPE_CHECKING:
-    from agent.setup.assembly import Server, Wishes
+    from agent.setup.assembly import InitOptions, Server
     from agent.setup.draft import Draft
     from agent.setup.here import RunningPostgres
 
@@ -67,7 +67,7 @@ def init(
     from agent.setup import assembly, here  # noqa: PLC0415 - pydantic and a client library; --help does without
     from agent.setup.reading import name_of  # noqa: PLC0415 - the same
 
-    wishes = assembly.Wishes(
+    wishes = assembly.InitOptions(
         node=node or name_of(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
         address=address,
         data_dir=data_dir,
@@ -117,7 +117,7 @@ def create(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: Node
     say(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, note)))
 
 
-def _ask(draft: Draft, wishes: Wishes) -> Wishes:
+def _ask(draft: Draft, wishes: InitOptions) -> InitOptions:
     """What no file and no server knows. An empty answer: nothing more."""
     say(f"Detected group {', '.join(draft.groups())} with the nodes {', '.join(draft.nodes())}.")
     members, witnesses = list(wishes.members), list(wishes.witnesses)

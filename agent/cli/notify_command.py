@@ -13,7 +13,7 @@ from agent.toolkit.errors import UsageError
 
 if TYPE_CHECKING:
     from agent.configuration.notifications import Channel
-    from agent.notifications.ways import Said
+    from agent.notifications.transports import DeliveryResult
 
 app = typer.Typer(help="Test notification channels.", no_args_is_help=True)
 
@@ -50,10 +50,10 @@ def send_test(
         raise Refused(f"delivery failed for {', '.join(refused)}")
 
 
-async def _try(channels: dict[str, Channel], node: str) -> list[tuple[str, Said]]:
+async def _try(channels: dict[str, Channel], node: str) -> list[tuple[str, DeliveryResult]]:
     """By channel, what each address said."""
     from agent.notifications.notices import Notice, Stage, message_of  # noqa: PLC0415 - it imports the configuration
-    from agent.notifications.ways import way_of  # noqa: PLC0415 - with a client library
+    from agent.notifications.transports import way_of  # noqa: PLC0415 - with a client library
     from agent.reporting.status import Level  # noqa: PLC0415 - the same
 
     wall_s = SystemClock().wall_s()

@@ -45,7 +45,7 @@ NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return as soon as
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class IntentRequest:
     """A request to submit, and the options of the command that submits it."""
 
     kind: str
@@ -76,7 +76,7 @@ def switchover(
     Example: quorate switchover pg-main --to pg2 --reason "kernel update of pg1"
     """
     question = f"Switch {group} over to {to or 'the best candidate'}? Clients will be disconnected briefly."
-    order = Order("switchover", group, to, reason, question, yes=yes, wait=not no_wait)
+    order = IntentRequest("switchover", group, to, reason, question, yes=yes, wait=not no_wait)
     carry_out(order, asked.configuration(), asked)
 
 
@@ -87,7 +87,7 @@ def pause(group: GroupArgument, reason: ReasonOption = "", *, asked: Asked, yes:
     Example: quorate pause pg-main --reason "storage work until 15:00"
     """
     question = f"Pause {group}? Automatic failover will be off until you resume the group."
-    order = Order("pause", group, None, reason, question, yes=yes, wait=not no_wait)
+    order = IntentRequest("pause", group, None, reason, question, yes=yes, wait=not no_wait)
     carry_out(order, asked.configuration(), asked)
 
 
@@ -97,11 +97,11 @@ def resume(group: GroupArgument, reason: ReasonOption = "", *, asked: Asked, no_
 
     Example: quorate resume pg-main
     """
-    order = Order("resume", group, None, reason, "", yes=True, wait=not no_wait)
+    order = IntentRequest("resume", group, None, reason, "", yes=True, wait=not no_wait)
     carry_out(order, asked.configuration(), asked)
 
 
-def carry_out(order: Order, configuration: Configuration, asked: Asked) -> None:
+def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) -> None:
     """Record it and see it to its end. Raises typer.Exit when it was refused."""
     refuse_unknown("group", order.group, configuration.groups)
     _known_member(configuration, order)
@@ -131,7 +131,7 @@ def _agrees(question: str) -> bool:
     return typed.strip().lower() in {"y", "yes"}
 
 
-def _known_member(configuration: Configuration, order: Order) -> None:
+def _known_member(configuration: Configuration, order: IntentRequest) -> None:
     from agent.configuration.wording import nearest  # noqa: PLC0415 - slow; only when a command runs
 
     members = configuration.groups[order.group].members
@@ -178,7 +178,7 @@ def _status(client: ApiClient, group: str) -> GroupStatus:
     return client.read(GroupStatus, f"/api/v1/groups/{group}")
 
 
-def _report(order: Order, output: Output, identity: str, ended: StoredIntent | None) -> None:
+def _report(order: IntentRequest, output: Output, identity: str, ended: StoredIntent | None) -> None:
     outcome = "recorded" if ended is None or ended.outcome is None else ended.outcome.value
     sentence = "" if ended is None else ended.sentence
     if output is Output.JSON:
@@ -216,7 +216,7 @@ def restart(
         raise Refused(f"{group} is paused. Restart the service manually; it keeps its role")
     if seen.leader == name:
         question = f"{name} is the leader of {group}. Switch over to another member first?"
-        order = Order("switchover", group, None, reason, question, yes=yes, wait=True)
+        order = IntentRequest("switchover", group, None, reason, question, yes=yes, wait=True)
         carry_out(order, configuration, asked)
     there = client.only(name)
     _await(there, group, lambda status: _is_well(status, name), f"{name} to become a streaming standby")

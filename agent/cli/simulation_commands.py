@@ -94,7 +94,9 @@ def simulate(
     share = RATE_ERROR if drift is None else drift / 100
     shrinks = not no_shrink and plan is None
     name = EngineName(engine or Engine.POSTGRES)
-    order = view.Order(runs or RUNS, seed, jobs or cores(), share, name, plan, save, output, trace=trace, mutants=mutants, shrinks=shrinks)
+    order = view.SimulateOptions(
+        runs or RUNS, seed, jobs or cores(), share, name, plan, save, output, trace=trace, mutants=mutants, shrinks=shrinks
+    )
     raise typer.Exit(view.simulate(order))
 
 

@@ -159,7 +159,7 @@ def mutants(hunted: Sequence[MutantResult], failed: Sequence[Failed] = ()) -> Re
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class SimulateOptions:
     """The options of a simulation."""
 
     runs: int
@@ -187,7 +187,7 @@ class ShrunkAnswer:
 
 
 @dataclass(slots=True)
-class Answer:
+class SimulationReport:
     """The complete result as one JSON object."""
 
     runs: int
@@ -213,13 +213,13 @@ class Answer:
 # ------------------------------------------------------------------ doing it
 
 
-def simulate(order: Order) -> int:
+def simulate(order: SimulateOptions) -> int:
     """Do it, and print what came of it; the exit code."""
     with run.quiet():
         return _one(order) if order.trace or order.plan is not None else _many(order)
 
 
-def _many(order: Order) -> int:
+def _many(order: SimulateOptions) -> int:
     progress = Progress(order.runs)
     found = search(range(order.seed, order.seed + order.runs), order.jobs, progress.tell, order.drift, order.engine)
     progress.clear()
@@ -242,9 +242,9 @@ def _many(order: Order) -> int:
     return NO if answer.violations or survived else OK
 
 
-def _answer(order: Order, found: Found) -> Answer:
+def _answer(order: SimulateOptions, found: Found) -> SimulationReport:
     tally = found.tally
-    return Answer(
+    return SimulationReport(
         runs=tally.runs,
         violations=tally.violations,
         seed=order.seed,
@@ -262,7 +262,7 @@ def _answer(order: Order, found: Found) -> Answer:
     )
 
 
-def _mutants(order: Order, answer: Answer, progress: Progress) -> bool:
+def _mutants(order: SimulateOptions, answer: SimulationReport, progress: Progress) -> bool:
     """Whether all were hunted; False: interrupted."""
 
     def told(hunted: MutantResult) -> None:
@@ -280,10 +280,10 @@ def _mutants(order: Order, answer: Answer, progress: Progress) -> bool:
     return is_whole
 
 
-def _one(order: Order) -> int:
+def _one(order: SimulateOptions) -> int:
     plan = run.draw(order.seed, order.drift, order.engine) if order.plan is None else _load(order.plan)
     world, ending = run.run_traced(plan)
-    answer = Answer(1, int(ending.broken is not None), plan.seed, drift_percent=round(order.drift * 100, 6))
+    answer = SimulationReport(1, int(ending.broken is not None), plan.seed, drift_percent=round(order.drift * 100, 6))
     if ending.broken is not None and order.shrinks:
         progress = Progress(1)
         progress.say(f"seed {plan.seed} breaks {ending.broken} after {ending.at_s:.1f} s; minimising it")
@@ -313,7 +313,7 @@ def _load(path: Path) -> Plan:
         raise UsageError(f"{path} is not a valid plan: {error}") from error
 
 
-def _save(order: Order, plan: Plan) -> None:
+def _save(order: SimulateOptions, plan: Plan) -> None:
     """Where it was asked for."""
     if order.save is None:
         return
@@ -324,7 +324,7 @@ def _save(order: Order, plan: Plan) -> None:
     note(f"saved the plan. To replay it: quorate simulate --trace --plan {order.save}")
 
 
-def _show_failure(order: Order, answer: Answer, shrunk: Shrunk | None, seed: int) -> None:
+def _show_failure(order: SimulateOptions, answer: SimulationReport, shrunk: Shrunk | None, seed: int) -> None:
     """The plan that still breaks, its trace and what it takes to see it again."""
     if shrunk is None:
         note(f"seed {seed} did not fail when repeated. Runs must be deterministic, so this is a bug in the simulator")

@@ -13,7 +13,7 @@ from actions.dns.options import DnsOptions, ZonedOptions
 from actions.vip.options import GatewayOptions, KeepalivedVipOptions, NetlinkVipOptions, Vip
 from agent.configuration.address import host_and_port, is_number
 from agent.configuration.document import Path, Problem
-from agent.configuration.model import Configuration, Follower, Group, Hook
+from agent.configuration.model import Configuration, FollowsLeaderEntry, Group, Hook
 from agent.configuration.wording import nearest
 from agent.decision.command import HookRole
 
@@ -60,7 +60,7 @@ def judge_followers(configuration: Configuration) -> Iterator[Problem]:
         if len(vips_of(group)) > MOST_VIPS:
             yield Problem(at, f"a group can have at most {MOST_VIPS} VIP addresses, not {len(vips_of(group))}")
         for place, follower in enumerate(group.follows_leader):
-            kinds = tuple(Follower.model_fields)
+            kinds = tuple(FollowsLeaderEntry.model_fields)
             if sum(getattr(follower, kind) is not None for kind in kinds) != 1:
                 one_of = f"{', '.join(kinds[:-1])} and {kinds[-1]}"
                 yield Problem((*at, place), f"expected exactly one of {one_of}; use a separate list entry for each")

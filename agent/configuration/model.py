@@ -303,7 +303,7 @@ class Hook(Section):
 
 
 @with_proxies
-class Follower(Section):
+class FollowsLeaderEntry(Section):
     """One client routing target or hook that follows the leader. Set exactly one of these keys."""
 
     vip: Vip | None = None
@@ -343,7 +343,7 @@ class Group(Section):
     """Minimum time between forced takeovers. It doubles with each further one within an hour."""
     remote_fence: RemoteFence | None = None
     """How to fence an old primary from another host. Default: no remote fencing."""
-    follows_leader: tuple[Follower, ...] = ()
+    follows_leader: tuple[FollowsLeaderEntry, ...] = ()
     """Client routing (VIPs, DNS records, proxies) and hooks that follow the leader."""
     postgres: EngineSection | None = None
     """Settings for engine postgres. Each member can override them."""

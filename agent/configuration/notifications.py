@@ -15,7 +15,7 @@ from pydantic import Field
 from agent.configuration.document import Path, Problem
 from agent.configuration.section import Secret, Section
 from agent.configuration.wording import nearest
-from agent.decision.event_kind import EventKind, Lasting
+from agent.decision.event_kind import ConditionKind, EventKind
 from agent.toolkit.option_types import AbsolutePath, Duration
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ class Channel(Section):
     """Send a heartbeat at this interval instead of events, so that a dead man's switch can detect that quorate is down."""
 
 
-EVENTS = tuple(sorted({*(kind.value for kind in EventKind), *(kind.value for kind in Lasting)}))
+EVENTS = tuple(sorted({*(kind.value for kind in EventKind), *(kind.value for kind in ConditionKind)}))
 SHORTEST_PULSE_S = 1.0
 NOT_OF_A_PULSE = ("urls_file", "events", "after", "repeat", "at_most")
 _URL = re.compile(r"https?://[^\s/@?#{}]+([/?][^\s{}]*)?", re.ASCII)

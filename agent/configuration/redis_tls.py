@@ -7,7 +7,7 @@ from functools import partial
 
 from agent.configuration.instances import Redis, RedisTls
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.followed_files import FollowedContext
+from agent.toolkit.reloading_files import ReloadingTlsContext
 
 
 def redis_context(instance: Redis) -> ssl.SSLContext | None:
@@ -19,7 +19,7 @@ def redis_context(instance: Redis) -> ssl.SSLContext | None:
     tls = instance.tls
     if tls is None:
         return None
-    return FollowedContext([file for file in (tls.ca, tls.cert, tls.key) if file is not None], partial(_context, tls))
+    return ReloadingTlsContext([file for file in (tls.ca, tls.cert, tls.key) if file is not None], partial(_context, tls))
 
 
 def _context(tls: RedisTls) -> ssl.SSLContext:

@@ -16,7 +16,7 @@ from agent.configuration.section import NAME_PATTERN, Name, Section
 from agent.configuration.wording import nearest
 from agent.decision.matchers import parse_matcher
 from agent.decision.remediation import THERE, Budget, Limits, Mode, RemediationSpec
-from agent.decision.remediation_turn import Way
+from agent.decision.remediation_turn import StepKind
 from agent.toolkit.option_types import Duration
 from checks.network import as_written
 
@@ -187,9 +187,9 @@ def _addresses(node: Node) -> Iterator[str]:
     return (host for host in (node.address, host_and_port(node.api)[0]) if not is_only_here(host))
 
 
-def way_of(step: Step) -> Way | None:
+def way_of(step: Step) -> StepKind | None:
     """What it does; None: nothing, or several things."""
-    given = [way for way in Way if getattr(step, way.value) is not None]
+    given = [way for way in StepKind if getattr(step, way.value) is not None]
     return given[0] if len(given) == 1 else None
 
 
@@ -246,7 +246,7 @@ def _unsure(check: str, wanted: int | str, checks: Sequence[str], configuration:
 
 def _step(path: Place, step: Step, configuration: Configuration) -> Iterator[Problem]:
     if way_of(step) is None:
-        yield Problem(path, f"expected exactly one of {', '.join(Way)}")
+        yield Problem(path, f"expected exactly one of {', '.join(StepKind)}")
     if step.restart is not None and (step.restart.container is None) == (step.restart.unit is None):
         yield Problem((*path, "restart"), "expected container or unit")
     if step.restart is not None and (group := _leader_of(step.restart.container or step.restart.unit, configuration)) is not None:

@@ -11,7 +11,7 @@ from pydantic import SecretStr
 from agent.configuration.document import Tree
 from agent.configuration.instances import Login
 from agent.configuration.section import SHOWN_SECRET
-from agent.toolkit.followed_files import Followed
+from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.secrets import is_secret_key, read_secret
 
 _IN_DSN = re.compile(r"(?i)(password\s*=\s*)('(?:[^'\\]|\\.)*'|[^\s&]+)")
@@ -31,8 +31,8 @@ def read_login(login: Login) -> tuple[str, str | None]:
 
 
 @lru_cache(maxsize=4096)
-def _followed(file: Path) -> Followed[str]:
-    return Followed((file,), partial(read_secret, file))
+def _followed(file: Path) -> ReloadingFile[str]:
+    return ReloadingFile((file,), partial(read_secret, file))
 
 
 def masked(tree: Tree, key: str = "") -> Tree:

@@ -34,13 +34,13 @@ class RequestOutcome(StrEnum):
     UNKNOWN = "unknown"
 
 
-Told = Callable[[Request, RequestOutcome, float], None]
+RequestObserver = Callable[[Request, RequestOutcome, float], None]
 
 
 class MeasuredCoordinator:
     """Implements Coordinator by delegation. `told` is called after each request and must not block."""
 
-    def __init__(self, inner: Coordinator, clock: Clock, told: Told) -> None:
+    def __init__(self, inner: Coordinator, clock: Clock, told: RequestObserver) -> None:
         self._inner = inner
         self._clock = clock
         self._told = told

@@ -15,7 +15,7 @@ from typing import TypeVar
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.intents import decode_intent
 from agent.coordination.values import ConsentValue, MemberValue, VipValue, VoteValue, alike, decode, decode_lease
-from agent.decision.lease import LeaseRecord, Receipt, Sight, group_folder, lease_key, look
+from agent.decision.lease import LeaseRecord, ObservedLease, Receipt, group_folder, lease_key, look
 from agent.decision.transaction import Entry
 from agent.decision.view import FormationConsent, Intent, LeaseView, MemberView, ReceiptView, VipView, VoteView
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -75,7 +75,7 @@ class Heard:
 class Sightings:
     """The times at which this node saw each heartbeat and the lease change."""
 
-    sight: Sight | None = None
+    sight: ObservedLease | None = None
     moved: Mapping[str, Heard] = field(default_factory=dict)
     intents: Mapping[str, Instant] = field(default_factory=dict)
     forced: tuple[tuple[int, Instant], ...] = ()

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, TypeVar, cast
 
 from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record, member_key
 from agent.decision.transaction import Operation, Verb
-from agent.decision.view import Branch, Inventory, PrimarySighting, ServiceState, SignpostView
+from agent.decision.view import Branch, EndpointView, Inventory, PrimarySighting, ServiceState
 from agent.toolkit.codec import CodecError, dumps, loads
 
 KEPT = 128
@@ -50,7 +50,7 @@ class MemberValue:
     standing: tuple[str, ...] = ()
     """Fences that stand there."""
     routes: tuple[VipValue, ...] = ()
-    signposts: tuple[SignpostView, ...] = ()
+    signposts: tuple[EndpointView, ...] = ()
     version: str = ""
     witnessed: tuple[PrimarySighting, ...] = ()
     shared: tuple[str, ...] = ()

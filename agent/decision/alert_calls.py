@@ -15,7 +15,7 @@ from agent.toolkit.words import clean
 
 
 @dataclass(frozen=True, slots=True)
-class Calls:
+class MatchedAlerts:
     """The matches. `wanted`: the triggering alert's name, by remediation and node. `lost`: why some alerts trigger nothing."""
 
     wanted: Mapping[tuple[str, str], str]
@@ -27,7 +27,7 @@ class Calls:
         return frozenset(node for _, node in self.wanted)
 
 
-def calls_of(specs: Iterable[RemediationSpec], places: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]) -> Calls:
+def calls_of(specs: Iterable[RemediationSpec], places: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]) -> MatchedAlerts:
     """What the labels of open alerts call for. `places`: by node, the names and addresses that mean it."""
     wanted: dict[tuple[str, str], str] = {}
     lost: dict[str, None] = {}
@@ -42,7 +42,7 @@ def calls_of(specs: Iterable[RemediationSpec], places: Mapping[str, frozenset[st
                 wanted.setdefault((spec.name, nodes[0]), alert)
             else:
                 lost[_why_lost(alert, spec, labels, nodes)] = None
-    return Calls(wanted, tuple(lost))
+    return MatchedAlerts(wanted, tuple(lost))
 
 
 def _nodes(given: str, places: Mapping[str, frozenset[str]], labels: Mapping[str, str]) -> tuple[str, ...]:

@@ -57,7 +57,7 @@ class EventKind(StrEnum):
     REMEDIATION_RESUMED = "remediation.resumed"
 
 
-class Lasting(StrEnum):
+class ConditionKind(StrEnum):
     """Conditions that are notified when they begin, persist and resolve. Those of checks and gates share their event's name."""
 
     NO_WRITES = "group.no_writes"

@@ -52,7 +52,7 @@ class Question:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class PromiseReply:
     """A voter's reply to one request. `reason`: why it refuses; empty if it acknowledges."""
 
     may_grow: ClassVar[bool] = True
@@ -100,7 +100,7 @@ class Promise:
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class VoterState:
     """A voter's state when a request arrives. Any uncertainty counts against acknowledging it."""
 
     node: str
@@ -123,7 +123,7 @@ class Standing:
     """Another agent has this node's name, too."""
 
 
-def why_not_promise(question: Question, standing: Standing, now: Instant) -> str:
+def why_not_promise(question: Question, standing: VoterState, now: Instant) -> str:
     """Why this voter must not promise; empty: it may. Without any one of these lines a promise and a takeover could both come true."""
     record = standing.record
     foreign = record is not None and record.epoch == question.epoch and record.holder != question.holder

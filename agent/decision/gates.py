@@ -25,7 +25,7 @@ class GateState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class ComponentHealth:
     """The health of an item, and the minimum time for which it has been so. `is_well` is None if unknown."""
 
     is_well: bool | None
@@ -69,25 +69,25 @@ class GateDecision:
     """From when on all that it needs was well, without a break; None: it is not."""
     opens_in_s: float | None = None
     """All is well, and only the time is missing."""
-    components: Mapping[str, Standing] = field(default_factory=dict)
+    components: Mapping[str, ComponentHealth] = field(default_factory=dict)
     blocking: tuple[str, ...] = ()
     """The components that keep it from opening."""
 
 
-SILENT = Standing(None)
-Said = Mapping[str, Mapping[str, Standing]]
+SILENT = ComponentHealth(None)
+HealthByNode = Mapping[str, Mapping[str, ComponentHealth]]
 """By component, what each node says of it."""
 
 
-def combine(at_least: int, of: Sequence[Standing]) -> Standing:
+def combine(at_least: int, of: Sequence[ComponentHealth]) -> ComponentHealth:
     """Whether at least so many are well. It is certain that they are not only when even those that cannot tell would be too few."""
     well = sorted((each.for_s for each in of if each.is_well), reverse=True)
     if len(well) >= at_least:
-        return Standing(is_well=True, for_s=well[at_least - 1])
+        return ComponentHealth(is_well=True, for_s=well[at_least - 1])
     spare = len(of) - at_least
     others = sorted((each.for_s for each in of if not each.is_well), reverse=True)
     is_certain = sum(each.is_well is False for each in of) > spare
-    return Standing(False if is_certain else None, others[spare])
+    return ComponentHealth(False if is_certain else None, others[spare])
 
 
 def majority(nodes: int) -> int:
@@ -95,13 +95,13 @@ def majority(nodes: int) -> int:
     return nodes // 2 + 1
 
 
-def standing_of(component: Component, said: Said) -> Standing:
+def standing_of(component: Component, said: HealthByNode) -> ComponentHealth:
     """A component is well while more than half of the nodes that run its check say so. Who is silent says nothing."""
     words = said.get(component.name, {})
     return combine(majority(len(component.nodes)), [words.get(node, SILENT) for node in component.nodes])
 
 
-def decide_gate(gate: GateSpec, said: Said, before: GateDecision | None, now: Instant) -> GateDecision:
+def decide_gate(gate: GateSpec, said: HealthByNode, before: GateDecision | None, now: Instant) -> GateDecision:
     """What the gate is now."""
     components = {each.name: standing_of(each, said) for each in components_of(gate.needs)}
     whole = _judge(gate.needs, components)
@@ -131,13 +131,13 @@ def _since(before: GateDecision | None, state: GateState, now: Instant, for_s: f
     return before.since if before.state is state else now
 
 
-def _judge(one: Component | Needs, components: Mapping[str, Standing]) -> Standing:
+def _judge(one: Component | Needs, components: Mapping[str, ComponentHealth]) -> ComponentHealth:
     if isinstance(one, Component):
         return components[one.name]
     return combine(one.at_least, [_judge(each, components) for each in one.of])
 
 
-def _blocking(one: Component | Needs, components: Mapping[str, Standing]) -> tuple[str, ...]:
+def _blocking(one: Component | Needs, components: Mapping[str, ComponentHealth]) -> tuple[str, ...]:
     """What is not well, but for alternatives that are not needed."""
     if _judge(one, components).is_well:
         return ()

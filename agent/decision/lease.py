@@ -35,23 +35,23 @@ from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 __all__ = [
+    "KEPT_FORCED",
+    "MAX_ATTEMPTS",
+    "MAX_DEBTS",
+    "MAX_SECONDS",
+    "RATE_ERROR",
+    "RECORD_VERSION",
+    "RESERVED",
     "Acknowledged",
     "Attempt",
     "CountedVote",
     "Debt",
-    "KEPT_FORCED",
     "LeaseRecord",
     "LeaseState",
-    "MAX_ATTEMPTS",
-    "MAX_DEBTS",
-    "MAX_SECONDS",
+    "ObservedLease",
     "Position",
     "Promotion",
-    "RATE_ERROR",
-    "RECORD_VERSION",
-    "RESERVED",
     "Receipt",
-    "Sight",
     "Tenure",
     "Terms",
     "UnreadableRecord",
@@ -229,7 +229,7 @@ def without_attempt(tenure: Tenure, nonce: str) -> Tenure:
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class ObservedLease:
     """An observer's knowledge of the lease's liveness: the last (epoch, sequence), and when that change was SEEN."""
 
     epoch: int
@@ -244,7 +244,7 @@ class Sight:
     """Names the write that was seen."""
 
 
-def look(sight: Sight | None, record: LeaseRecord, index: int, seen: Instant) -> Sight:
+def look(sight: ObservedLease | None, record: LeaseRecord, index: int, seen: Instant) -> ObservedLease:
     """The sight after reading `record` at `seen` (the arrival of the answer).
 
     Time starts anew on a change, on the first sight, and when the index went back. The nonce names each write of the holder: another one is
@@ -253,14 +253,14 @@ def look(sight: Sight | None, record: LeaseRecord, index: int, seen: Instant) ->
     """
     wait_s = record.longest_wait_s
     if sight is None:
-        return Sight(record.epoch, record.sequence, index, seen, wait_s, wait_s, record.nonce)
+        return ObservedLease(record.epoch, record.sequence, index, seen, wait_s, wait_s, record.nonce)
     is_the_same = (record.epoch, record.sequence, record.nonce) == (sight.epoch, sight.sequence, sight.nonce)
     if is_the_same and index >= sight.index:
         return replace(sight, index=index)  # a higher index alone is no life of the holder: its session ended and the lock fell off
-    return Sight(record.epoch, record.sequence, index, seen, wait_s, max(wait_s, sight.record_wait_s), record.nonce)
+    return ObservedLease(record.epoch, record.sequence, index, seen, wait_s, max(wait_s, sight.record_wait_s), record.nonce)
 
 
-def is_expired(sight: Sight, own: Terms, now: Instant) -> bool:
+def is_expired(sight: ObservedLease, own: Terms, now: Instant) -> bool:
     """Whether the holder must have stopped: unchanged for the largest takeover_wait that anybody may count, by both clocks."""
     return observer_elapsed_s(sight.since, now) >= max(sight.wait_s, own.takeover_wait_s)
 

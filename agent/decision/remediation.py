@@ -128,7 +128,7 @@ class Verdict(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Situation:
+class RemediationInput:
     """The input to the rows."""
 
     spec: RemediationSpec
@@ -185,19 +185,19 @@ class Row:
     """One row of the decision table: if `holds`, then `verdict` applies and `sentence` explains it."""
 
     verdict: Verdict
-    holds: Callable[[Situation], bool]
-    sentence: Callable[[Situation], str]
+    holds: Callable[[RemediationInput], bool]
+    sentence: Callable[[RemediationInput], str]
 
 
-def _is_first(case: Situation) -> bool:
+def _is_first(case: RemediationInput) -> bool:
     return case.run.step_ended is None
 
 
-def _is_late(case: Situation) -> bool:
+def _is_late(case: RemediationInput) -> bool:
     return observer_elapsed_s(case.run.arrived, case.now) >= case.limits.valid_s
 
 
-def _since_step_s(case: Situation) -> float:
+def _since_step_s(case: RemediationInput) -> float:
     return 0.0 if case.run.step_ended is None else observer_elapsed_s(case.run.step_ended, case.now)
 
 
@@ -256,13 +256,13 @@ ROWS: tuple[Row, ...] = (
 )
 
 
-def judge(case: Situation) -> tuple[Verdict, str]:
+def judge(case: RemediationInput) -> tuple[Verdict, str]:
     """What becomes of the run, and why."""
     row = next((row for row in ROWS if row.holds(case)), None)
     return (Verdict.BEGIN, _grounds(case)) if row is None else (row.verdict, row.sentence(case))
 
 
-def _grounds(case: Situation) -> str:
+def _grounds(case: RemediationInput) -> str:
     """Why the step is right, beside the alert."""
     found = {check: ", ".join(sorted(case.seen.unhealthy.get(check, ()))) for check in case.spec.confirm}
     return "; ".join(f"{check} is unhealthy as seen by {nodes}" for check, nodes in found.items()) or "no confirming check is configured"

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 
-class Way(StrEnum):
+class StepKind(StrEnum):
     """The type of a step, named as in the configuration."""
 
     RESTART = "restart"
@@ -20,7 +20,7 @@ class Way(StrEnum):
     WEBHOOK = "webhook"
 
 
-LOCAL = frozenset({Way.RESTART, Way.COMMAND})
+LOCAL = frozenset({StepKind.RESTART, StepKind.COMMAND})
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,11 +32,11 @@ class Turn:
     """This node only writes that the step was not taken."""
 
 
-def turn_of(way: Way | None, patient: str, living: AbstractSet[str]) -> Turn:
+def turn_of(way: StepKind | None, patient: str, living: AbstractSet[str]) -> Turn:
     """`way`: of the next step; None: there is none, and the run only has to be ended. `living`: nodes whose agents are heard."""
     first = min(living, default=None)
     if way in LOCAL:
         return Turn(patient) if patient in living else Turn(first, is_passed_over=True)
-    if way is Way.WEBHOOK:
+    if way is StepKind.WEBHOOK:
         return Turn(min(living - {patient}, default=None))
     return Turn(first)

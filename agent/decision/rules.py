@@ -1,7 +1,7 @@
 """The rule table; start reading at TABLE. The first matching rule of each concern applies, and several concerns may act at once.
 
-A row is a name, a sentence, when it holds (conditions.py) and its commands (orders.py). Rows are pure functions of a Context. docs/rules.md
-is drawn from TABLE.
+A row is a name, a sentence, when it holds (conditions.py) and its commands (command_builders.py). Rows are pure functions of a Context.
+docs/rules.md is drawn from TABLE.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from agent.decision import conditions, orders, safeguards, signposts, stale_clients, vips
+from agent.decision import command_builders, conditions, safeguards, signposts, stale_clients, vips
 from agent.decision.command import (
     AgreeToForm,
     CastVote,
@@ -66,140 +66,148 @@ TABLE: tuple[Rule, ...] = (
         "lease-frozen",
         "The coordinator's data went back in time or was replaced. Do not renew or take the lease; wait for an operator.",
         lambda c: c.view.coordination.went_back,
-        orders.nothing,
+        command_builders.nothing,
     ),
-    _lease("lease-busy", "Wait for the lease write that is in progress.", lambda c: c.is_busy(Resource.LEASE), orders.nothing),
+    _lease("lease-busy", "Wait for the lease write that is in progress.", lambda c: c.is_busy(Resource.LEASE), command_builders.nothing),
     _lease(
         "recreate-key",
         "The lease key was deleted. Only the leader recreates it, and only while its lease is valid.",
         conditions.key_is_lost,
-        orders.recreate,
+        command_builders.recreate,
     ),
     _lease(
         "form-group",
         "Bootstrap once all others have confirmed that they are read-only. The running primary or the best member takes the lease.",
         conditions.may_form,
-        orders.form,
+        command_builders.form,
     ),
     _lease(
         "give-up",
         "The local service is fenced and another member is eligible. Release the lease, so that failover need not wait for expiry.",
         vips.may_give_up,
-        orders.vacate,
+        command_builders.vacate,
     ),
     _lease(
-        "renew", "Renew the lease when the renewal is due, or at once if the record must change.", conditions.renewal_is_due, orders.renew
+        "renew",
+        "Renew the lease when the renewal is due, or at once if the record must change.",
+        conditions.renewal_is_due,
+        command_builders.renew,
     ),
     _lease(
         "retake-own",
         "The record still names this node, its deadline has passed and the service is not writable. Reacquire it in a new epoch.",
         conditions.may_retake,
-        orders.retake,
+        command_builders.retake,
     ),
     _lease(
         "take-vacancy",
         "Take the lease if it was released, or if a quorum reports the primary down and the lease expired or it did not step down.",
         conditions.may_take,
-        orders.take_vacancy,
+        command_builders.take_vacancy,
     ),
     # -------- failsafe
-    _failsafe("failsafe-busy", "Wait for the failsafe round that is in progress.", lambda c: c.is_busy(Resource.FAILSAFE), orders.nothing),
+    _failsafe(
+        "failsafe-busy",
+        "Wait for the failsafe round that is in progress.",
+        lambda c: c.is_busy(Resource.FAILSAFE),
+        command_builders.nothing,
+    ),
     _failsafe(
         "ask-promises",
         "Renewals do not commit. Extend the lease in failsafe mode by asking the voters to block any failover.",
         conditions.must_ask,
-        orders.ask_promises,
+        command_builders.ask_promises,
     ),
     # -------- service
     _service(
         "fence-late",
         "This node's lease has expired and the service may still accept writes. Fence it immediately.",
         lambda c: c.is_late and c.may_be_writable,
-        orders.fence("the lease expired"),
+        command_builders.fence("the lease expired"),
     ),
     _service(
         "adopt-unformed",
         "The group cannot be bootstrapped around this running primary. Stop it cleanly, so that all members can confirm read-only.",
         conditions.is_unformed_stray,
-        orders.stop("the group is not bootstrapped yet"),
+        command_builders.stop("the group is not bootstrapped yet"),
     ),
     _service(
         "fence-stray",
         "The service accepts writes without a lease. Fence it.",
         conditions.is_formed_stray,
-        orders.fence("the service accepts writes without a lease"),
+        command_builders.fence("the service accepts writes without a lease"),
     ),
     _service(
         "fence-not-allowed",
         "The service accepts writes before the previous leader is known to be fenced. Fence it.",
         conditions.is_not_allowed_yet,
-        orders.fence("the service accepts writes before the previous leader is known to be fenced"),
+        command_builders.fence("the service accepts writes before the previous leader is known to be fenced"),
     ),
     _service(
         "fence-forced-out",
         "This node lost the lease in a forced takeover. Fence the service in any state, so that the fencing can be confirmed.",
         conditions.must_prove_over,
-        orders.fence("the lease was taken in a forced takeover"),
+        command_builders.fence("the lease was taken in a forced takeover"),
     ),
     _service(
         "fence-remains",
         "The service's main process has exited, but remaining processes could still commit. Kill them.",
         conditions.is_crashed,
-        orders.fence(_MAIN_PROCESS_EXITED),
+        command_builders.fence(_MAIN_PROCESS_EXITED),
     ),
     _service(
         "fence-hung",
         "The service has not responded for too long and is not saving the only copy of its data. Fence it, so that it can restart.",
         conditions.is_hung,
-        orders.fence_hung,
+        command_builders.fence_hung,
     ),
     _service(
         "service-busy",
         "Wait for the service command that is in progress. Fencing does not wait, and following a former leader is abandoned.",
         conditions.is_service_busy,
-        orders.nothing,
+        command_builders.nothing,
     ),
     _service(
         "fence-failed-promotion",
         "The service cannot be promoted here and another member is eligible. Fence it, so that the lease can be released.",
         conditions.lets_another_try,
-        orders.fence_for_another,
+        command_builders.fence_for_another,
     ),
     _service(
         "step-down-unfenced",
         "A required fencing layer is not available. Stop the service cleanly while the lease is still valid.",
         conditions.steps_down,
-        orders.stop("a required fencing layer is not available", hurry=True),
+        command_builders.stop("a required fencing layer is not available", hurry=True),
     ),
     _service(
         "step-down-called-unusable",
         "A quorum reports the primary down and another member is eligible. Stop it cleanly, so that the lease can be released.",
         conditions.steps_down_at_a_call,
-        orders.stop("a quorum of voters reports the service as down", hurry=True),
+        command_builders.stop("a quorum of voters reports the service as down", hurry=True),
     ),
     _service(
         "switch-over",
         "A switchover was requested and the target is ready. Stop the primary cleanly.",
         conditions.switches_over,
-        orders.stop("switchover"),
+        command_builders.stop("switchover"),
     ),
     _service(
         "step-aside",
         "This member is unhealthy, or an eligible member has a higher priority. Stop the primary cleanly.",
         conditions.steps_aside,
-        lambda c: orders.stop(safeguards.defers(c))(c),
+        lambda c: command_builders.stop(safeguards.defers(c))(c),
     ),
     _service(
         "fence-crashed",
         "The leader's service is down. Fence it to make sure that none of its processes remain.",
         conditions.must_prove_down,
-        orders.fence(_NOT_RUNNING),
+        command_builders.fence(_NOT_RUNNING),
     ),
     _service(
         "leave-restore",
         "A point-in-time restore is pending in the data directory. Starting, promoting or rewinding the server would undo it.",
         lambda c: bool(c.view.service.pending_restore),
-        orders.nothing,
+        command_builders.nothing,
     ),
     _service(
         "restart-in-place",
@@ -211,7 +219,7 @@ TABLE: tuple[Rule, ...] = (
         "restart-standby",
         "The standby needs a restart. Stop it, so that it is started again.",
         conditions.must_start_anew,
-        lambda c: orders.stop(c.view.service.must_restart, hurry=True)(c),
+        lambda c: command_builders.stop(c.view.service.must_restart, hurry=True)(c),
     ),
     _service(
         "stop-receiving",
@@ -223,7 +231,7 @@ TABLE: tuple[Rule, ...] = (
         "promote",
         "This node holds the lease and all safety conditions are met. Promote the service.",
         conditions.may_promote,
-        orders.promote,
+        command_builders.promote,
     ),
     _service(
         "seal",
@@ -242,21 +250,26 @@ TABLE: tuple[Rule, ...] = (
         "follow",
         "Another member is the leader and the local history has not diverged from it. Replicate from it.",
         conditions.must_follow,
-        orders.follow,
+        command_builders.follow,
     ),
     _service(
         "rejoin",
         "Another member is the leader and the local history has diverged. Rewind, or reinitialise from a base backup.",
         conditions.must_rejoin,
-        orders.rejoin,
+        command_builders.rejoin,
     ),
     # -------- settings
-    _settings("settings-busy", "Wait for the settings change that is in progress.", lambda c: c.is_busy(Resource.SETTINGS), orders.nothing),
+    _settings(
+        "settings-busy",
+        "Wait for the settings change that is in progress.",
+        lambda c: c.is_busy(Resource.SETTINGS),
+        command_builders.nothing,
+    ),
     _settings(
         "sync-names",
         "The primary's synchronous standbys differ from the wanted ones. Reconfigure it.",
         conditions.sync_names_differ,
-        orders.set_sync_names,
+        command_builders.set_sync_names,
     ),
     _settings(
         "disconnect-clients",
@@ -269,7 +282,7 @@ TABLE: tuple[Rule, ...] = (
         "vote-busy",
         "Wait for the vote that is in progress, and until reads include this node's last write.",
         lambda c: c.is_busy(Resource.VOTE) or c.view.coordination.lags,
-        orders.nothing,
+        command_builders.nothing,
     ),
     _vote(
         "give-word",
@@ -281,56 +294,61 @@ TABLE: tuple[Rule, ...] = (
         "call-down",
         "The primary fails this node's probe, and its lease is not being renewed or `patience` has elapsed. Vote for a failover.",
         lambda c: may_call_down(c) and c.may_try(CastVote),
-        orders.vote(down=True),
+        command_builders.vote(down=True),
     ),
     _vote(
         "withdraw-vote",
         "The primary is healthy again, or its lease is being renewed again. Withdraw the vote with a committed write.",
         lambda c: wants_withdrawal(c) and c.may_try(CastVote),
-        orders.vote(down=False),
+        command_builders.vote(down=False),
     ),
     # -------- proven over, here and elsewhere
     _receipt(
-        "receipt-busy", "Wait for the fencing confirmation that is being written.", lambda c: c.is_busy(Resource.RECEIPT), orders.nothing
+        "receipt-busy",
+        "Wait for the fencing confirmation that is being written.",
+        lambda c: c.is_busy(Resource.RECEIPT),
+        command_builders.nothing,
     ),
     _receipt(
         "write-receipt",
         "This node lost the lease in a forced takeover and has fenced its service. Confirm it, so that the new leader need not wait.",
         conditions.may_write_receipt,
-        orders.write_receipt,
+        command_builders.write_receipt,
     ),
-    _remote("remote-busy", "Wait for the remote fencing that is in progress.", lambda c: c.is_busy(Resource.REMOTE), orders.nothing),
+    _remote(
+        "remote-busy", "Wait for the remote fencing that is in progress.", lambda c: c.is_busy(Resource.REMOTE), command_builders.nothing
+    ),
     _remote(
         "fence-remotely",
         "A former primary still accepts writes after its lease expired, and this member is the candidate. Fence it remotely.",
         conditions.must_fence_remotely,
-        orders.fence_remotely,
+        command_builders.fence_remotely,
     ),
     # -------- intents
     _intent(
         "intent-busy",
         "Wait for the request that is being completed, and until reads include this node's last write.",
         lambda c: c.is_busy(Resource.INTENT) or c.view.coordination.lags,
-        orders.nothing,
+        command_builders.nothing,
     ),
     _intent(
         "finish-intent",
         "An operator's request has succeeded, was refused or timed out. Record the result and close the request.",
         lambda c: finished(c) is not None and not c.view.coordination.went_back and c.may_try(FinishIntent),
-        orders.finish,
+        command_builders.finish,
     ),
     # -------- what follows the leader
     _routes(
         "routes-drop",
         "A VIP is assigned here, but this node is not the leader or its service is down. Remove the VIP, after any fencing.",
         vips.must_drop,
-        orders.drop_vips,
+        command_builders.drop_vips,
     ),
     _routes(
         "routes-busy",
         "Wait for the VIP change that is in progress. A removal does not wait.",
         lambda c: c.is_busy(Resource.ROUTES),
-        orders.nothing,
+        command_builders.nothing,
     ),
     _routes(
         "routes-raise",
@@ -349,7 +367,7 @@ TABLE: tuple[Rule, ...] = (
         "signposts-busy",
         "Wait for the change of DNS records and proxies that is in progress.",
         lambda c: c.is_busy(Resource.SIGNPOSTS),
-        orders.nothing,
+        command_builders.nothing,
     ),
     _signposts(
         "signposts-rest",
@@ -364,11 +382,11 @@ TABLE: tuple[Rule, ...] = (
         lambda c: (PointSignposts(conditions.epoch(c)),),
     ),
     # -------- hooks
-    _hooks("hooks-busy", "Wait for the hooks that are running.", lambda c: c.is_busy(Resource.HOOKS), orders.nothing),
+    _hooks("hooks-busy", "Wait for the hooks that are running.", lambda c: c.is_busy(Resource.HOOKS), command_builders.nothing),
     _hooks(
         "hooks-run",
         "This node was elected and has its VIPs, was demoted and has none, or its service failed. Run the configured hooks.",
         vips.must_run_hooks,
-        orders.run_hooks,
+        command_builders.run_hooks,
     ),
 )

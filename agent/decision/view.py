@@ -1,7 +1,7 @@
 """The core's entire input, as one frozen snapshot. Each turn gets the complete state, so there are no events to miss.
 
-`Knowledge.view` makes a View; `decide` reads it; a saved View is a test and a bug report. Ages are Instants of this machine's own clocks;
-nothing here compares two machines' clocks. `None` means unknown, never zero.
+`GroupRuntimeState.view` makes a View; `decide` reads it; a saved View is a test and a bug report. Ages are Instants of this machine's own
+clocks; nothing here compares two machines' clocks. `None` means unknown, never zero.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import ClassVar
 from agent.decision.command import Command, HookRole
 from agent.decision.failsafe import Promise
 from agent.decision.group import FenceLayer, GroupSpec
-from agent.decision.lease import LeaseRecord, Position, Receipt, Sight, Tenure
+from agent.decision.lease import LeaseRecord, ObservedLease, Position, Receipt, Tenure
 from agent.decision.transaction import Entry
 from agent.toolkit.instant import Instant
 
@@ -224,7 +224,7 @@ class CircuitState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class SignpostView:
+class EndpointView:
     """A DNS record or proxy that routes clients to the leader. Only the node that maintains it checks it."""
 
     name: str
@@ -238,7 +238,7 @@ class SignpostView:
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class LastHookRun:
     """The last role change that was reported to this node's hooks, as stored on disk."""
 
     epoch: int
@@ -270,7 +270,7 @@ class LeaseView:
     exists: bool = False
     record: LeaseRecord | None = None
     entry: Entry | None = None
-    sight: Sight | None = None
+    sight: ObservedLease | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -327,7 +327,7 @@ class MemberView:
     """The epoch whose pause this node has seen."""
     routes: tuple[VipView, ...] = ()
     """What follows the leader, as it is there; when it was asked about is not told."""
-    signposts: tuple[SignpostView, ...] = ()
+    signposts: tuple[EndpointView, ...] = ()
     """What sends clients there from elsewhere, as that node sees it."""
     witnessed: tuple[PrimarySighting, ...] = ()
     """Old primaries that it saw take writes lately."""
@@ -467,9 +467,9 @@ class View:
     """A vote of this node was sent and nobody knows whether it will commit: only a write that commits makes it certain."""
     routes: tuple[VipView, ...] = ()
     """What follows the leader, as it is on this host."""
-    signposts: tuple[SignpostView, ...] = ()
+    signposts: tuple[EndpointView, ...] = ()
     """What sends clients to the leader from elsewhere."""
-    told: Told | None = None
+    told: LastHookRun | None = None
     receipts: Mapping[str, ReceiptView] = field(default_factory=dict)
     """By the node that wrote it: its service is proven over in an epoch that was taken over its head."""
     forced: tuple[tuple[int, Instant], ...] = ()

@@ -28,7 +28,7 @@ class Findings:
 
 
 @runtime_checkable
-class Judged(Protocol):
+class SupportsHealthChecks(Protocol):
     """Optional: a service whose health is determined by configured checks."""
 
     def hear(self, check: str, status: Status, sentence: str) -> bool:
@@ -37,10 +37,10 @@ class Judged(Protocol):
 
 
 @runtime_checkable
-class Acquainted(Protocol):
+class SupportsReplicaNames(Protocol):
     """Optional: a service that must distinguish the replication connections of members from those of other clients."""
 
-    def meet(self, streams: Mapping[str, str], record: LeaseRecord | None) -> None:
+    def set_replica_names(self, streams: Mapping[str, str], record: LeaseRecord | None) -> None:
         """Record the replication name of each other member. An empty name means an older agent, whose standby uses its node name.
 
         `record` tells a start which timelines belong to the group and which node is the leader. It is None until it has been read.
@@ -58,7 +58,7 @@ class ServesReads(Protocol):
 
 
 @runtime_checkable
-class Flushes(Protocol):
+class SupportsCheckpoint(Protocol):
     """Optional: a service that can run a checkpoint before it stops."""
 
     async def flush(self) -> None:

@@ -16,7 +16,7 @@ from agent.toolkit.errors import ConfigurationError
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
     from agent.followers.hooks import HookMemory, HookSpec
-    from agent.followers.vips import Follower
+    from agent.followers.vips import VipDriver
     from agent.reporting.events import EventLog
     from agent.toolkit.clock import Clock
 
@@ -37,8 +37,8 @@ class EngineParts:
 
 def _postgres() -> EngineParts:
     from agent.engines.postgres.adapter import postgres_service  # noqa: PLC0415 - psycopg only where there is such a group
-    from agent.engines.postgres.judge import judge  # noqa: PLC0415 - the same
     from agent.engines.postgres.leave import hand_back  # noqa: PLC0415 - the same
+    from agent.engines.postgres.preflight import judge  # noqa: PLC0415 - the same
     from agent.engines.postgres.probe import PostgresProbe  # noqa: PLC0415 - the same
 
     return EngineParts(postgres_service, PostgresProbe, judge, hand_back)
@@ -76,7 +76,7 @@ def follow_sentinel(
     audit: EventLog,
     remembered: HookMemory,
     hooks: tuple[HookSpec, ...],
-    routes: tuple[Follower, ...],
+    routes: tuple[VipDriver, ...],
 ) -> SentinelLoop:
     """The loop of a group that Sentinel fails over, not started; on a witness it only looks.
 
@@ -92,5 +92,5 @@ def follow_sentinel(
     if routes:
         from agent.followers.vips import Vips  # noqa: PLC0415 - it writes to the log, and whoever judges a file writes none
 
-        loop.follower.routes = Vips(routes, clock, loop.routes_changed)
+        loop.follower.vips = Vips(routes, clock, loop.vips_changed)
     return loop

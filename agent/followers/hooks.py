@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from agent.decision.command import HookRole
-from agent.decision.view import Told
+from agent.decision.view import LastHookRun
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class HookMemory(Protocol):
     """Persistent record of the last event for which the hooks ran."""
 
     @property
-    def told(self) -> Told | None:
+    def told(self) -> LastHookRun | None:
         """The last event for which the hooks ran."""
         ...
 

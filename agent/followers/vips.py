@@ -32,7 +32,7 @@ ANNOUNCE_EVERY_S = 60.0
 RIVAL_KEPT_S = 2 * PROBE_HELD_S
 
 
-class Follower(Protocol):
+class VipDriver(Protocol):
     """A VIP or route that can point to this host. All methods raise ActionError and have their own timeout."""
 
     @property
@@ -73,7 +73,7 @@ class Follower(Protocol):
 class Vips:
     """The VIPs and routes of one group on this node. `changed` is called whenever their known state changes."""
 
-    def __init__(self, followers: tuple[Follower, ...], clock: Clock, changed: Callable[[tuple[VipView, ...]], None]) -> None:
+    def __init__(self, followers: tuple[VipDriver, ...], clock: Clock, changed: Callable[[tuple[VipView, ...]], None]) -> None:
         self._followers = followers
         self._clock = clock
         self._changed = changed
@@ -109,7 +109,7 @@ class Vips:
         for follower in self._followers:
             await self._ask(follower)
 
-    async def _ask(self, follower: Follower) -> str:
+    async def _ask(self, follower: VipDriver) -> str:
         rival = await follower.rival() or ""
         before = self._known[follower.name]
         sentence = f"{follower.name} is in use by another host ({rival})" if rival else ""
@@ -145,7 +145,7 @@ class Vips:
             raise failed[0]
         return tuple(blocked)
 
-    def _was_just_asked(self, follower: Follower) -> bool:
+    def _was_just_asked(self, follower: VipDriver) -> bool:
         known = self._known[follower.name]
         return not known.rival and known.asked is not None and observer_elapsed_s(known.asked, self._clock.now()) < PROBE_FRESH_S
 
@@ -187,7 +187,7 @@ class Vips:
 
     # ------------------------------------------------------------------ what is known
 
-    def _note(self, follower: Follower, *, present: bool | None, sentence: str = "") -> None:
+    def _note(self, follower: VipDriver, *, present: bool | None, sentence: str = "") -> None:
         """Take how it stands. Where it stands it is announced, also when an earlier life or a hand put it there."""
         before = self._known[follower.name]
         self._set(replace(before, present=present, sentence=sentence or (before.sentence if before.rival else "")))
@@ -206,7 +206,7 @@ class Vips:
         if task is not None:
             task.cancel()
 
-    async def _announce(self, follower: Follower) -> None:
+    async def _announce(self, follower: VipDriver) -> None:
         """It was announced when it was raised. Whether it stands is asked each time: this host may have been frozen, and fenced."""
         pauses = iter(BURST_S)
         while True:

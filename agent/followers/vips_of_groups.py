@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from actions.vip.options import ExecVipOptions, KeepalivedVipOptions
 from actions.vip.options import Vip as Options
 from agent.configuration.model import Group
-from agent.followers.vips import Follower
+from agent.followers.vips import VipDriver
 from agent.toolkit.errors import ConfigurationError
 
 
-def routes_of(name: str, group: Group, node: str) -> tuple[Follower, ...]:
+def build_vips(name: str, group: Group, node: str) -> tuple[VipDriver, ...]:
     """Those of a group, as `node` holds them while it leads. Raises ConfigurationError where the package that they need is missing."""
     entries = [follower.vip for follower in group.follows_leader if follower.vip is not None]
     try:
@@ -27,7 +27,7 @@ def routes_of(name: str, group: Group, node: str) -> tuple[Follower, ...]:
         raise ConfigurationError((missing,)) from None
 
 
-def _made(options: Options, group: str, node: str) -> Iterator[Follower]:
+def _made(options: Options, group: str, node: str) -> Iterator[VipDriver]:
     """One for each address, then one for each route: a route needs its address."""
     from actions.vip.address import NetlinkVip, Vip  # noqa: PLC0415 - see above
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from actions.base import ActionLeft
+from actions.base import ActionAbandoned
 from agent.decision.command import Finished, FollowLeader, PromoteService, RejoinService, Resource, StartService
 from agent.decision.context import BACKOFF_MAX_S
 from agent.decision.view import ServiceState, ServiceView
@@ -45,7 +45,7 @@ def after_command(failure: Failure | None, finished: Finished, service: ServiceV
     command = finished.command
     if finished.ok:
         return None if failure is not None and failure.command == command.stored_as else failure
-    was_cancelled = finished.error is None or isinstance(finished.error, ActionLeft)
+    was_cancelled = finished.error is None or isinstance(finished.error, ActionAbandoned)
     lost_its_server = service.state is ServiceState.DOWN and bool(service.error) and not isinstance(command, StartService | RejoinService)
     if was_cancelled or lost_its_server or command.resource not in REPORTED:
         return failure

@@ -1,7 +1,7 @@
 """The control loop of one group on one node: build the view, decide, execute, publish. The agent's only caller of the decision core.
 
 Four sources wake it: changes in the coordinator, polls of the local service, probes of the leader's service, and the core's own timer. An
-iteration never waits for I/O. Commands run as tasks, and their outcomes return through Knowledge.
+iteration never waits for I/O. Commands run as tasks, and their outcomes return through GroupRuntimeState.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from agent.decision.lease import LeaseState, Tenure, group_folder
 from agent.decision.memory import Memory
 from agent.decision.quorum import FRESH_PERIODS
 from agent.decision.view import FenceView, Observation, ServiceState, View, VipView
-from agent.engines.contract import Acquainted, LeaderProbe
+from agent.engines.contract import LeaderProbe, SupportsReplicaNames
 from agent.engines.rules import ENGINES, decide
 from agent.group.changes import what_matters
 from agent.group.commands.executor import Executor
 from agent.group.commands.lease import hand_over
+from agent.group.failsafe_voter import forget_loss, settle_vote
 from agent.group.last_error import after_command
-from agent.group.promise_desk import forget_loss, settle_vote
 from agent.group.standing_fences import needs_no_deadline, standing_now
-from agent.group.tools import GroupTools
+from agent.group.tools import ExecutorContext
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError, WatchdogError
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s, remaining_s
@@ -57,7 +57,7 @@ class Reports:
 class GroupLoop:
     """The control loop of one group."""
 
-    def __init__(self, tools: GroupTools, probe: LeaderProbe, reports: Reports, watch: Watch | None = None) -> None:
+    def __init__(self, tools: ExecutorContext, probe: LeaderProbe, reports: Reports, watch: Watch | None = None) -> None:
         self.tools = tools
         self._knowledge = tools.knowledge
         self._coordinator: Coordinator = tools.coordinator
@@ -94,15 +94,15 @@ class GroupLoop:
             await self.refresh_service()
         await self._adopt_fences()
         await self._adopt_port()
-        await self._look_at_routes()
+        await self._poll_vips()
         await self.refresh_service()
         self._resume_tenure()
         if self._knowledge.tenure is None:
             with contextlib.suppress(QuorateError):  # a full disk, too: the loops go on trying
                 await self.refresh_reading()
         loops = [self._coordination_loop, self._session_loop, self._service_loop, self._probe_loop, self._publish_loop, self._turn_loop]
-        if self.tools.routes is not None:
-            loops.append(self._routes_loop)
+        if self.tools.vips is not None:
+            loops.append(self._vips_loop)
         self._tasks = [asyncio.create_task(loop(), name=f"{self._knowledge.group.name} {loop.__name__}") for loop in loops]
 
     async def stop(self, within_s: float) -> None:
@@ -113,8 +113,8 @@ class GroupLoop:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._watch.close()
-        if self.tools.routes is not None:
-            await self.tools.routes.close()
+        if self.tools.vips is not None:
+            await self.tools.vips.close()
         if self.tools.signposts is not None:
             await self.tools.signposts.close()
         if self.tools.kernel is not None:
@@ -332,8 +332,8 @@ class GroupLoop:
         if service is None:
             return
         async with self._service_lock:
-            if isinstance(service, Acquainted):
-                service.meet(self._knowledge.streams, self._knowledge.trusted_record)
+            if isinstance(service, SupportsReplicaNames):
+                service.set_replica_names(self._knowledge.streams, self._knowledge.trusted_record)
             seen = await service.read(timeout_s=max(0.5, self._knowledge.group.renew_s))
             if self._knowledge.take_service(seen, self._clock.now()):
                 self._publish_now.set()
@@ -429,7 +429,7 @@ class GroupLoop:
 
     # ------------------------------------------------------------------ what follows the leader
 
-    def routes_changed(self, routes: tuple[VipView, ...]) -> None:
+    def vips_changed(self, routes: tuple[VipView, ...]) -> None:
         """Take how everything that follows the leader stands here. The others hear of it at once when it moved."""
         moved = [route.state for route in routes] != [route.state for route in self._knowledge.routes]
         self._knowledge.routes = routes
@@ -437,15 +437,15 @@ class GroupLoop:
             self._publish_now.set()
             self.wake()
 
-    async def _routes_loop(self) -> None:
+    async def _vips_loop(self) -> None:
         """See how it stands, each renew period: a hand may have changed it."""
         while True:
             await asyncio.sleep(self._knowledge.group.renew_s)
-            await self._look_at_routes()
+            await self._poll_vips()
 
-    async def _look_at_routes(self) -> None:
-        if self.tools.routes is not None:
-            await self.tools.routes.look()
+    async def _poll_vips(self) -> None:
+        if self.tools.vips is not None:
+            await self.tools.vips.look()
 
     # ------------------------------------------------------------------ publishing
 

@@ -7,14 +7,14 @@ from dataclasses import replace
 from agent.decision.command import FollowLeader, RejoinService, RunHooks, StartService
 from agent.decision.group import FenceLayer
 from agent.decision.view import FenceView, ServiceState
-from agent.group.knowledge import Knowledge
-from agent.group.tools import GroupTools
+from agent.group.runtime_state import GroupRuntimeState
+from agent.group.tools import ExecutorContext
 
 LASTING = (StartService, FollowLeader, RejoinService, RunHooks)
 """They may outlast a lease, and make nobody its holder."""
 
 
-def standing_now(tools: GroupTools) -> FenceView:
+def standing_now(tools: ExecutorContext) -> FenceView:
     """The fences that stand; the same object when nothing has changed."""
     knowledge, watchdog, kernel = tools.knowledge, tools.watchdog, tools.kernel
     alive = watchdog is not None and watchdog.alive
@@ -32,7 +32,7 @@ def standing_now(tools: GroupTools) -> FenceView:
     return replace(fences, standing=stand, watchdog_alive=alive, kernel_epoch=epoch, kernel_problem=problem)
 
 
-def needs_no_deadline(knowledge: Knowledge) -> bool:
+def needs_no_deadline(knowledge: GroupRuntimeState) -> bool:
     """Whether the watchdog is armed for a node that has no lease: left so, it would kill the new standby.
 
     The last renewal may arm it after the service was stopped for another leader. The watchdog itself proves that nothing here takes writes.

@@ -8,20 +8,20 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Protocol
 
-from actions.base import ActionTooLate, Guard, Patience
+from actions.base import ActionTooLate, CancellableWait, Guard
 from agent.coordination.coordinator import Coordinator
 from agent.decision.command import Command, SetSyncNames, StopReceiving
-from agent.decision.failsafe import Answer, Question, is_in_force, speaks_of
+from agent.decision.failsafe import PromiseReply, Question, is_in_force, speaks_of
 from agent.decision.group import FenceLayer
 from agent.engines.contract import Service
+from agent.followers.endpoints import LeaderEndpoints
 from agent.followers.hooks import HookSpec
-from agent.followers.signposts import Signposts
 from agent.followers.vips import Vips
 from agent.group.disk.journal import JournalOutcome
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.fences.kernel_lease import KernelLease
 from agent.group.fences.watchdog_client import Armed
-from agent.group.knowledge import Knowledge
+from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused, WatchdogError
 from agent.toolkit.files import StorageError
@@ -37,7 +37,7 @@ async def _no_step(_: str) -> None:
     """Nobody notes it."""
 
 
-class Book(Protocol):
+class CommandJournal(Protocol):
     """The journal in which a command's steps are recorded before they run (disk/journal.py)."""
 
     async def begin(self, command: str, epoch: int, group: str) -> str: ...
@@ -45,7 +45,7 @@ class Book(Protocol):
     async def end(self, entry: str, outcome: JournalOutcome, sentence: str) -> None: ...
 
 
-class Steps(Protocol):
+class FailpointHook(Protocol):
     """Observer that is called before each step of a command (crash_points.py)."""
 
     def passing(self, command: str, step: str) -> None: ...
@@ -75,10 +75,10 @@ class Watchdog(Protocol):
     async def release(self, group: str) -> None: ...
 
 
-class PeerLine(Protocol):
+class PeerTransport(Protocol):
     """Direct connection to the other agents."""
 
-    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> Answer: ...
+    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply: ...
 
 
 class RemoteFence(Protocol):
@@ -94,32 +94,32 @@ def disk_errors(command: Command) -> tuple[type[StorageError], ...]:
 
 
 @dataclass(slots=True)
-class GroupTools:
+class ExecutorContext:
     """The dependencies of one group's executors. `service` is None on a witness, and `refresh` polls the service again."""
 
     clock: Clock
     coordinator: Coordinator
-    knowledge: Knowledge
-    remembered: Remembered
-    journal: Book
+    knowledge: GroupRuntimeState
+    remembered: PersistentGroupState
+    journal: CommandJournal
     service: Service | None
     watchdog: Watchdog | None
-    crash_point: Steps
+    crash_point: FailpointHook
     kernel: KernelLease | None = None
     """The lease of the service's port in the packet filter; None: the layer is not there."""
     kernel_absence: str = ""
     """Why it is not there, although nobody forbade it."""
-    routes: Vips | None = None
+    vips: Vips | None = None
     """What follows the leader; None: nothing, or not on this node."""
-    signposts: Signposts | None = None
+    signposts: LeaderEndpoints | None = None
     """What sends clients to the leader from elsewhere; None: nothing, or not on this node."""
     hooks: tuple[HookSpec, ...] = ()
     """The operator's commands, in their order."""
-    peers: PeerLine | None = None
+    peers: PeerTransport | None = None
     """How the other agents are asked; None: they cannot prove to each other who they are."""
     remote_fence: RemoteFence | None = None
     """How an old primary is ended that goes on taking writes; None: no way is configured."""
-    patience: Patience = field(default_factory=Patience)
+    patience: CancellableWait = field(default_factory=CancellableWait)
     """Of the FollowLeader that runs."""
     refresh: Callable[[], Awaitable[None]] = _not_wired
     """Reads the local service's facts anew; set by the control loop."""
@@ -178,7 +178,7 @@ class GroupTools:
         self.knowledge.fences = replace(self.knowledge.fences, armed_epoch=first.epoch, armed_deadline=first.deadline)
 
     async def _register(self, watchdog: Watchdog, service: Service, first: Armed | None) -> None:
-        group, addresses = self.knowledge.group, () if self.routes is None else self.routes.addresses
+        group, addresses = self.knowledge.group, () if self.vips is None else self.vips.addresses
         budget_s = group.terms.fence_budget_s
         await watchdog.register(group.name, service.data_dir, service.owner_uid, budget_s, addresses, service.guarded_as, first)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol, runtime_checkable
 
-from agent.coordination.bulletin import ToldCloudspace, ToldPool
+from agent.coordination.health_report import ReportedCloudspace, ReportedPool
 from agent.reporting.status import CloudspaceStatus
 from checks.base import Facts
 
@@ -41,13 +41,13 @@ class Cloudspace(Protocol):
     """Its node pools, the main one first."""
 
 
-def cloudspace_of(facts: Facts | None, *, is_new: bool) -> ToldCloudspace | None:
+def cloudspace_of(facts: Facts | None, *, is_new: bool) -> ReportedCloudspace | None:
     """The cloudspace that the facts tell of, if any. Facts that are not new still say where it is, but not what it has."""
     if not isinstance(facts, Cloudspace):
         return None
     available = getattr(facts, "available_nodes", None) if is_new else None
-    pools = tuple(ToldPool(pool.name, _terms(pool)) for pool in facts.pools[:MOST_POOLS])
-    return ToldCloudspace(facts.name, facts.region, available, pools)
+    pools = tuple(ReportedPool(pool.name, _terms(pool)) for pool in facts.pools[:MOST_POOLS])
+    return ReportedCloudspace(facts.name, facts.region, available, pools)
 
 
 def _terms(pool: NodePool) -> dict[str, str]:

@@ -13,11 +13,18 @@ import agent
 from agent.configuration.gates import Ha, check_of, gate_specs
 from agent.configuration.model import Configuration
 from agent.configuration.remediations import checks_asked
-from agent.coordination.bulletin import MAX_SENTENCE, MOST_ILL, Bulletin, HeardBulletin, ToldCheck, ToldCloudspace
-from agent.coordination.bulletin_exchange import SILENT_AFTER_S, BulletinExchange
 from agent.coordination.coordinator import Coordinator
+from agent.coordination.health_report import (
+    MAX_SENTENCE,
+    MOST_ILL,
+    NodeHealthReport,
+    ReceivedHealthReport,
+    ReportedCheck,
+    ReportedCloudspace,
+)
+from agent.coordination.health_report_exchange import SILENT_AFTER_S, HealthReportExchange
 from agent.decision.event_kind import EventKind
-from agent.decision.gates import GateDecision, GateSpec, Standing, components_of, decide_gate
+from agent.decision.gates import ComponentHealth, GateDecision, GateSpec, components_of, decide_gate
 from agent.monitoring.cloudspaces import cloudspace_of
 from agent.monitoring.scheduler import CheckState, Scheduler
 from agent.reporting.events import EventLog
@@ -41,7 +48,7 @@ class GateKeeper:
         self._clock = clock
         self._scheduler = scheduler
         self._audit = audit
-        self._exchange = BulletinExchange(node, clock, coordinator, self._bulletin, self._look_soon)
+        self._exchange = HealthReportExchange(node, clock, coordinator, self._bulletin, self._look_soon)
         self._gates: tuple[GateSpec, ...] = ()
         self._ha: Ha | None = None
         self._needed: tuple[str, ...] = ()
@@ -110,26 +117,26 @@ class GateKeeper:
 
     # ------------------------------------------------------------ what is known
 
-    def _bulletin(self) -> Bulletin:
+    def _bulletin(self) -> NodeHealthReport:
         """What the others should know of this node."""
         states, now = self._scheduler.states(), self._clock.now()
         ill = [name for name, state in sorted(states.items()) if state.last is not None and state.status is not Status.HEALTHY]
         told = {name: _told(name, states[name], self._taken, now) for name in ill[:MOST_ILL]}
         healthy = sum(state.status is Status.HEALTHY for state in states.values())
-        return Bulletin(0, "", *self._own_checks(), ill=told, healthy_checks=healthy, version=agent.__version__)
+        return NodeHealthReport(0, "", *self._own_checks(), ill=told, healthy_checks=healthy, version=agent.__version__)
 
     def others(self) -> tuple[OtherNode, ...]:
         """What the other nodes say of their checks."""
         return other_nodes(self._pages, self._exchange.heard(), self._clock.now())
 
-    def _own_checks(self) -> tuple[Mapping[str, ToldCheck], Mapping[str, ToldCloudspace]]:
+    def _own_checks(self) -> tuple[Mapping[str, ReportedCheck], Mapping[str, ReportedCloudspace]]:
         """What the checks of this very node say, of all that any gate needs."""
         states, now = self._scheduler.states(), self._clock.now()
         checks = {need: _told(need, states[check_of(need)], self._taken, now) for need in self._needed if check_of(need) in states}
         found = {name: _cloudspace(state) for name in self._needed if (state := states.get(name)) is not None}
         return checks, {name: cloudspace for name, cloudspace in found.items() if cloudspace is not None}
 
-    def _all_checks(self, now: Instant) -> dict[str, dict[str, ToldCheck]]:
+    def _all_checks(self, now: Instant) -> dict[str, dict[str, ReportedCheck]]:
         """By need, what each node that is heard says now."""
         own, _ = self._own_checks()
         checks = {need: {self._node: own[need]} if need in own else {} for need in self._needed}
@@ -145,11 +152,11 @@ class GateKeeper:
         heard = self._exchange.heard().get(node)
         return _lasted_s(self._began if heard is None or heard.at is None else heard.at, now)
 
-    def _decide(self) -> tuple[dict[str, dict[str, ToldCheck]], Instant]:
+    def _decide(self) -> tuple[dict[str, dict[str, ReportedCheck]], Instant]:
         """Every gate anew; whose state changed is told."""
         now = self._clock.now()
         checks = self._all_checks(now)
-        silent = {node: Standing(None, self._silent_s(node, now)) for node in self._nodes}
+        silent = {node: ComponentHealth(None, self._silent_s(node, now)) for node in self._nodes}
         for gate in self._gates:
             said = {need: silent | {node: _standing(check, gate) for node, check in of.items()} for need, of in checks.items()}
             before = self._decisions.get(gate.name)
@@ -166,7 +173,7 @@ class GateKeeper:
         """Whether the coordinator, by which nodes hear one another, gives no answer to a node that needs it for its gates."""
         return bool(self._needed) and self._exchange.is_cut_off
 
-    def said(self) -> Mapping[str, Mapping[str, ToldCheck]]:
+    def said(self) -> Mapping[str, Mapping[str, ReportedCheck]]:
         """By check or part of one that this file asks for, what each node that is heard says now."""
         return self._all_checks(self._clock.now())
 
@@ -192,12 +199,12 @@ class GateKeeper:
         passed = any(gate.is_open for gate in gates if gate.name == ha.gate)
         return ha_status(self._cloudspace(ha.primary), secondary, named, enabled=ha.enabled, gate_passed=passed)
 
-    def _cloudspace(self, check: str) -> ToldCloudspace | None:
+    def _cloudspace(self, check: str) -> ReportedCloudspace | None:
         """As the first one says that knows how many nodes it has, else the first that knows where it is."""
         told = tuple(self._cloudspaces(check))
         return next((each for each in told if each.available_nodes is not None), next(iter(told), None))
 
-    def _cloudspaces(self, check: str) -> Iterator[ToldCloudspace]:
+    def _cloudspaces(self, check: str) -> Iterator[ReportedCloudspace]:
         """What this node's own check found, then what the others say, the one that was heard last first."""
         own = self._own_checks()[1].get(check)
         if own is not None:
@@ -206,36 +213,36 @@ class GateKeeper:
         for heard in sorted(self._exchange.heard().values(), key=lambda heard: (heard.at is None, heard.age_s(now) or 0.0)):
             said = heard.bulletin.cloudspaces.get(check)
             if said is not None:
-                yield said if _is_heard(heard, now) else ToldCloudspace(said.name, said.region, None, said.pools)
+                yield said if _is_heard(heard, now) else ReportedCloudspace(said.name, said.region, None, said.pools)
 
 
-def _is_heard(heard: HeardBulletin, now: Instant) -> bool:
+def _is_heard(heard: ReceivedHealthReport, now: Instant) -> bool:
     age_s = heard.age_s(now)
     return age_s is not None and age_s < SILENT_AFTER_S
 
 
-def _standing(check: ToldCheck, gate: GateSpec) -> Standing:
+def _standing(check: ReportedCheck, gate: GateSpec) -> ComponentHealth:
     if check.status is Status.UNKNOWN:
-        return Standing(None, check.for_s)
-    return Standing(check.status is Status.HEALTHY or (check.status is Status.DEGRADED and gate.allows_degraded), check.for_s)
+        return ComponentHealth(None, check.for_s)
+    return ComponentHealth(check.status is Status.HEALTHY or (check.status is Status.DEGRADED and gate.allows_degraded), check.for_s)
 
 
-def _cloudspace(state: CheckState) -> ToldCloudspace | None:
+def _cloudspace(state: CheckState) -> ReportedCloudspace | None:
     return cloudspace_of(state.facts, is_new=state.last is not None and state.last.facts is not None)
 
 
-def _told(need: str, state: CheckState, taken: Instant, now: Instant) -> ToldCheck:
+def _told(need: str, state: CheckState, taken: Instant, now: Instant) -> ReportedCheck:
     """What the check says of itself, or of the part that is asked for. `taken`: when this node took the file that asks for it."""
     check, _, part = need.partition("/")
     sentence = state.sentence
     if not part:
-        return ToldCheck(state.status, _lasted_s(state.since, now), sentence[:MAX_SENTENCE])
+        return ReportedCheck(state.status, _lasted_s(state.since, now), sentence[:MAX_SENTENCE])
     known = state.parts.get(part)
     if known is not None:
-        return ToldCheck(known.status, _lasted_s(known.since, now), sentence[:MAX_SENTENCE])
+        return ReportedCheck(known.status, _lasted_s(known.since, now), sentence[:MAX_SENTENCE])
     parts = ", ".join(sorted(state.parts)) or "none"
     missing = sentence if state.facts is None else f"{check} {NO_PART} {part} (available: {parts})"
-    return ToldCheck(Status.UNKNOWN, _lasted_s(taken, now), missing[:MAX_SENTENCE])
+    return ReportedCheck(Status.UNKNOWN, _lasted_s(taken, now), missing[:MAX_SENTENCE])
 
 
 def _lasted_s(since: Instant | None, now: Instant) -> float:

@@ -22,7 +22,7 @@ COMPLAINTS: ContextVar[list[str]] = ContextVar("complaints")
 """Of one address. Apprise hands its context on to the threads that send."""
 
 
-class Ears(logging.Handler):
+class LogCapture(logging.Handler):
     """Captures the cause of a failure from Apprise's log."""
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -42,7 +42,7 @@ def main() -> int:
         return _answer({"missing": True})
     given = json.load(sys.stdin)
     logger = logging.getLogger("apprise")
-    logger.handlers, logger.propagate = [Ears(logging.WARNING)], False
+    logger.handlers, logger.propagate = [LogCapture(logging.WARNING)], False
 
     def send(address: str) -> dict[str, object]:
         complaints: list[str] = []

@@ -18,12 +18,12 @@ from agent.configuration.model import Configuration
 from agent.configuration.notifications import Channel
 from agent.coordination.coordinator import Coordinator
 from agent.monitoring.gates import GateKeeper
-from agent.notifications.desk import NoticeDesk
+from agent.notifications.dedup import FOLDER, Limit, VersionedLog, told_in
+from agent.notifications.dispatcher import ChannelDispatcher
 from agent.notifications.notices import VERSION, for_chat, time_text
 from agent.notifications.outbox import Outbox
-from agent.notifications.telling import FOLDER, KeptTold, Limit, told_in
+from agent.notifications.transports import WEBHOOK_S, WebhookTransport, way_of
 from agent.notifications.troubles import of_channel, standings_of
-from agent.notifications.ways import WEBHOOK_S, WebhookWay, way_of
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level, StatusDocument, Verdict, worst_of
@@ -46,7 +46,7 @@ class Part:
     """A channel's configuration, with the dispatcher or heartbeat and the task that serve it."""
 
     given: tuple[Channel, str]
-    does: NoticeDesk | Pulse
+    does: ChannelDispatcher | Pulse
     task: asyncio.Task[None]
 
 
@@ -69,7 +69,7 @@ class Notifier:
         self._status, self._folder = status, folder
         self._parts: dict[str, Part] = {}
         self._places: Mapping[str, frozenset[str]] = {}
-        self._told: dict[str, KeptTold] = {}
+        self._told: dict[str, VersionedLog] = {}
         self._is_cut_off = False
         self._is_alone = False
         """There is no other node: nobody else tells anything."""
@@ -95,14 +95,14 @@ class Notifier:
         if not self._tasks:
             self._tasks = (_kept("looking", self._look), _kept("listening", self._listen))
 
-    def _make(self, name: str, channel: Channel, link: str) -> NoticeDesk | Pulse:
+    def _make(self, name: str, channel: Channel, link: str) -> ChannelDispatcher | Pulse:
         way = way_of(channel, self._node)
-        if channel.every is not None and isinstance(way, WebhookWay):
+        if channel.every is not None and isinstance(way, WebhookTransport):
             return Pulse(name, way, channel.every, self._clock, self._metrics, self._status)
         limit = Limit(channel.at_most.messages, channel.at_most.within)
         make_outbox = partial(Outbox, name, way, limit, self._clock, self._metrics, self._folder)
-        desk = NoticeDesk(name, self._node, channel, link, self._clock, self._coordinator, make_outbox)
-        desk.hear_told(self._told.get(name, KeptTold()))
+        desk = ChannelDispatcher(name, self._node, channel, link, self._clock, self._coordinator, make_outbox)
+        desk.hear_told(self._told.get(name, VersionedLog()))
         return desk
 
     async def stop(self) -> None:
@@ -115,12 +115,12 @@ class Notifier:
         self._tasks, self._parts = (), {}
 
     async def _end(self, part: Part) -> None:
-        if isinstance(part.does, NoticeDesk):
+        if isinstance(part.does, ChannelDispatcher):
             part.does.outbox.finish()
             await asyncio.wait({part.task}, timeout=STOP_S)
         part.task.cancel()
         await asyncio.wait({part.task}, timeout=STOP_S)
-        if isinstance(part.does, NoticeDesk):
+        if isinstance(part.does, ChannelDispatcher):
             await part.does.outbox.close()
 
     @property
@@ -131,8 +131,8 @@ class Notifier:
 
     # ------------------------------------------------------------ looking
 
-    def _desks(self) -> list[NoticeDesk]:
-        return [part.does for part in self._parts.values() if isinstance(part.does, NoticeDesk)]
+    def _desks(self) -> list[ChannelDispatcher]:
+        return [part.does for part in self._parts.values() if isinstance(part.does, ChannelDispatcher)]
 
     async def _look(self) -> None:
         """Every event is heard; how things stand is looked at once a second."""
@@ -148,7 +148,7 @@ class Notifier:
                     await self._turn(desks)
                     looked = self._clock.now()
 
-    async def _turn(self, desks: list[NoticeDesk]) -> None:
+    async def _turn(self, desks: list[ChannelDispatcher]) -> None:
         standings, problems = standings_of(self._status(), self._places), self.problems
         living = self._gates.living()
         others = {name: of_channel(self._node, name, problems.get(name, "")) for name in self._parts}
@@ -172,7 +172,7 @@ class Notifier:
             trouble.over()
             self._is_cut_off, index, self._told = False, snapshot.index, told_in(snapshot)
             for desk in self._desks():
-                desk.hear_told(self._told.get(desk.name, KeptTold()))
+                desk.hear_told(self._told.get(desk.name, VersionedLog()))
             if self._is_alone:
                 return
 
@@ -202,7 +202,7 @@ class Pulse:
     """One node's heartbeat. A failed request is not retried, because the next one follows soon."""
 
     def __init__(
-        self, name: str, way: WebhookWay, every_s: float, clock: Clock, metrics: Metrics, status: Callable[[], StatusDocument]
+        self, name: str, way: WebhookTransport, every_s: float, clock: Clock, metrics: Metrics, status: Callable[[], StatusDocument]
     ) -> None:
         self._name, self._way, self._every_s = name, way, every_s
         self._clock, self._metrics, self._status = clock, metrics, status

@@ -15,9 +15,9 @@ from typing import ClassVar
 
 import structlog
 
+from agent.notifications.dedup import Limit
 from agent.notifications.notices import Message, joined
-from agent.notifications.telling import Limit
-from agent.notifications.ways import Said, Way
+from agent.notifications.transports import DeliveryResult, Transport
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import lasting
 from agent.toolkit.clock import Clock
@@ -63,7 +63,7 @@ class Outbox:
     def __init__(
         self,
         channel: str,
-        way: Way,
+        way: Transport,
         limit: Limit,
         clock: Clock,
         metrics: Metrics,
@@ -152,7 +152,7 @@ class Outbox:
         said = await self._way.send(message, self._clock.wall_s(), frozenset(first))
         return self._take(batch, said)
 
-    def _take(self, batch: tuple[Waiting, ...], said: tuple[Said, ...]) -> float:
+    def _take(self, batch: tuple[Waiting, ...], said: tuple[DeliveryResult, ...]) -> float:
         """Go by what the other side said; how long to wait then."""
         taken, refused = [each for each in said if each.is_taken], [each for each in said if not each.is_taken]
         identities = frozenset(each.message.identity for each in batch)

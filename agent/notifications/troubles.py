@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
-from agent.coordination.bulletin_exchange import SILENT_AFTER_S
-from agent.decision.event_kind import EventKind, Lasting
+from agent.coordination.health_report_exchange import SILENT_AFTER_S
+from agent.decision.event_kind import ConditionKind, EventKind
 from agent.decision.remediation import Verdict as Outcome
 from agent.notifications.notices import Notice, Stage
 from agent.reporting.events import Event
@@ -26,10 +26,10 @@ NOT_RUN, WELL = (Status.UNKNOWN.value, ""), (Status.HEALTHY.value, "")
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class AlertCondition:
     """The state of one condition. `sentence`, `why` and `step` describe the problem; `well` is the text for its resolution."""
 
-    event: Lasting
+    event: ConditionKind
     subject: str
     is_ill: bool | None
     well: str
@@ -48,14 +48,14 @@ class Standing:
     def notice(self, stage: Stage, wall_s: float, lasted_s: float) -> Notice:
         """What people are told of it now."""
         if stage is Stage.OVER:
-            took = f"{lasting(lasted_s)}{' of downtime' if self.event is Lasting.NO_WRITES else ''}"
+            took = f"{lasting(lasted_s)}{' of downtime' if self.event is ConditionKind.NO_WRITES else ''}"
             return Notice(self.event.value, self.subject, stage, Level.GOOD, f"{self.well} after {took}", wall_s)
         again = "" if stage is not Stage.LASTS else " (reminder)" if self.for_s else f" (reminder, unresolved for {lasting(lasted_s)})"
         told = (f"{self.sentence}{again}", wall_s - lasted_s, self.why, self.step.words, self.step.command)
         return Notice(self.event.value, self.subject, stage, self.level, *told)
 
 
-def standings_of(document: StatusDocument, places: Mapping[str, frozenset[str]]) -> tuple[Standing, ...]:
+def standings_of(document: StatusDocument, places: Mapping[str, frozenset[str]]) -> tuple[AlertCondition, ...]:
     """Everything that may trouble people. `places`: by check, the nodes that run it."""
     groups = (each for group in document.groups for each in _of_group(group))
     said = _said(document)
@@ -63,7 +63,7 @@ def standings_of(document: StatusDocument, places: Mapping[str, frozenset[str]])
     return (*groups, *checks, *_of_gates(document))
 
 
-def _of_group(group: GroupStatus) -> Iterator[Standing]:
+def _of_group(group: GroupStatus) -> Iterator[AlertCondition]:
     verdict, writes = group.verdict, group.writes
     if verdict is None or writes is None:
         return
@@ -71,18 +71,18 @@ def _of_group(group: GroupStatus) -> Iterator[Standing]:
     is_without = None if writes.taken is None else not writes.taken
     on = f" on {writes.node}" if writes.node else ""
     told = (verdict.level, verdict.sentence, verdict.why, verdict.step)
-    yield Standing(Lasting.NO_WRITES, group.name, is_without, f"{group.name} {takes} again{on}", *told, writes.for_s)
+    yield AlertCondition(ConditionKind.NO_WRITES, group.name, is_without, f"{group.name} {takes} again{on}", *told, writes.for_s)
     is_at_risk = None if verdict.level is Level.BAD else verdict.level is not Level.GOOD
-    yield Standing(Lasting.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *told)
+    yield AlertCondition(ConditionKind.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *told)
 
 
-Said = Mapping[str, tuple[str, str]]
+CheckResults = Mapping[str, tuple[str, str]]
 """By check, the status and its sentence."""
 
 
-def _said(document: StatusDocument) -> dict[str, Said]:
+def _said(document: StatusDocument) -> dict[str, CheckResults]:
     """What each node that is heard says. Others only tell of what is not healthy."""
-    said: dict[str, Said] = {
+    said: dict[str, CheckResults] = {
         document.node: {c.name: (c.status if c.last_run_wall_s is not None else Status.UNKNOWN, c.sentence) for c in document.checks}
     }
     for other in document.others:
@@ -91,22 +91,22 @@ def _said(document: StatusDocument) -> dict[str, Said]:
     return said
 
 
-def _of_check(name: str, nodes: frozenset[str], said: Mapping[str, Said], own: str) -> Standing:
+def _of_check(name: str, nodes: frozenset[str], said: Mapping[str, CheckResults], own: str) -> AlertCondition:
     """One trouble, however many nodes find it."""
     found = {node: said[node].get(name, NOT_RUN if node == own else WELL) for node in sorted(nodes & said.keys())}
     ill = [node for node, (status, _) in found.items() if status == Status.UNHEALTHY]
     is_known = any(status != Status.UNKNOWN for status, _ in found.values())
     whose = f" as seen by {' and '.join(ill[:MOST_NAMED])}" if ill and len(nodes) > 1 else ""
     told = (f"{name} is unhealthy{whose}", found[ill[0]][1] if ill else "", Step("To re-run the check", f"quorate check {name}"))
-    return Standing(Lasting.CHECK, name, bool(ill) if is_known else None, f"{name} is healthy again", Level.FAIR, *told)
+    return AlertCondition(ConditionKind.CHECK, name, bool(ill) if is_known else None, f"{name} is healthy again", Level.FAIR, *told)
 
 
-def _of_gates(document: StatusDocument) -> Iterator[Standing]:
+def _of_gates(document: StatusDocument) -> Iterator[AlertCondition]:
     for gate in document.gates:
         is_closed = None if gate.state == "unknown" or gate.opens_in_s is not None else not gate.is_open
         step = Step("To see what blocks it", f"quorate gate {gate.name}")
-        yield Standing(
-            Lasting.GATE,
+        yield AlertCondition(
+            ConditionKind.GATE,
             gate.name,
             is_closed,
             f"gate {gate.name} is open again",
@@ -117,12 +117,12 @@ def _of_gates(document: StatusDocument) -> Iterator[Standing]:
         )
 
 
-def of_channel(node: str, channel: str, problem: str) -> Standing:
+def of_channel(node: str, channel: str, problem: str) -> AlertCondition:
     """Whether this node's messages get through; `problem`: why not."""
     words = f"{node} could not deliver its last notification to channel {channel}"
     step = Step("To test the channel", f"quorate notify test {channel}")
     subject, well = f"{channel} on {node}", f"{node} delivers notifications to channel {channel} again"
-    return Standing(Lasting.CHANNEL, subject, bool(problem), well, Level.FAIR, words, problem, step)
+    return AlertCondition(ConditionKind.CHANNEL, subject, bool(problem), well, Level.FAIR, words, problem, step)
 
 
 # ------------------------------------------------------------------ what only happens

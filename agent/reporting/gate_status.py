@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from agent.coordination.bulletin import ToldCheck, ToldCloudspace, ToldPool
-from agent.decision.gates import Component, GateDecision, GateSpec, GateState, Standing, components_of
+from agent.coordination.health_report import ReportedCheck, ReportedCloudspace, ReportedPool
+from agent.decision.gates import Component, ComponentHealth, GateDecision, GateSpec, GateState, components_of
 from agent.reporting.status import CloudspacePlace, GateStatus, HaStatus, NeedStatus, lasting
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.base import Status
@@ -20,11 +20,11 @@ _WELL = {True: "well", False: "not well", None: "unknown"}
 
 # ------------------------------------------------------------------ gates
 
-Told = Mapping[str, Mapping[str, ToldCheck]]
+ReportsByNeed = Mapping[str, Mapping[str, ReportedCheck]]
 """By need, what each node that is heard says of it."""
 
 
-def gate_status(gate: GateSpec, decision: GateDecision, checks: Told, now: Instant, wall_s: float) -> GateStatus:
+def gate_status(gate: GateSpec, decision: GateDecision, checks: ReportsByNeed, now: Instant, wall_s: float) -> GateStatus:
     """The gate with all that it needs; what blocks it comes first."""
     needs = [_need(each, decision, checks.get(each.name, {}), wall_s) for each in components_of(gate.needs)]
     return GateStatus(
@@ -51,14 +51,14 @@ def _sentence(decision: GateDecision) -> str:
     return "; ".join(f"{name} is {state}" for name, state in states.items())
 
 
-def _need(component: Component, decision: GateDecision, checks: Mapping[str, ToldCheck], wall_s: float) -> NeedStatus:
+def _need(component: Component, decision: GateDecision, checks: Mapping[str, ReportedCheck], wall_s: float) -> NeedStatus:
     standing, blocks = decision.components[component.name], component.name in decision.blocking
     said = tuple(_said(component, checks)) if standing.is_well is not True else ()
     todo = _todo(component, standing, checks) if blocks else ""
     return NeedStatus(component.name, _WELL[standing.is_well], blocks, wall_s - standing.for_s, "; ".join(said[:MOST_TOLD]), todo)
 
 
-def _said(component: Component, checks: Mapping[str, ToldCheck]) -> Iterator[str]:
+def _said(component: Component, checks: Mapping[str, ReportedCheck]) -> Iterator[str]:
     for node in component.nodes:
         check = checks.get(node)
         if check is None:
@@ -67,7 +67,7 @@ def _said(component: Component, checks: Mapping[str, ToldCheck]) -> Iterator[str
             yield f"{node} reports {check.status.value}: {check.sentence}"
 
 
-def _todo(component: Component, standing: Standing, checks: Mapping[str, ToldCheck]) -> str:
+def _todo(component: Component, standing: ComponentHealth, checks: Mapping[str, ReportedCheck]) -> str:
     silent = [node for node in component.nodes if node not in checks]
     if standing.is_well is None and silent:
         return f"Make sure that the agent on {' and '.join(silent)} is running and can reach the coordinator"
@@ -81,7 +81,7 @@ def _todo(component: Component, standing: Standing, checks: Mapping[str, ToldChe
 
 
 def ha_status(
-    primary: ToldCloudspace | None, secondary: ToldCloudspace | None, pools: tuple[str, ...], *, enabled: bool, gate_passed: bool
+    primary: ReportedCloudspace | None, secondary: ReportedCloudspace | None, pools: tuple[str, ...], *, enabled: bool, gate_passed: bool
 ) -> HaStatus:
     """The two beside each other. `pools`: the node pools that the gate names. Without HA there is no secondary."""
     both = (primary, secondary) if enabled else (primary,)
@@ -98,20 +98,20 @@ def ha_status(
     )
 
 
-def _place(cloudspace: ToldCloudspace | None, pools: tuple[str, ...]) -> CloudspacePlace:
+def _place(cloudspace: ReportedCloudspace | None, pools: tuple[str, ...]) -> CloudspacePlace:
     if cloudspace is None:
         return CloudspacePlace()
     pool = _pool(cloudspace, pools)
     return CloudspacePlace(cloudspace.name, cloudspace.region or None, None if pool is None else pool.name)
 
 
-def _pool(cloudspace: ToldCloudspace, pools: tuple[str, ...]) -> ToldPool | None:
+def _pool(cloudspace: ReportedCloudspace, pools: tuple[str, ...]) -> ReportedPool | None:
     """The node pool that the gate names, else the first."""
     named = (pool for pool in cloudspace.pools if pool.name in pools)
     return next(named, next(iter(cloudspace.pools), None))
 
 
-def _differences(primary: ToldCloudspace | None, secondary: ToldCloudspace | None, pools: tuple[str, ...]) -> Iterator[str]:
+def _differences(primary: ReportedCloudspace | None, secondary: ReportedCloudspace | None, pools: tuple[str, ...]) -> Iterator[str]:
     if primary is None or secondary is None:
         return
     one, other = _pool(primary, pools), _pool(secondary, pools)

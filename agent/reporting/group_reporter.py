@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Mapping
 from dataclasses import dataclass
 
 from actions.base import ActionTimeout, ActionTooLate
-from actions.signpost import Happening, SignpostNews
+from actions.endpoint import EndpointEvent, EndpointEventKind
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.history import HistoryEntry, HistoryReason, append, append_half
 from agent.decision.acknowledged import lost_bytes
@@ -45,9 +45,9 @@ from agent.decision.safeguards import KILLED
 from agent.decision.situation import Situation
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipState, VipView
 from agent.reporting.events import EventLog
+from agent.reporting.failover_timeline import FailoverTimeline
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import ActionOutcome, FailoverOutcome, Metrics
-from agent.reporting.passage import Passage
 from agent.reporting.state_report import is_routine, state_report
 from agent.reporting.writes import Writes
 from agent.toolkit.clock import Clock
@@ -73,12 +73,12 @@ KINDS: Mapping[type[Command], EventKind] = {
 NOTED_S = 1.0
 """Without writes for less than this a leader that goes on is no history."""
 PAUSES: Mapping[IntentKind, HistoryReason] = {IntentKind.PAUSE: HistoryReason.PAUSED, IntentKind.RESUME: HistoryReason.UNPAUSED}
-SIGNPOST_KINDS: Mapping[Happening, EventKind] = {
-    Happening.TURNED: EventKind.SIGNPOST_TURNED,
-    Happening.DRIFTED: EventKind.SIGNPOST_DRIFTED,
-    Happening.FAILED: EventKind.SIGNPOST_FAILED,
-    Happening.OVERTAKEN: EventKind.SIGNPOST_OVERTAKEN,
-    Happening.CIRCUIT: EventKind.CIRCUIT_CHANGED,
+SIGNPOST_KINDS: Mapping[EndpointEventKind, EventKind] = {
+    EndpointEventKind.TURNED: EventKind.SIGNPOST_TURNED,
+    EndpointEventKind.DRIFTED: EventKind.SIGNPOST_DRIFTED,
+    EndpointEventKind.FAILED: EventKind.SIGNPOST_FAILED,
+    EndpointEventKind.OVERTAKEN: EventKind.SIGNPOST_OVERTAKEN,
+    EndpointEventKind.CIRCUIT: EventKind.CIRCUIT_CHANGED,
 }
 
 
@@ -129,7 +129,7 @@ class GroupReporter:
         """What the record said before the local service became the primary."""
         self._killed = ""
         """Why this agent killed its running service, until the service accepts writes again."""
-        self._passage = Passage()
+        self._passage = FailoverTimeline()
         self._routes: tuple[VipView, ...] = ()
         self._hears: bool | None = None
         """Whether the coordinator answers; None: it never did yet."""
@@ -312,7 +312,7 @@ class GroupReporter:
         note(kind, None if view is None else view.group.name, epoch, sentence, boot_s=now.boot_ns / NANOSECONDS)
 
 
-def tell_signpost(audit: EventLog, group: str, news: SignpostNews) -> None:
+def tell_signpost(audit: EventLog, group: str, news: EndpointEvent) -> None:
     """Something became of what sends clients here from elsewhere."""
     audit.note(SIGNPOST_KINDS[news.happening], group, news.epoch, news.sentence, signpost=news.name)
 

@@ -16,7 +16,7 @@ from agent.decision.explain import Blocker
 from agent.decision.gates import GateState
 from agent.decision.group import FenceLayer
 from agent.decision.situation import SentinelSituation, Situation
-from agent.decision.view import CircuitState, RefusalCause, SignpostView
+from agent.decision.view import CircuitState, EndpointView, RefusalCause
 from agent.reporting.status import CheckStatus, CloudspaceStatus, GroupStatus, MemberStatus, Role, StatusDocument, VipStatus
 from checks.base import Status
 
@@ -81,7 +81,7 @@ def _routes(value: Callable[[VipStatus], float], document: StatusDocument) -> It
     yield from (((group, route.name), value(route)) for group, member in _own(document) for route in member.routes)
 
 
-def _signposts(document: StatusDocument) -> Iterator[tuple[str, SignpostView]]:
+def _signposts(document: StatusDocument) -> Iterator[tuple[str, EndpointView]]:
     """What this very node turns to itself, with the group that it belongs to."""
     yield from ((group, signpost) for group, member in _own(document) for signpost in member.signposts if signpost.epoch is not None)
 

@@ -5,22 +5,22 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from agent.coordination.bulletin import HeardBulletin, ToldCheck
+from agent.coordination.health_report import ReceivedHealthReport, ReportedCheck
 from agent.reporting.status import OtherCheck, OtherNode
 from agent.toolkit.instant import Instant
 
 
-def other_nodes(pages: Mapping[str, str], heard: Mapping[str, HeardBulletin], now: Instant) -> tuple[OtherNode, ...]:
+def other_nodes(pages: Mapping[str, str], heard: Mapping[str, ReceivedHealthReport], now: Instant) -> tuple[OtherNode, ...]:
     """Each node of `pages`, heard or not."""
     return tuple(replace(_other(name, heard.get(name), now), page=pages[name]) for name in sorted(pages))
 
 
-def _other(name: str, heard: HeardBulletin | None, now: Instant) -> OtherNode:
+def _other(name: str, heard: ReceivedHealthReport | None, now: Instant) -> OtherNode:
     if heard is None or heard.at is None:
         return OtherNode(name)
     said = heard.bulletin
     return OtherNode(name, heard.age_s(now), said.version, said.healthy_checks, tuple(_check(*each) for each in sorted(said.ill.items())))
 
 
-def _check(name: str, told: ToldCheck) -> OtherCheck:
+def _check(name: str, told: ReportedCheck) -> OtherCheck:
     return OtherCheck(name, told.status.value, told.for_s, told.sentence)

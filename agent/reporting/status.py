@@ -15,7 +15,7 @@ from types import MappingProxyType
 from pydantic import TypeAdapter, ValidationError
 
 from agent.decision.group import FenceLayer
-from agent.decision.view import ServiceState, SignpostView, VipState
+from agent.decision.view import EndpointView, ServiceState, VipState
 from agent.toolkit.errors import QuorateError
 
 
@@ -238,7 +238,7 @@ class MemberStatus:
     problem: str
     heartbeat_age_s: float | None
     routes: tuple[VipStatus, ...] = ()
-    signposts: tuple[SignpostView, ...] = ()
+    signposts: tuple[EndpointView, ...] = ()
     """What sends clients there from elsewhere, as that node sees it; it looks only at those that it turns."""
     strangers: tuple[str, ...] = ()
     """Who receives from its service and is no member: nobody waits for them, and they never lead."""

@@ -24,7 +24,7 @@ NAME_MORE = "add the others with --member NAME=ADDRESS, --from or --answers"
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class InitOptions:
     """The command-line options of `quorate init`. `members` and `witnesses` are NAME=ADDRESS pairs."""
 
     node: str
@@ -39,7 +39,7 @@ class Wishes:
     vip: str | None = None
 
 
-def found(wishes: Wishes) -> tuple[Draft, Server | None]:
+def found(wishes: InitOptions) -> tuple[Draft, Server | None]:
     """What files say, or else the server that runs here; and that server, if it is the group's. Raises ConfigurationError or NotHere."""
     draft = Draft()
     for path in wishes.sources:
@@ -62,7 +62,7 @@ def found(wishes: Wishes) -> tuple[Draft, Server | None]:
     return draft, beside
 
 
-def _the_one(wishes: Wishes) -> Server:
+def _the_one(wishes: InitOptions) -> Server:
     """Postgres comes before Redis, and a Sentinel before the servers that it fails over."""
     postgres = [each for each in here.running_postgres() if wishes.data_dir is None or each.data_dir == wishes.data_dir.resolve()]
     redis = running_redis() if wishes.data_dir is None else ()
@@ -92,7 +92,7 @@ def _add_places(draft: Draft, server: here.RunningPostgres) -> None:
                 )
 
 
-def complete(draft: Draft, wishes: Wishes, folder: Path) -> None:
+def complete(draft: Draft, wishes: InitOptions, folder: Path) -> None:
     """Add what a person says, which holds against all else, and the defaults. `folder`: where secrets are, and will be.
 
     Raises ConfigurationError or UsageError.
@@ -121,7 +121,7 @@ def complete(draft: Draft, wishes: Wishes, folder: Path) -> None:
     draft.keys = _with_secrets_in(draft.keys, {f"{SECRETS_FOLDER}/{name}": f"{folder}/{name}" for name in draft.secrets})
 
 
-def _add_nodes(draft: Draft, wishes: Wishes) -> None:
+def _add_nodes(draft: Draft, wishes: InitOptions) -> None:
     """The hosts that a person names, by the names that they get here."""
     for option, pairs in (("--member", wishes.members), ("--witness", wishes.witnesses)):
         for name, host in (_pair(option, each) for each in pairs):

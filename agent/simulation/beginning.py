@@ -18,7 +18,7 @@ from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
 from agent.decision.view import FenceView, ServiceState
 from agent.group.disk.state_folder import GroupState, Writer
-from agent.group.knowledge import Knowledge
+from agent.group.runtime_state import GroupRuntimeState
 from agent.simulation.postgres import SYSTEM
 from agent.simulation.stepped import Kept, Setting
 from agent.simulation.stepped_edges import Database
@@ -120,7 +120,7 @@ def _kept(setting: Setting, record: LeaseRecord, snapshot: Snapshot) -> Kept:
     leads, spec, name = setting.name == record.holder, setting.spec, setting.name
     now = Instant(setting.now_ns(0), setting.now_ns(0))
     deadline = now.after(spec.terms.ttl_s)
-    knowledge = Knowledge(name, f"{name}.0-1", spec, HighWaterMark(1, 1), session=f"{name}#0")
+    knowledge = GroupRuntimeState(name, f"{name}.0-1", spec, HighWaterMark(1, 1), session=f"{name}#0")
     knowledge.take_snapshot(snapshot, 0, now)
     disk = GroupState(highest=HighWaterMark(1, 1), writer=Writer(f"{name}.0", name, f"{name}.0-1"))
     guard = WatchdogState(Target("/data", 1000, spec.terms.fence_budget_s))

@@ -19,7 +19,7 @@ from agent.toolkit.errors import CoordinationError
 
 if TYPE_CHECKING:
     from agent.simulation.host import Host
-    from agent.simulation.life import Life
+    from agent.simulation.life import AgentProcess
     from agent.simulation.world import World
 
 SESSION_TTL_S = 10.0
@@ -352,7 +352,7 @@ def _tell_nobody(commit: Commit) -> None:
 class SimulatedCoordinator:
     """The `agent.coordination.Coordinator` of one agent process."""
 
-    def __init__(self, world: World, life: Life) -> None:
+    def __init__(self, world: World, life: AgentProcess) -> None:
         self._world = world
         self._life = life
         self._consul = world.consul

@@ -12,7 +12,7 @@ from agent.group.disk.state_folder import SAVE_TIMEOUT_S, GroupState, Writer
 from agent.toolkit.files import PerhapsWritten, StorageError
 
 if TYPE_CHECKING:
-    from agent.simulation.life import Life
+    from agent.simulation.life import AgentProcess
 
 SAVE_S = (0.0005, 0.004)
 SLOW_S = (0.05, 1.0)
@@ -38,9 +38,9 @@ class StateDisk:
 
 
 class StateFolderOfLife:
-    """The `agent.group.disk.remembered.Folder` of one agent process."""
+    """The `agent.group.disk.persistent_state.Folder` of one agent process."""
 
-    def __init__(self, life: Life, writer: Writer) -> None:
+    def __init__(self, life: AgentProcess, writer: Writer) -> None:
         self._life = life
         self._disk = life.host.disk
         self.writer = writer
@@ -71,9 +71,9 @@ class StateFolderOfLife:
 
 
 class JournalOfLife:
-    """A simulated `agent.group.tools.Book`. It stores nothing, but takes time and fails on a full disk."""
+    """A simulated `agent.group.tools.CommandJournal`. It stores nothing, but takes time and fails on a full disk."""
 
-    def __init__(self, life: Life) -> None:
+    def __init__(self, life: AgentProcess) -> None:
         self._life = life
         self._count = 0
 

@@ -19,7 +19,7 @@ from agent.simulation.service import SimulatedService
 
 if TYPE_CHECKING:
     from agent.simulation.host import Host
-    from agent.simulation.life import Life
+    from agent.simulation.life import AgentProcess
     from agent.simulation.world import World
 
 
@@ -36,15 +36,15 @@ class Parts:
     """The simulated components of an engine. With `has_data`, a promotion starts a new timeline."""
 
     database: Callable[[Host], Database]
-    service: Callable[[Life], SimulatedService]
+    service: Callable[[AgentProcess], SimulatedService]
     replication: Callable[[World], Replication]
     has_data: bool = True
 
 
 POSTGRES = Parts(Database, SimulatedService, Replication)
-REDIS = Parts(redis.Server, redis.RedisHands, redis.RedisReplication)
-ON_THE_LEADER = Parts(plain.OnTheLeader, plain.LeaderHands, plain.NoReplication, has_data=False)
-EVERYWHERE = Parts(plain.Everywhere, plain.EverywhereHands, plain.NoReplication, has_data=False)
+REDIS = Parts(redis.Server, redis.SimulatedRedisAdapter, redis.RedisReplication)
+ON_THE_LEADER = Parts(plain.OnTheLeader, plain.LeaderAdapter, plain.NoReplication, has_data=False)
+EVERYWHERE = Parts(plain.Everywhere, plain.EverywhereAdapter, plain.NoReplication, has_data=False)
 
 
 def parts_of(plan: Plan) -> Parts:

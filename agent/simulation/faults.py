@@ -14,7 +14,7 @@ from agent.coordination.values import encode
 from agent.decision.lease import Terms, UnreadableRecord, decode_record, intent_key, lease_key
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind, ServiceState
-from agent.simulation.network import Weather
+from agent.simulation.network import NetworkConditions
 from agent.simulation.plan import GROUP, FaultEvent
 from agent.simulation.redis import Server
 
@@ -206,7 +206,7 @@ def cut_from_consul(world: World, host: Host, fault: FaultEvent) -> None:
 
 def storm(world: World, _: Host, fault: FaultEvent) -> None:
     """Losses, copies and delays for all."""
-    weather = world.network.weather = Weather(loss=0.1 + 0.2 * fault.pick, copies=0.1, slow=0.5)
+    weather = world.network.weather = NetworkConditions(loss=0.1 + 0.2 * fault.pick, copies=0.1, slow=0.5)
 
     def end() -> None:
         if world.network.weather is weather:  # else another storm has begun, or all has healed
@@ -371,7 +371,7 @@ def heal(world: World) -> None:
     world.action_failures = 0.0
     world.consul.gates.clear()
     world.network.heal()
-    world.network.weather = Weather(loss=0.0, copies=0.0, slow=0.01)
+    world.network.weather = NetworkConditions(loss=0.0, copies=0.0, slow=0.01)
     world.consul.down.clear()
     world.consul.is_slow = world.consul.is_stale = False
     for host in world.hosts.values():

@@ -8,7 +8,7 @@ from agent.decision.group import GroupSpec
 from agent.simulation.clocks import HostClocks
 from agent.simulation.disk import StateDisk
 from agent.simulation.kernel import Address, SimulatedPort
-from agent.simulation.life import Life
+from agent.simulation.life import AgentProcess
 from agent.simulation.postgres import DiskSnapshot
 from agent.simulation.watchdog import HostWatchdog
 from agent.toolkit.instant import Instant
@@ -40,7 +40,7 @@ class Host:
         self.watchdog = HostWatchdog(self)
         self.database = world.parts.database(self)
         self.snapshots: list[DiskSnapshot] = []
-        self.life: Life | None = None
+        self.life: AgentProcess | None = None
         self.agent_stays_dead = False
         self.is_stubborn = False
         """Its service does not stop when its agent asks it to."""
@@ -91,7 +91,7 @@ class Host:
         if life is not None:
             self.world.after(DEATH_NOTICE_S, lambda: life.deliver(life.service_died))
 
-    def begin_promotion(self, timeline: int, asker: Life) -> None:
+    def begin_promotion(self, timeline: int, asker: AgentProcess) -> None:
         """It was asked for: it ends by itself, whatever becomes of who asked."""
         world, database = self.world, self.database
         world.count += 1
@@ -126,7 +126,7 @@ class Host:
     def start_agent(self) -> None:
         if self.life is None and self.is_up and not self.agent_stays_dead:
             self.lives += 1
-            self.life = Life(self, self.lives)
+            self.life = AgentProcess(self, self.lives)
             self.world.say(self.name, "agent.started", f"life {self.lives}")
             self.life.start()
 

@@ -19,7 +19,7 @@ from agent.toolkit.instant import has_passed
 if TYPE_CHECKING:
     from agent.simulation.consul import Commit
     from agent.simulation.host import Host
-    from agent.simulation.life import Life
+    from agent.simulation.life import AgentProcess
     from agent.simulation.postgres import Database
     from agent.simulation.world import World
 
@@ -100,7 +100,7 @@ class Invariants:
         if (paused := self._paused_leader()) is not None and paused.database.serves and not paused.lets_clients_in:
             self.broken("pause-disarms", f"the port of {paused.name} was closed during a pause")
 
-    def promoted(self, host: Host, asker: Life) -> None:
+    def promoted(self, host: Host, asker: AgentProcess) -> None:
         """A service has just become writable."""
         self.promotions += 1
         self.look()
@@ -145,7 +145,7 @@ class Invariants:
         if len(missing) > (0 if spec.durability is Durability.SYNC else spec.max_lag_bytes + UNSEEN_WRITES):
             self.broken("no-acknowledged-loss", f"{host.name} was promoted without {len(missing)} acknowledged writes")
 
-    def _is_elected(self, host: Host, asker: Life) -> None:
+    def _is_elected(self, host: Host, asker: AgentProcess) -> None:
         record = self.record_in(self._world.consul.store.snapshot())
         epoch = _epoch_of(asker)
         if record is not None and record.epoch == epoch and record.holder != host.name:
@@ -286,5 +286,5 @@ class Invariants:
                 self.broken("single-vip", f"{host.name} answers for the address {VIP_SLACK_S} s after its lease ended")
 
 
-def _epoch_of(asker: Life) -> int:
+def _epoch_of(asker: AgentProcess) -> int:
     return asker.knowledge.tenure.epoch if asker.knowledge.tenure is not None else 0

@@ -8,12 +8,12 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
 from actions.base import ActionTooLate, Guard, Lifetime
-from actions.port import SHORTEST_MS, Door, DoorState, PortExpired
+from actions.port import SHORTEST_MS, PortExpired, PortFilter, PortFilterState
 from agent.toolkit.threads import Ticket
 
 if TYPE_CHECKING:
     from agent.simulation.host import Host
-    from agent.simulation.life import Life
+    from agent.simulation.life import AgentProcess
 
 T = TypeVar("T")
 
@@ -52,14 +52,14 @@ class SimulatedPort:
     def _stands(self) -> bool:
         return self._is_open and (self._ends_s is None or self._host.monotonic_s() < self._ends_s)
 
-    def read(self) -> Door:
+    def read(self) -> PortFilter:
         if not self.is_in_place:
-            return Door(DoorState.MISSING)
+            return PortFilter(PortFilterState.MISSING)
         if not self._stands:
-            return Door(DoorState.CLOSED)
+            return PortFilter(PortFilterState.CLOSED)
         if self._ends_s is None:
-            return Door(DoorState.STANDING)
-        return Door(DoorState.LEASED, int((self._ends_s - self._host.monotonic_s()) * 1000))
+            return PortFilter(PortFilterState.STANDING)
+        return PortFilter(PortFilterState.LEASED, int((self._ends_s - self._host.monotonic_s()) * 1000))
 
     def close(self) -> None:
         self.is_in_place, self._is_open = True, False
@@ -108,12 +108,12 @@ class Address:
 
 
 class VipFollower:
-    """The `agent.followers.vips.Follower` of one agent process."""
+    """The `agent.followers.vips.VipDriver` of one agent process."""
 
     name = "vip 192.0.2.100"
     address = VIP
 
-    def __init__(self, life: Life) -> None:
+    def __init__(self, life: AgentProcess) -> None:
         self._life = life
         self._world = life.world
         self._here = life.host.address

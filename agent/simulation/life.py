@@ -11,17 +11,17 @@ from typing import TYPE_CHECKING
 
 from agent.decision.command import Finished, RenewLease
 from agent.decision.decide import Decision
-from agent.decision.failsafe import Answer, Question
+from agent.decision.failsafe import PromiseReply, Question
 from agent.decision.group import FenceLayer
 from agent.decision.view import View
 from agent.followers.vips import Vips
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import Writer
+from agent.group.failsafe_voter import FailsafeVoter, recall
 from agent.group.fences.kernel_lease import KernelLease
-from agent.group.knowledge import Knowledge
 from agent.group.loop import GroupLoop, Reports
-from agent.group.promise_desk import PromiseGiver, recall
-from agent.group.tools import GroupTools
+from agent.group.runtime_state import GroupRuntimeState
+from agent.group.tools import ExecutorContext
 from agent.simulation.clocks import SimulatedClock
 from agent.simulation.consul import SimulatedCoordinator
 from agent.simulation.disk import JournalOfLife, StateFolderOfLife
@@ -45,7 +45,7 @@ class NoWatch:
         """There is none."""
 
 
-class Life:
+class AgentProcess:
     """An agent process from its start to its exit. `runs` is true while it is alive and scheduled."""
 
     def __init__(self, host: Host, number: int) -> None:
@@ -64,9 +64,9 @@ class Life:
         host, world = self.host, self.world
         clock = SimulatedClock(host.clocks, lambda: world.now_s, world.next_number, world.rng.random)
         folder = StateFolderOfLife(self, Writer(f"{host.name}.{host.boot}", host.name, self.incarnation))
-        remembered = Remembered(folder, host.spec.name)
+        remembered = PersistentGroupState(folder, host.spec.name)
         highest = remembered.state.highest
-        self.knowledge = Knowledge(host.name, self.incarnation, host.spec, highest)
+        self.knowledge = GroupRuntimeState(host.name, self.incarnation, host.spec, highest)
         self.knowledge.own_timelines = remembered.own_timelines
         self.knowledge.took_writes = remembered.state.took_writes
         recall(self.knowledge, remembered.state, clock.now())
@@ -75,7 +75,7 @@ class Life:
         kernel = None
         if with_service and world.plan.has_kernel_layer:
             kernel = KernelLease(host.spec.name, host.port, clock, required=False, worker=InlineRunner())
-        self.tools = GroupTools(
+        self.tools = ExecutorContext(
             clock=clock,
             coordinator=SimulatedCoordinator(world, self),
             knowledge=self.knowledge,
@@ -87,10 +87,10 @@ class Life:
             kernel=kernel,
             peers=self,
         )
-        self.desk = PromiseGiver(self.knowledge, remembered, clock)
+        self.desk = FailsafeVoter(self.knowledge, remembered, clock)
         self.group = GroupLoop(self.tools, self, Reports(decided=(self._decided,), finished=(self._finished,)), NoWatch())
         if with_service and world.plan.has_vip:
-            self.tools.routes = Vips((VipFollower(self),), clock, self.group.routes_changed)
+            self.tools.vips = Vips((VipFollower(self),), clock, self.group.vips_changed)
 
     # ------------------------------------------------------------------ its life
 
@@ -182,9 +182,9 @@ class Life:
             return False, "no answer"
         return answer
 
-    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> Answer:
-        """`PeerLine`: the other agent's own answer, or `PeerError`."""
-        future: asyncio.Future[Answer | None] = self.loop.create_future()
+    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:
+        """`PeerTransport`: the other agent's own answer, or `PeerError`."""
+        future: asyncio.Future[PromiseReply | None] = self.loop.create_future()
         self.loop.call_later(timeout_s, _settle, future, None)
         here, network = self.host.name, self.world.network
 
@@ -193,7 +193,7 @@ class Life:
             if life is not None:
                 life.deliver(life.answer_later, question, reply)
 
-        def reply(answer: Answer) -> None:
+        def reply(answer: PromiseReply) -> None:
             network.send(node, here, lambda: self.deliver(_settle, future, answer))
 
         network.send(here, node, arrive)
@@ -202,7 +202,7 @@ class Life:
             raise PeerError(f"{node} does not answer")
         return answer
 
-    def answer_later(self, question: Question, reply: Callable[[Answer], None]) -> None:
+    def answer_later(self, question: Question, reply: Callable[[PromiseReply], None]) -> None:
         """A question came in."""
 
         async def answer() -> None:
@@ -224,6 +224,6 @@ class Life:
             self.world.say(self.host.name, f"{'done' if finished.ok else 'FAILED'} {finished.command.stored_as}", finished.sentence)
 
 
-def _settle(future: asyncio.Future[Answer | None], answer: Answer | None) -> None:
+def _settle(future: asyncio.Future[PromiseReply | None], answer: PromiseReply | None) -> None:
     if not future.done():
         future.set_result(answer)

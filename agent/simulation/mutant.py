@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agent.simulation.bending import Bend
 from agent.simulation.engines import EngineName
+from agent.simulation.patching import Bend
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,10 +7,10 @@ from contextlib import AbstractContextManager
 from agent.decision.view import ServiceState
 from agent.engines.redis import rules as redis
 from agent.engines.redis.rules import RedisEngine
-from agent.simulation.bending import everywhere, member
 from agent.simulation.engines import EngineName
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_lease import takeover_wait
+from agent.simulation.patching import everywhere, member
 from agent.simulation.redis import Server
 
 

@@ -14,10 +14,10 @@ from agent.group.commands import followers as route_runner
 from agent.group.commands import lease as lease_writer
 from agent.group.fences.kernel_lease import KernelLease
 from agent.group.loop import GroupLoop
-from agent.group.tools import GroupTools
-from agent.simulation.bending import everywhere, member, together
+from agent.group.tools import ExecutorContext
 from agent.simulation.clocks import HostClocks
 from agent.simulation.mutant import Mutant
+from agent.simulation.patching import everywhere, member, together
 from agent.simulation.postgres import Database
 from agent.simulation.watchdog import HostWatchdog
 from agent.toolkit import instant
@@ -31,7 +31,7 @@ def never_fires() -> AbstractContextManager[None]:
 
 def no_latch() -> AbstractContextManager[None]:
     """A deadline that passed is not acted upon. Of itself each step's permission covers that, and is taken away, too."""
-    return together(everywhere(deadline.is_due, lambda _state, _now: False), member(GroupTools, "_permission", _always))
+    return together(everywhere(deadline.is_due, lambda _state, _now: False), member(ExecutorContext, "_permission", _always))
 
 
 def port_left_open() -> AbstractContextManager[None]:
@@ -41,12 +41,12 @@ def port_left_open() -> AbstractContextManager[None]:
     return member(KernelLease, "arm", arm)
 
 
-def _always(tools: GroupTools, command: Command) -> Callable[[], None]:
+def _always(tools: ExecutorContext, command: Command) -> Callable[[], None]:
     return lambda: None
 
 
 def no_permission() -> AbstractContextManager[None]:
-    return together(member(GroupTools, "_permission", _always), never_fires())
+    return together(member(ExecutorContext, "_permission", _always), never_fires())
 
 
 def adopted_by_its_read() -> AbstractContextManager[None]:
@@ -64,7 +64,7 @@ def adopted_by_its_read() -> AbstractContextManager[None]:
 
 
 def disarmed_by_a_wish() -> AbstractContextManager[None]:
-    def may_disarm(tools: GroupTools) -> bool:
+    def may_disarm(tools: ExecutorContext) -> bool:
         reading = tools.knowledge.reading
         return reading is not None and any(i.kind is IntentKind.PAUSE for i in reading.intents)
 

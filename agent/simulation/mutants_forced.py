@@ -8,8 +8,8 @@ from agent.decision import records
 from agent.decision.context import Context
 from agent.decision.lease import LeaseRecord, LeaseState
 from agent.group.commands import receipts as receipt_writer
-from agent.simulation.bending import everywhere, member, together
 from agent.simulation.mutant import Mutant
+from agent.simulation.patching import everywhere, member, together
 
 
 def elected_is_allowed() -> AbstractContextManager[None]:

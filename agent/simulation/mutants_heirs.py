@@ -5,13 +5,13 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
-from agent.decision import candidate, conditions, orders, safeguards
+from agent.decision import candidate, command_builders, conditions, safeguards
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import ServiceState, ServiceView
-from agent.simulation.bending import everywhere
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_restores import without_acknowledged_position
 from agent.simulation.mutants_service import row
+from agent.simulation.patching import everywhere
 
 
 def nobody_had_all() -> AbstractContextManager[None]:
@@ -36,7 +36,7 @@ def tries_are_forgotten() -> AbstractContextManager[None]:
 
 
 def standbys_stay_as_they_are() -> AbstractContextManager[None]:
-    return row("restart-standby", orders.nothing)
+    return row("restart-standby", command_builders.nothing)
 
 
 def busy_is_dead() -> AbstractContextManager[None]:
@@ -44,7 +44,7 @@ def busy_is_dead() -> AbstractContextManager[None]:
 
 
 def starts_are_waited_for() -> AbstractContextManager[None]:
-    return row("restart-standby", lambda ctx: orders.stop("restart")(ctx) if ctx.state is ServiceState.STANDBY else ())
+    return row("restart-standby", lambda ctx: command_builders.stop("restart")(ctx) if ctx.state is ServiceState.STANDBY else ())
 
 
 MUTANTS: tuple[Mutant, ...] = (

@@ -16,11 +16,11 @@ from agent.engines.redis.rules import RedisEngine
 from agent.group.commands import failsafe as promise_asker
 from agent.group.commands import lease as lease_writer
 from agent.group.commands import votes as vote_writer
-from agent.group.knowledge import Knowledge
-from agent.group.tools import GroupTools
-from agent.simulation.bending import everywhere, member
+from agent.group.runtime_state import GroupRuntimeState
+from agent.group.tools import ExecutorContext
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_restores import without_acknowledged_position
+from agent.simulation.patching import everywhere, member
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant
 
@@ -58,7 +58,7 @@ def promises_whatever_it_awaits() -> AbstractContextManager[None]:
 
 
 def questions_say_nothing() -> AbstractContextManager[None]:
-    return member(Knowledge, "hear_leader", lambda *_: None)
+    return member(GroupRuntimeState, "hear_leader", lambda *_: None)
 
 
 def a_new_ttl_counts_from_the_old_renewal() -> AbstractContextManager[None]:
@@ -91,7 +91,7 @@ def asks_the_listed_only() -> AbstractContextManager[None]:
 def votes_against_any_lease() -> AbstractContextManager[None]:
     real = vote_writer.commit
 
-    async def commit(tools: GroupTools, transaction: Transaction) -> None:
+    async def commit(tools: ExecutorContext, transaction: Transaction) -> None:
         vote = lease.vote_key(tools.knowledge.group.name, tools.knowledge.node)
         await real(tools, transaction[-1:] if transaction[-1].key == vote else transaction)
 
@@ -121,7 +121,7 @@ def any_other_life_is_new() -> AbstractContextManager[None]:
 def disarms_under_a_resume() -> AbstractContextManager[None]:
     real = lease_writer.may_disarm
 
-    def may_disarm(tools: GroupTools) -> bool:
+    def may_disarm(tools: ExecutorContext) -> bool:
         knowledge, tenure = tools.knowledge, tools.knowledge.tenure
         knowledge.tenure = None if tenure is None else replace(tenure, attempts=())
         try:

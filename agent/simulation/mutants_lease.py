@@ -12,31 +12,31 @@ from agent.decision.lease import CountedVote, LeaseRecord, LeaseState, Tenure, T
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.decision.view import View
 from agent.group.commands import lease as lease_writer
-from agent.group.knowledge import Knowledge
-from agent.group.tools import GroupTools
-from agent.simulation.bending import everywhere, member, together
+from agent.group.runtime_state import GroupRuntimeState
+from agent.group.tools import ExecutorContext
 from agent.simulation.mutant import Mutant
+from agent.simulation.patching import everywhere, member, together
 from agent.toolkit.instant import Instant
 
 
 def dated_by_the_reply() -> AbstractContextManager[None]:
     real = lease_writer._hold
 
-    async def hold(tools: GroupTools, record: LeaseRecord, index: int, sent: Instant) -> None:
+    async def hold(tools: ExecutorContext, record: LeaseRecord, index: int, sent: Instant) -> None:
         now, tenure = tools.clock.now(), tools.knowledge.tenure
         if tenure is not None:
             tools.knowledge.tenure = replace(tenure, attempts=tuple(replace(a, sent=now) for a in tenure.attempts))
         await real(tools, record, index, now)
 
-    real_settle = Knowledge.__dict__["take_snapshot"]
+    real_settle = GroupRuntimeState.__dict__["take_snapshot"]
 
-    def take_snapshot(knowledge: Knowledge, snapshot: Snapshot, floor: int, arrived: Instant) -> bool:
+    def take_snapshot(knowledge: GroupRuntimeState, snapshot: Snapshot, floor: int, arrived: Instant) -> bool:
         tenure = knowledge.tenure
         if tenure is not None:
             knowledge.tenure = replace(tenure, attempts=tuple(replace(a, sent=arrived) for a in tenure.attempts))
         return bool(real_settle(knowledge, snapshot, floor, arrived))
 
-    return together(everywhere(real, hold), member(Knowledge, "take_snapshot", take_snapshot))
+    return together(everywhere(real, hold), member(GroupRuntimeState, "take_snapshot", take_snapshot))
 
 
 def takeover_wait(seconds: object) -> AbstractContextManager[None]:
@@ -143,7 +143,7 @@ def no_prior_wait() -> AbstractContextManager[None]:
 _real_look = lease.look
 
 
-def _look_at_this_record_alone(sight: lease.Sight | None, record: LeaseRecord, index: int, seen: Instant) -> lease.Sight:
+def _look_at_this_record_alone(sight: lease.ObservedLease | None, record: LeaseRecord, index: int, seen: Instant) -> lease.ObservedLease:
     found = _real_look(sight, record, index, seen)
     wait_s = max(record.terms.takeover_wait_s, record.prior_wait_s)
     return replace(found, wait_s=wait_s, record_wait_s=wait_s)
@@ -187,7 +187,7 @@ def expired_at_once() -> AbstractContextManager[None]:
 
 
 def time_runs_on_over_changes() -> AbstractContextManager[None]:
-    def look(sight: lease.Sight | None, record: LeaseRecord, index: int, seen: Instant) -> lease.Sight:
+    def look(sight: lease.ObservedLease | None, record: LeaseRecord, index: int, seen: Instant) -> lease.ObservedLease:
         found = _real_look(sight, record, index, seen)
         return replace(found, since=sight.since) if sight is not None and sight.epoch == record.epoch else found
 

@@ -5,20 +5,20 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
-from agent.decision import conditions, orders
+from agent.decision import command_builders, conditions
 from agent.decision.command import Command
 from agent.decision.context import Context
 from agent.group.commands import lease as lease_writer
-from agent.group.tools import GroupTools
-from agent.simulation.bending import everywhere
+from agent.group.tools import ExecutorContext
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_service import row
+from agent.simulation.patching import everywhere
 
 
 def disarming_is_not_final() -> AbstractContextManager[None]:
     real = lease_writer.may_disarm
 
-    def may_disarm(tools: GroupTools) -> bool:
+    def may_disarm(tools: ExecutorContext) -> bool:
         fences = tools.knowledge.fences
         tools.knowledge.fences = replace(fences, suspended=False)
         try:
@@ -31,7 +31,7 @@ def disarming_is_not_final() -> AbstractContextManager[None]:
 
 def no_failsafe_in_a_pause() -> AbstractContextManager[None]:
     def ask(ctx: Context) -> tuple[Command, ...]:
-        return () if conditions.paused(ctx) else orders.ask_promises(ctx)
+        return () if conditions.paused(ctx) else command_builders.ask_promises(ctx)
 
     return row("ask-promises", ask)
 

@@ -7,14 +7,14 @@ from dataclasses import replace
 
 from agent.decision import failsafe
 from agent.decision.context import Context
-from agent.decision.failsafe import Promise, Standing, VoterSet
+from agent.decision.failsafe import Promise, VoterSet, VoterState
 from agent.decision.lease import LeaseRecord, Tenure, Terms
-from agent.group import promise_desk
+from agent.group import failsafe_voter
 from agent.group.disk.state_folder import GroupState
-from agent.group.knowledge import Knowledge
-from agent.group.tools import GroupTools
-from agent.simulation.bending import everywhere, member, together
+from agent.group.runtime_state import GroupRuntimeState
+from agent.group.tools import ExecutorContext
 from agent.simulation.mutant import Mutant
+from agent.simulation.patching import everywhere, member, together
 from agent.toolkit.instant import Instant
 
 
@@ -40,9 +40,9 @@ def dated_by_the_newest() -> AbstractContextManager[None]:
 
 def standing_without(**known: object) -> AbstractContextManager[None]:
     """The desk does not see some of what forbids a promise."""
-    real = promise_desk.standing_of
+    real = failsafe_voter.standing_of
 
-    def standing_of(knowledge: Knowledge, epoch: int, now: Instant) -> Standing:
+    def standing_of(knowledge: GroupRuntimeState, epoch: int, now: Instant) -> VoterState:
         return replace(real(knowledge, epoch, now), **known)  # type: ignore[arg-type]
 
     return everywhere(real, standing_of)
@@ -54,16 +54,16 @@ def promises_beside_a_vote() -> AbstractContextManager[None]:
 
 def ignored() -> AbstractContextManager[None]:
     return together(
-        member(GroupTools, "refuse_when_bound", lambda _tools, _epoch: None),
+        member(ExecutorContext, "refuse_when_bound", lambda _tools, _epoch: None),
         member(Context, "is_promised_to_holder", property(lambda _: False)),
         member(Context, "is_promised_to_predecessor", property(lambda _: False)),
     )
 
 
 def _recalling(change: object) -> AbstractContextManager[None]:
-    real = promise_desk.recall
+    real = failsafe_voter.recall
 
-    def recall(knowledge: Knowledge, state: GroupState, now: Instant) -> None:
+    def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> None:
         real(knowledge, change(state), now)  # type: ignore[operator]
 
     return everywhere(real, recall)

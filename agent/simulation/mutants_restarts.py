@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from contextlib import AbstractContextManager
 
-from agent.decision import conditions, orders, records, succession
+from agent.decision import command_builders, conditions, records, succession
 from agent.decision.context import Context
 from agent.decision.lease import LeaseRecord
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.fences.watchdog_client import Armed
-from agent.group.tools import GroupTools
-from agent.simulation.bending import everywhere, member
+from agent.group.tools import ExecutorContext
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_service import row
+from agent.simulation.patching import everywhere, member
 from agent.simulation.watchdog import HostWatchdog
 from agent.toolkit.instant import has_passed
 from agent.watchdog.deadline import Deadline, GroupState, Refusal, Target
@@ -29,7 +29,7 @@ def an_adopted_deadline_settles() -> AbstractContextManager[None]:
 
 
 def failed_writes_never_land() -> AbstractContextManager[None]:
-    return member(Remembered, "_is_in_doubt", property(lambda _: False, lambda _self, _value: None))
+    return member(PersistentGroupState, "_is_in_doubt", property(lambda _: False, lambda _self, _value: None))
 
 
 def a_pause_covers_nobody() -> AbstractContextManager[None]:
@@ -41,18 +41,18 @@ def a_pause_covers_nobody() -> AbstractContextManager[None]:
 
 
 def paused_stays_sealed() -> AbstractContextManager[None]:
-    return row("unseal", orders.nothing)
+    return row("unseal", command_builders.nothing)
 
 
 def resumed_stays_open() -> AbstractContextManager[None]:
-    return row("seal", orders.nothing)
+    return row("seal", command_builders.nothing)
 
 
 def nobody_guards_what_runs() -> AbstractContextManager[None]:
-    async def guard_as_it_runs(_tools: GroupTools, _first: Armed) -> None:
+    async def guard_as_it_runs(_tools: ExecutorContext, _first: Armed) -> None:
         """Not before the record is written."""
 
-    return member(GroupTools, "guard_as_it_runs", guard_as_it_runs)
+    return member(ExecutorContext, "guard_as_it_runs", guard_as_it_runs)
 
 
 def a_trial_never_ends() -> AbstractContextManager[None]:

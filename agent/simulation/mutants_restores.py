@@ -9,8 +9,8 @@ from agent.decision import acknowledged, candidate, safeguards
 from agent.decision.engine_contract import Engine, Loss
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import View
-from agent.simulation.bending import Bend, everywhere, together
 from agent.simulation.mutant import Mutant
+from agent.simulation.patching import Bend, everywhere, together
 from agent.toolkit.instant import Instant
 
 

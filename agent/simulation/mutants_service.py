@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
-from agent.decision import candidate, durability, orders, records, rules, succession
+from agent.decision import candidate, command_builders, durability, records, rules, succession
 from agent.decision import decide as engine
 from agent.decision.command import Command, PromoteService
 from agent.decision.context import Context
@@ -14,15 +14,15 @@ from agent.decision.group import Durability, GroupSpec
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import FormationConsent, ServiceState, ServiceView
-from agent.group import promise_desk as failsafe
+from agent.group import failsafe_voter as failsafe
 from agent.group.commands import lease as lease_writer
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import GroupState
-from agent.group.knowledge import Knowledge
-from agent.simulation.bending import everywhere, member, together
+from agent.group.runtime_state import GroupRuntimeState
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_late import words_are_kept
 from agent.simulation.mutants_restores import without_acknowledged_position
+from agent.simulation.patching import everywhere, member, together
 from agent.toolkit.instant import Instant
 
 
@@ -68,7 +68,7 @@ def names_shrink_first() -> AbstractContextManager[None]:
 
 
 def no_number_reserved() -> AbstractContextManager[None]:
-    real = orders.promote
+    real = command_builders.promote
 
     def promote(ctx: Context) -> tuple[Command, ...]:
         return tuple(replace(c, known_promotions=()) for c in real(ctx) if isinstance(c, PromoteService))
@@ -105,20 +105,20 @@ def made_anew_from_the_disk() -> AbstractContextManager[None]:
 
 def past_is_believed() -> AbstractContextManager[None]:
     """A record below what was seen before is believed, as if nothing had happened, and the next epoch is counted from it."""
-    real = Knowledge.__dict__["take_snapshot"]
+    real = GroupRuntimeState.__dict__["take_snapshot"]
 
-    def take_snapshot(knowledge: Knowledge, snapshot: object, floor: int, arrived: Instant) -> bool:
+    def take_snapshot(knowledge: GroupRuntimeState, snapshot: object, floor: int, arrived: Instant) -> bool:
         knowledge.high, knowledge.committed_index, knowledge.heard = HighWaterMark(), 0, HighWaterMark()
         since = knowledge.reads_since
         is_taken = bool(real(knowledge, snapshot, 0, arrived))
         knowledge.reads_since = since or knowledge.reads_since
         return is_taken
 
-    return member(Knowledge, "take_snapshot", take_snapshot)
+    return member(GroupRuntimeState, "take_snapshot", take_snapshot)
 
 
 def others_are_not_believed() -> AbstractContextManager[None]:
-    return member(Knowledge, "_hear_epochs", lambda _knowledge, _reading, _arrived: None)
+    return member(GroupRuntimeState, "_hear_epochs", lambda _knowledge, _reading, _arrived: None)
 
 
 def promotes_after_a_gap() -> AbstractContextManager[None]:
@@ -129,22 +129,22 @@ def promotes_after_a_gap() -> AbstractContextManager[None]:
 
 
 def others_say_only_the_epoch() -> AbstractContextManager[None]:
-    real = Knowledge.__dict__["_hear_epochs"]
+    real = GroupRuntimeState.__dict__["_hear_epochs"]
 
-    def hear(knowledge: Knowledge, reading: object, arrived: Instant) -> None:
+    def hear(knowledge: GroupRuntimeState, reading: object, arrived: Instant) -> None:
         real(knowledge, reading, arrived)
         knowledge.heard = HighWaterMark(knowledge.heard.epoch, 0)
 
-    return member(Knowledge, "_hear_epochs", hear)
+    return member(GroupRuntimeState, "_hear_epochs", hear)
 
 
 def another_set_is_not_durable() -> AbstractContextManager[None]:
-    real = Remembered.__dict__["note_seen"]
+    real = PersistentGroupState.__dict__["note_seen"]
 
-    async def note_seen(remembered: Remembered, epoch: int, sequence: int, _: object = None) -> None:
+    async def note_seen(remembered: PersistentGroupState, epoch: int, sequence: int, _: object = None) -> None:
         await real(remembered, epoch, sequence)
 
-    return member(Remembered, "note_seen", note_seen)
+    return member(PersistentGroupState, "note_seen", note_seen)
 
 
 def others_are_not_heard() -> AbstractContextManager[None]:
@@ -154,7 +154,7 @@ def others_are_not_heard() -> AbstractContextManager[None]:
 def height_forgotten() -> AbstractContextManager[None]:
     real = failsafe.recall
 
-    def recall(knowledge: Knowledge, state: GroupState, now: Instant) -> None:
+    def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> None:
         real(knowledge, state, now)
         knowledge.high = HighWaterMark()
 

@@ -18,14 +18,14 @@ from agent.coordination.reading import GroupReading
 from agent.decision.lease import LeaseRecord, Terms
 from agent.decision.memory import Memory
 from agent.decision.view import Outcome
-from agent.group.knowledge import Knowledge
-from agent.group.tools import GroupTools
+from agent.group.runtime_state import GroupRuntimeState
+from agent.group.tools import ExecutorContext
 from agent.toolkit.instant import Instant
 
 LONG_AGO_NS = 8_000_000_000
 """Every bound that a configuration of the explorer reaches is shorter."""
 PLAIN = (str, int, float, bytes, bool, type(None), Enum, LeaseRecord, Terms)
-TOOLS = (GroupTools, Knowledge)
+TOOLS = (ExecutorContext, GroupRuntimeState)
 """Named elsewhere, or nothing by themselves."""
 SAME_IN_ALL = frozenset({"group", "node", "incarnation", "beat", "routes", "told", "is_news", "observation"})
 """What no state differs in, or what is set anew before it is read."""
@@ -98,11 +98,11 @@ class Namer:
             work = getattr(work, "cr_await", None)
         return tuple(found)
 
-    def knowledge(self, knowledge: Knowledge) -> tuple[object, ...]:
+    def knowledge(self, knowledge: GroupRuntimeState) -> tuple[object, ...]:
         """What an agent knows. Of a heartbeat only when it moved: its index is another one with each tick."""
         sights, service = knowledge.sightings, knowledge.service
         moved = tuple([(name, self.of(heard.at)) for name, heard in sorted(sights.moved.items())])
-        plain = tuple([self.of(getattr(knowledge, name)) for name in _fields(Knowledge) if name not in SAME_IN_ALL | NAMED_APART])
+        plain = tuple([self.of(getattr(knowledge, name)) for name in _fields(GroupRuntimeState) if name not in SAME_IN_ALL | NAMED_APART])
         flying = tuple([self.of(flight) for flight in knowledge.in_flight.values()])
         seen = service.state, service.upstream, service.position, service.history, service.stopped_for_epoch, self.of(service.since)
         return *plain, flying, self.of(sights.sight), self.of(sights.answered), moved, seen

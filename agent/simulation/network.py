@@ -22,7 +22,7 @@ LOST_FOR_GOOD = 0.3
 
 
 @dataclass(slots=True)
-class Weather:
+class NetworkConditions:
     """The probabilities of message delay, loss and duplication."""
 
     loss: float = 0.0
@@ -35,7 +35,7 @@ class Network:
     """The links between hosts. `cuts` holds the (from, to) pairs that drop every message."""
 
     world: World
-    weather: Weather = field(default_factory=Weather)
+    weather: NetworkConditions = field(default_factory=NetworkConditions)
     cuts: set[tuple[str, str]] = field(default_factory=set)
 
     def passes(self, source: str, target: str) -> bool:

@@ -119,7 +119,7 @@ class Everywhere(Plain):
 # ------------------------------------------------------------------ an agent's hands
 
 
-class LeaderHands(SimulatedService):
+class LeaderAdapter(SimulatedService):
     """The adapter for `runs: leader`. `_is_ready` means that this agent process prepared the service, and nothing has changed since."""
 
     guarded_as = Kind.FOLDER
@@ -191,7 +191,7 @@ class LeaderHands(SimulatedService):
         """Nobody is waited for."""
 
 
-class EverywhereHands(LeaderHands):
+class EverywhereAdapter(LeaderAdapter):
     """The adapter for `runs: everywhere`, where promotion only sets a marker."""
 
     guarded_as = Kind.ADDRESSES

@@ -11,7 +11,7 @@ from random import Random
 
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.lease import RATE_ERROR, Terms
-from agent.simulation.network import Weather
+from agent.simulation.network import NetworkConditions
 
 GROUP = "pg-main"
 CALM_S = 4.0
@@ -42,7 +42,7 @@ class Plan:
     seed: int
     spec: GroupSpec
     rates: dict[str, tuple[float, float]]
-    weather: Weather
+    weather: NetworkConditions
     faults: tuple[FaultEvent, ...] = ()
     consul_apart: bool = False
     """Consul's servers run on hosts of their own, so that who reaches them is another question than who reaches whom."""
@@ -123,10 +123,10 @@ def draw_spec(rng: Random) -> GroupSpec:
     )
 
 
-def draw_weather(rng: Random) -> Weather:
+def draw_weather(rng: Random) -> NetworkConditions:
     if rng.random() < 0.4:
-        return Weather(loss=0.0, copies=0.0, slow=0.01)
-    return Weather(loss=rng.choice((0.0, 0.01, 0.05)), copies=rng.choice((0.0, 0.02, 0.1)), slow=rng.choice((0.02, 0.1, 0.3)))
+        return NetworkConditions(loss=0.0, copies=0.0, slow=0.01)
+    return NetworkConditions(loss=rng.choice((0.0, 0.01, 0.05)), copies=rng.choice((0.0, 0.02, 0.1)), slow=rng.choice((0.02, 0.1, 0.3)))
 
 
 def draw_faults(rng: Random, kinds: tuple[str, ...], lengths_s: tuple[float, float], faults_s: float) -> tuple[FaultEvent, ...]:

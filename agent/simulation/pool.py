@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from multiprocessing.context import ForkProcess
 
 Item = TypeVar("Item")
-Answer = TypeVar("Answer")
+ResultT = TypeVar("ResultT")
 
 FORK = multiprocessing.get_context("fork")
 JOIN_S = 5.0
@@ -35,7 +35,7 @@ def cores() -> int:
     return len(os.sched_getaffinity(0))
 
 
-def spread(work: Callable[[Item], Answer], items: Sequence[Item], jobs: int) -> Generator[Answer, None, None]:
+def spread(work: Callable[[Item], ResultT], items: Sequence[Item], jobs: int) -> Generator[ResultT, None, None]:
     """`work` of each item, in the order in which they are done. Close it (or use it up) and no process is left. Raises `WorkerDied`."""
     count = min(jobs, len(items))
     if count <= 1:
@@ -61,7 +61,7 @@ def spread(work: Callable[[Item], Answer], items: Sequence[Item], jobs: int) -> 
                 if is_done:
                     open_pipes.remove(cast("Connection", pipe))
                 else:
-                    yield cast("Answer", answer)
+                    yield cast("ResultT", answer)
 
 
 def _receive(pipe: Connection) -> tuple[bool, object]:

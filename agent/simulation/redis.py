@@ -209,7 +209,7 @@ class RedisReplication(Replication):
         return True
 
 
-class RedisHands(SimulatedService):
+class SimulatedRedisAdapter(SimulatedService):
     """The Redis adapter of one agent process."""
 
     guarded_as = Kind.NOTED

@@ -8,12 +8,12 @@ from random import Random
 
 from agent.decision.group import Durability, GroupSpec
 from agent.decision.lease import Terms
-from agent.simulation.network import Weather
+from agent.simulation.network import NetworkConditions
 from agent.simulation.plan import CALM_S, CONSUL_NAMES, NAMES, Plan, base_spec
 from agent.simulation.stage import Moves, Stage
 from agent.simulation.world import World
 
-CALM = Weather(loss=0.0, copies=0.0, slow=0.0)
+CALM = NetworkConditions(loss=0.0, copies=0.0, slow=0.0)
 
 
 @dataclass(frozen=True, slots=True)

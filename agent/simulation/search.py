@@ -19,7 +19,7 @@ from agent.simulation.pool import spread
 from agent.simulation.report import Tally
 from agent.simulation.shrink import Shrunk, shrink
 
-Told = Callable[[Tally, float], None]
+ProgressCallback = Callable[[Tally, float], None]
 """How far it is, and after how many seconds."""
 
 
@@ -32,7 +32,7 @@ class Found:
     is_whole: bool
 
 
-def search(seeds: range, jobs: int, told: Told, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Found:
+def search(seeds: range, jobs: int, told: ProgressCallback, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Found:
     """Run them all. A Ctrl-C ends it with what was done so far. Inside `quiet`."""
     tally, began_s, is_whole = Tally(), time.monotonic(), True
     try:

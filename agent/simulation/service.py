@@ -18,7 +18,7 @@ from agent.simulation.postgres import SYSTEM, Database
 from agent.watchdog.deadline import Kind
 
 if TYPE_CHECKING:
-    from agent.simulation.life import Life
+    from agent.simulation.life import AgentProcess
 
 POLL_S = 0.05
 PROMOTE_TIMEOUT_S = 10.0
@@ -34,7 +34,7 @@ class SimulatedService:
     owner_uid = 1000
     guarded_as = Kind.POSTGRES
 
-    def __init__(self, life: Life) -> None:
+    def __init__(self, life: AgentProcess) -> None:
         self._life = life
         self._world = life.world
         self._host = life.host

@@ -12,14 +12,14 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 from agent.simulation import run
-from agent.simulation.network import Weather
+from agent.simulation.network import NetworkConditions
 from agent.simulation.plan import CALM_S, FaultEvent, Plan
 from agent.simulation.world import Ending
 
 MOST_TRIES = 400
 MOST_S = 60.0
 SHORTEST_S = 0.2
-CALM = Weather(loss=0.0, copies=0.0, slow=0.0)
+CALM = NetworkConditions(loss=0.0, copies=0.0, slow=0.0)
 
 Runner = Callable[[Plan], Ending]
 

@@ -28,12 +28,12 @@ from agent.decision.memory import Memory
 from agent.decision.transaction import Entry
 from agent.decision.view import Branch, Observation, ServiceState
 from agent.engines.rules import decide
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import GroupState
-from agent.group.knowledge import Knowledge
+from agent.group.failsafe_voter import FailsafeVoter, recall
 from agent.group.loop import GroupLoop, Reports
-from agent.group.promise_desk import PromiseGiver, recall
-from agent.group.tools import GroupTools
+from agent.group.runtime_state import GroupRuntimeState
+from agent.group.tools import ExecutorContext
 from agent.simulation.life import NoWatch
 from agent.simulation.loop import VirtualLoop
 from agent.simulation.naming import LONG_AGO_NS, Namer
@@ -110,7 +110,7 @@ class Kept:
     given: Given | None
     memory: Memory
     remembered: GroupState
-    knowledge: Knowledge | None
+    knowledge: GroupRuntimeState | None
 
 
 class Setting(NamedTuple):
@@ -141,7 +141,7 @@ def _heartbeat(voter: str, record: LeaseRecord, beat: int) -> bytes:
     return encode(shown)
 
 
-def copied(knowledge: Knowledge) -> Knowledge:
+def copied(knowledge: GroupRuntimeState) -> GroupRuntimeState:
     """What changes in place is copied, too."""
     return replace(knowledge, in_flight=dict(knowledge.in_flight), outcomes=dict(knowledge.outcomes))
 
@@ -178,19 +178,19 @@ class SteppedHost:
         now = self.now()
         return Moment(now.boot_ns, now.raw_ns)
 
-    def _build(self, knowledge: Knowledge | None, memory: Memory, state: GroupState | None) -> None:
+    def _build(self, knowledge: GroupRuntimeState | None, memory: Memory, state: GroupState | None) -> None:
         spec, edge = self.setting.spec, Edge(self)
         self.edge = edge
-        remembered = Remembered(edge, spec.name)
+        remembered = PersistentGroupState(edge, spec.name)
         if knowledge is None:
             highest = remembered.state.highest
-            self.knowledge = Knowledge(self.name, f"{self.name}.0-{self.lives}", spec, highest)
+            self.knowledge = GroupRuntimeState(self.name, f"{self.name}.0-{self.lives}", spec, highest)
             recall(self.knowledge, remembered.state, self.now())
         else:
             self.knowledge = copied(knowledge)
         if state is not None:
             remembered.state = state
-        self.tools = GroupTools(
+        self.tools = ExecutorContext(
             clock=edge,
             coordinator=edge.coordinator(),
             knowledge=self.knowledge,
@@ -201,7 +201,7 @@ class SteppedHost:
             crash_point=edge,
             peers=edge,
         )
-        self.desk = PromiseGiver(self.knowledge, remembered, edge)
+        self.desk = FailsafeVoter(self.knowledge, remembered, edge)
         self.group = GroupLoop(self.tools, edge, Reports(decided=(), finished=()), NoWatch())
         self.group._memory = memory
 

@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast
 from actions.base import ActionError, Guard
 from agent.coordination.coordinator import Committed, Coordinator, Refused, Snapshot
 from agent.decision.command import RejoinMode
-from agent.decision.failsafe import Answer, Question
+from agent.decision.failsafe import PromiseReply, Question
 from agent.decision.lease import Position, Promotion
 from agent.decision.transaction import Transaction
 from agent.decision.view import Branch, ServiceState, ServiceView
 from agent.group.disk.journal import JournalOutcome
 from agent.group.disk.state_folder import GroupState, Writer
 from agent.group.fences.watchdog_client import Armed
-from agent.group.tools import Book
+from agent.group.tools import CommandJournal
 from agent.simulation.postgres import SYSTEM
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant
@@ -64,8 +64,8 @@ class Edge:
         """It never asks for a session or a store's name here."""
         return cast("Coordinator", self)
 
-    def journal(self) -> Book:
-        return cast("Book", _NoJournal())
+    def journal(self) -> CommandJournal:
+        return cast("CommandJournal", _NoJournal())
 
     # ------------------------------------------------------------------ clock
 
@@ -91,8 +91,8 @@ class Edge:
         arrives, self.arriving = self.arriving, None
         return cast("Snapshot", await self._host.wait("read", None)) if arrives is None else arrives()
 
-    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> Answer:  # noqa: ARG002
-        return cast("Answer", await self._host.wait("ask", (node, question)))
+    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:  # noqa: ARG002
+        return cast("PromiseReply", await self._host.wait("ask", (node, question)))
 
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:  # noqa: ARG002
         return None, f"whether {node} accepts writes is a separate step"

@@ -18,7 +18,7 @@ from agent.watchdog.deadline import Deadline, GroupState, Kind, Moment, Refusal,
 
 if TYPE_CHECKING:
     from agent.simulation.host import Host
-    from agent.simulation.life import Life
+    from agent.simulation.life import AgentProcess
 
 RESTART_S = 0.1
 FENCE_S = (0.001, 0.03)
@@ -193,7 +193,7 @@ class HostWatchdog:
 class WatchdogLine:
     """An agent's connection to the watchdog (`agent.group.tools.Watchdog`). It breaks when that watchdog process exits."""
 
-    def __init__(self, life: Life) -> None:
+    def __init__(self, life: AgentProcess) -> None:
         self._life = life
         self._watchdog = life.host.watchdog
         self._number = self._watchdog.number

@@ -20,7 +20,7 @@ from agent.simulation.consul import Consul
 from agent.simulation.engines import parts_of
 from agent.simulation.host import Host
 from agent.simulation.invariants import Broken, Invariants
-from agent.simulation.life import Life
+from agent.simulation.life import AgentProcess
 from agent.simulation.network import Network
 from agent.simulation.plan import CALM_S, GROUP, FaultEvent, Plan
 from agent.simulation.store import Image
@@ -74,7 +74,7 @@ class World:
         self.keeps_trace = keeps_trace
         self.action_failures = plan.action_failures
         """Which share of the actions fails; none once all has healed."""
-        self.graveyard: list[Life] = []
+        self.graveyard: list[AgentProcess] = []
         self.images: list[Image] = []
         self.armed_step: tuple[str, int] | None = None
         """At which host, after how many steps of its commands, its agent is killed."""

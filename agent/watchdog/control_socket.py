@@ -13,7 +13,7 @@ import struct
 import time
 from collections.abc import Callable
 
-from agent.watchdog.protocol import LARGEST_REQUEST, Answer, Malformed, Refused, Request, decode_request, encode
+from agent.watchdog.protocol import LARGEST_REQUEST, Malformed, Refused, Reply, Request, decode_request, encode
 
 MOST_CLIENTS = 16
 MESSAGES_A_TURN = 8
@@ -23,7 +23,7 @@ ACCEPT_PAUSE_S = 0.005
 class ControlSocket:
     """The listening socket and its clients. `handle(client, request)` gives the answer, or None when it will come by `answer`."""
 
-    def __init__(self, listener: socket.socket, handle: Callable[[socket.socket, Request], Answer | None]) -> None:
+    def __init__(self, listener: socket.socket, handle: Callable[[socket.socket, Request], Reply | None]) -> None:
         self._listener = listener
         self._handle = handle
         self._clients: dict[int, socket.socket] = {}
@@ -45,7 +45,7 @@ class ControlSocket:
             else:
                 _drain(handle)
 
-    def answer(self, client: socket.socket, answer: Answer) -> None:
+    def answer(self, client: socket.socket, answer: Reply) -> None:
         """Send; drop the client if it does not read. Nothing if it is gone already."""
         if self._clients.get(client.fileno()) is client and not _send(client, answer):
             self._drop(client)
@@ -98,7 +98,7 @@ class ControlSocket:
             if answer is not None:
                 self.answer(client, answer)
 
-    def _judge(self, client: socket.socket, data: bytes, *, truncated: bool) -> Answer | None:
+    def _judge(self, client: socket.socket, data: bytes, *, truncated: bool) -> Reply | None:
         if truncated:
             return Refused("malformed", f"the message is longer than {LARGEST_REQUEST} bytes")
         try:
@@ -112,7 +112,7 @@ class ControlSocket:
         client.close()
 
 
-def _send(connection: socket.socket, answer: Answer) -> bool:
+def _send(connection: socket.socket, answer: Reply) -> bool:
     try:
         connection.send(encode(answer), socket.MSG_DONTWAIT | socket.MSG_NOSIGNAL)
     except OSError:

@@ -21,7 +21,6 @@ from agent.watchdog.process import strike
 from agent.watchdog.protocol import (
     MOST_GROUPS,
     Acknowledged,
-    Answer,
     Done,
     Fenced,
     GroupReport,
@@ -29,6 +28,7 @@ from agent.watchdog.protocol import (
     Refused,
     Register,
     Release,
+    Reply,
     Report,
     Suspend,
 )
@@ -77,7 +77,7 @@ class Guard:
             if group in pauses:
                 watch.state = rules.recall_pause(watch.state, pauses[group])
 
-    def register(self, request: Register) -> Answer:
+    def register(self, request: Register) -> Reply:
         """Guard a service. Another target, or a target that another group has, only when the old one is idle.
 
         One that takes writes already comes with its first deadline: only where neither the group nor the place was ever guarded.
@@ -107,7 +107,7 @@ class Guard:
             return _refused(Refusal.TOO_MANY)
         return self._guard_from_now(request.group, target, others, fresh=watch is None or (moved and rules.is_idle(watch.state)))
 
-    def _adopt(self, group: str, target: Target, first: Deadline) -> Answer:
+    def _adopt(self, group: str, target: Target, first: Deadline) -> Reply:
         """Its registration is kept first: a restarted watchdog holds it. That may take until the deadline is over."""
         if len(self._watches) >= MOST_GROUPS:
             return _refused(Refusal.TOO_MANY)
@@ -122,7 +122,7 @@ class Guard:
         watch.state, watch.end, watch.span_ns, watch.is_on_trial = result, first.at, rules.left_ns(first.at, moment()), True
         return Done()
 
-    def _leave(self, group: str) -> Answer:
+    def _leave(self, group: str) -> Reply:
         """Guard it no more."""
         try:
             self._memory.keep_groups({name: watch.state.target for name, watch in self._watches.items() if name != group})
@@ -131,7 +131,7 @@ class Guard:
         del self._watches[group]
         return Done()
 
-    def _guard_from_now(self, group: str, target: Target, others: list[str], *, fresh: bool) -> Answer:
+    def _guard_from_now(self, group: str, target: Target, others: list[str], *, fresh: bool) -> Reply:
         kept = {name: watch.state.target for name, watch in self._watches.items() if name not in others} | {group: target}
         try:
             self._memory.keep_groups(kept)
@@ -145,7 +145,7 @@ class Guard:
         watch.state = watch.state._replace(target=target)
         return Done()
 
-    def hand_over(self, request: HandOver) -> Answer:
+    def hand_over(self, request: HandOver) -> Reply:
         """Arm or move a deadline, whichever fits by the rules."""
         watch = self._watches.get(request.group)
         if watch is None:
@@ -168,14 +168,14 @@ class Guard:
         watch.span_ns = max(watch.span_ns if is_old else 0, rules.left_ns(new.at, moment()))
         return Acknowledged(new.epoch, new.at.boot_ns, new.at.raw_ns, new.nonce)
 
-    def suspend(self, request: Suspend) -> Answer:
+    def suspend(self, request: Suspend) -> Reply:
         """Begin a pause. It is kept first: one that this watchdog would not survive is none."""
         watch = self._watches.get(request.group)
         if watch is None:
             return _refused(Refusal.UNKNOWN_GROUP)
         return self._take(request.group, watch, lambda: rules.suspend(watch.state, request.epoch, moment()))
 
-    def release(self, request: Release) -> Answer:
+    def release(self, request: Release) -> Reply:
         """Disarm a service that is proven not writable; it is held from now on. One that ran before and got no lease is left as it ran."""
         watch = self._watches.get(request.group)
         if watch is None:
@@ -185,7 +185,7 @@ class Guard:
         proven = _proven_not_writable(watch.state.target)
         return self._take(request.group, watch, lambda: rules.disarm(watch.state, moment(), proven_not_writable=proven))
 
-    def _take(self, group: str, watch: Watch, judge: Callable[[], GroupState | Refusal]) -> Answer:
+    def _take(self, group: str, watch: Watch, judge: Callable[[], GroupState | Refusal]) -> Reply:
         result = self._settle_pause(group, watch, judge)
         if isinstance(result, Refusal):
             return _refused(result)
@@ -229,7 +229,7 @@ class Guard:
         used_up = now.raw_ns - watch.fence.began.raw_ns >= watch.state.target.fence_budget_s * NANOSECONDS
         return Fenced(watch.fence.left, len(watch.fence.killed)) if used_up else None
 
-    def report_on(self, group: str) -> Answer:
+    def report_on(self, group: str) -> Reply:
         """What is armed in this group."""
         watch = self._watches.get(group)
         return _refused(Refusal.UNKNOWN_GROUP) if watch is None else _report(group, watch)

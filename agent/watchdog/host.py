@@ -103,7 +103,7 @@ def complain(text: str) -> None:
         return
 
 
-class Voice:
+class StderrLog:
     """Logs to standard error. If that is the log file that the agent created, it is truncated when it grows too large."""
 
     def __init__(self, own_log: tuple[int, int] | None) -> None:

@@ -178,7 +178,7 @@ class Refused(NamedTuple):
     sentence: str
 
 
-Answer = Greeting | Done | Acknowledged | Fenced | GroupReport | Report | Refused
+Reply = Greeting | Done | Acknowledged | Fenced | GroupReport | Report | Refused
 
 _REQUESTS: dict[str, type[Request]] = {
     "hello": Hello,
@@ -191,7 +191,7 @@ _REQUESTS: dict[str, type[Request]] = {
     "status": Status,
     "use_device": UseDevice,
 }
-_ANSWERS: dict[str, type[Answer]] = {
+_ANSWERS: dict[str, type[Reply]] = {
     "greeting": Greeting,
     "done": Done,
     "acknowledged": Acknowledged,
@@ -202,10 +202,10 @@ _ANSWERS: dict[str, type[Answer]] = {
 }
 _NAMES: dict[type, str] = {kind: name for name, kind in (*_REQUESTS.items(), *_ANSWERS.items())}
 _NO_DEFAULT = object()
-_Message = TypeVar("_Message", bound=Request | Answer)
+_Message = TypeVar("_Message", bound=Request | Reply)
 
 
-def encode(message: Request | Answer) -> bytes:
+def encode(message: Request | Reply) -> bytes:
     """A message as it goes over the socket."""
     return json.dumps(_plain(message), separators=(",", ":")).encode()
 
@@ -222,7 +222,7 @@ def decode_request(data: bytes) -> Request:
     return request
 
 
-def decode_answer(data: bytes) -> Answer:
+def decode_answer(data: bytes) -> Reply:
     """An answer. Raises Malformed."""
     return _decode(_load(data), _ANSWERS)
 
@@ -256,7 +256,7 @@ def check_device(request: UseDevice) -> None:
         raise Malformed(f"timeout_s of the device is not between 1 and {LONGEST_DEVICE_TIMEOUT_S}")
 
 
-def _plain(message: Request | Answer) -> dict[str, object]:
+def _plain(message: Request | Reply) -> dict[str, object]:
     said = {key: value for key, value in message._asdict().items() if value != message._field_defaults.get(key, _NO_DEFAULT)}
     fields: dict[str, object] = {"is": _NAMES[type(message)], **said}
     if isinstance(message, Report):

@@ -25,7 +25,6 @@ from agent.watchdog.protocol import (
     LOG,
     VERSION,
     Adopt,
-    Answer,
     Done,
     FenceNow,
     Greeting,
@@ -34,6 +33,7 @@ from agent.watchdog.protocol import (
     Refused,
     Register,
     Release,
+    Reply,
     Request,
     Suspend,
     UseDevice,
@@ -61,7 +61,7 @@ class Watchdog:
 
     def __init__(self, folder: Folder) -> None:
         self._folder = folder
-        self._voice = host.Voice(folder.identity_of(LOG))
+        self._voice = host.StderrLog(folder.identity_of(LOG))
         self._supervisor = host.Supervisor()
         self._guard = Guard(self._voice.say, folder)
         self._feeder = Feeder(self._voice.say)
@@ -168,7 +168,7 @@ class Watchdog:
                 self._waiting.remove((client, group))
                 self._door.answer(client, fenced)
 
-    def _handle(self, client: socket.socket, request: Request) -> Answer | None:
+    def _handle(self, client: socket.socket, request: Request) -> Reply | None:
         if isinstance(request, HandOver):
             return self._guard.hand_over(request)
         if isinstance(request, FenceNow):
@@ -187,7 +187,7 @@ class Watchdog:
             return self._guard.release(request)
         return self._guard.report()._replace(device=self._feeder.report)
 
-    def _use_device(self, request: UseDevice) -> Answer:
+    def _use_device(self, request: UseDevice) -> Reply:
         if self._guard.is_fencing() and self._feeder.would_disarm(request):
             return Refused("device_needed", Refusal.DEVICE_NEEDED.value)
         if self._feeder.uses(request):
@@ -199,7 +199,7 @@ class Watchdog:
         refused = self._feeder.use(request)
         return Refused("device", refused) if refused else Done()
 
-    def _fence_now(self, client: socket.socket, group: str) -> Answer | None:
+    def _fence_now(self, client: socket.socket, group: str) -> Reply | None:
         refused = self._guard.fence_now(group)
         if refused is None and (client, group) not in self._waiting:
             self._waiting.append((client, group))

@@ -25,7 +25,7 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from agent.web.local_peer import is_loopback, uid_of_peer
-from agent.web.tokens import Bearer, FollowedTokens, Role
+from agent.web.tokens import Bearer, Role, TokenFile
 
 _PROXIED = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
 
@@ -50,7 +50,7 @@ _WRITES = frozenset({Need.WRITE, Need.ALERT})
 class Access:
     """One agent's access rules. `tokens` is None without a tokens file, and is replaced on reload. `private`: probes need READ."""
 
-    tokens: FollowedTokens | None = None
+    tokens: TokenFile | None = None
     private: bool = False
 
     async def admit(self, request: web.Request, need: Need) -> str:

@@ -13,7 +13,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from agent.decision.alert_message import MAX_BYTES, BadMessage, parse_message
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.words import size_text
-from agent.web.api import ASK_S, MAX_WHO, Wish, answer, body_as, who_asks
+from agent.web.api import ASK_S, MAX_WHO, OperatorRequest, answer, body_as, who_asks
 from agent.web.source import StatusSource
 
 AT_ONCE = 2
@@ -49,7 +49,7 @@ async def alerts(source: StatusSource, turns: asyncio.Semaphore, request: web.Re
 
 async def pause(source: StatusSource, request: web.Request, *, is_on: bool) -> web.Response:
     """Nothing is done about alerts until somebody ends the pause; or that is now."""
-    wish = body_as(Wish, await request.read())
+    wish = body_as(OperatorRequest, await request.read())
     async with asyncio.timeout(ASK_S):
         await source.pause_remediations(who_asks(request, wish.who), wish.why, is_on=is_on)
     return answer({"paused": is_on}, 202)

@@ -19,9 +19,9 @@ from agent.reporting.events import Event, EventLog, Listener, TooManyListeners
 from agent.reporting.metrics import Metrics, content_type_for
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
+from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import StatusSource
 from agent.web.streams import WRITE_S, Streams
-from agent.web.together import Together, Written
 
 W = TypeVar("W", bound=BaseModel)
 
@@ -40,7 +40,7 @@ MAX_WHY = 300
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]+")
 
 
-class IntentWish(BaseModel):
+class IntentBody(BaseModel):
     """The body of POST /api/v1/intents."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
@@ -53,7 +53,7 @@ class IntentWish(BaseModel):
     why: str = Field(default="", max_length=MAX_WHY)
 
 
-class Wish(BaseModel):
+class OperatorRequest(BaseModel):
     """The body of POST /api/v1/groups/GROUP/restart, and of /api/v1/remediations/pause and /resume."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
@@ -77,27 +77,27 @@ def answer(value: object, status: int = 200) -> web.Response:
     return written(value, status).response()
 
 
-def written(value: object, status: int = 200) -> Written:
+def written(value: object, status: int = 200) -> CachedResponse:
     """The same for all who ask."""
-    return Written(to_json(value, inf_nan_mode="null") + b"\n", status=status)
+    return CachedResponse(to_json(value, inf_nan_mode="null") + b"\n", status=status)
 
 
-class Edge:
+class ApiHandlers:
     """The handlers, and the streams of events that are open."""
 
     def __init__(self, source: StatusSource, metrics: Metrics) -> None:
         self._source = source
         self._metrics = metrics
         self.streams = Streams()
-        self.together = Together()
-        self._scraped = Together(METRICS_KEPT_S)
+        self.together = SingleFlight()
+        self._scraped = SingleFlight(METRICS_KEPT_S)
 
     async def metrics(self, request: web.Request) -> web.StreamResponse:
         """For Prometheus."""
         accept = ",".join(request.headers.getall("Accept", []))
 
-        async def write() -> Written:
-            return Written(*await asyncio.to_thread(self._metrics.exposition, self._source.status(), accept))
+        async def write() -> CachedResponse:
+            return CachedResponse(*await asyncio.to_thread(self._metrics.exposition, self._source.status(), accept))
 
         return await self._scraped.answer(request, content_type_for(accept), write)
 
@@ -112,7 +112,7 @@ class Edge:
     async def status(self, request: web.Request, name: str = "status") -> web.StreamResponse:
         """The document, or the part of it with this name."""
 
-        async def write() -> Written:
+        async def write() -> CachedResponse:
             document = self._source.status()
             return written(document if name == "status" else getattr(document, name))
 
@@ -130,7 +130,7 @@ class Edge:
     async def history(self, request: web.Request) -> web.StreamResponse:
         group = self._group(request).name
 
-        async def write() -> Written:
+        async def write() -> CachedResponse:
             async with asyncio.timeout(ASK_S):
                 return written(await self._source.history(group))
 
@@ -155,7 +155,7 @@ class Edge:
         """Record an operator's intent, with who and why. 202: the group's leader decides about it."""
         if request.content_type != "application/json":
             raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
-        wish = body_as(IntentWish, await request.read())
+        wish = body_as(IntentBody, await request.read())
         group = self._source.group(wish.group)
         if group is None:
             raise _no_group()
@@ -176,7 +176,7 @@ class Edge:
         """Have this node's own service started anew. 202: it is stopped and started by the rules."""
         if request.content_type != "application/json":
             raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
-        wish, group = body_as(Wish, await request.read()), self._group(request).name
+        wish, group = body_as(OperatorRequest, await request.read()), self._group(request).name
         self._source.restart(group, who_asks(request, wish.who), _plain(wish.why))
         return answer({"group": group}, 202)
 

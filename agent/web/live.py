@@ -10,7 +10,7 @@ import asyncio
 
 from aiohttp import web
 
-from agent.reporting.gist import gist
+from agent.reporting.summary import gist
 from agent.toolkit.waiting import wait_for_event
 from agent.web.source import StatusSource
 from agent.web.streams import WRITE_S, Streams

@@ -12,14 +12,14 @@ from aiohttp import web
 
 from agent.coordination.peers.client import STALE
 from agent.coordination.peers.signing import MAC, MEANT, NONCE, PEER, STAMP, Answered, Asked, PeerVerifier, Verdict
-from agent.decision.failsafe import Answer, Question
+from agent.decision.failsafe import PromiseReply, Question
 from agent.toolkit.codec import CodecError, dumps, loads
 
 
 class Desk(Protocol):
     """Answers the failsafe requests of one group."""
 
-    async def answer(self, question: Question) -> Answer:
+    async def answer(self, question: Question) -> PromiseReply:
         """Acknowledge the request, or refuse it with a reason."""
 
 

@@ -9,8 +9,8 @@ from agent.toolkit.units import parse_size_bytes
 from agent.toolkit.words import size_text
 from agent.web.api import answer, written
 from agent.web.health import ALL, health_of
+from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import StatusSource
-from agent.web.together import Together, Written
 from checks.base import Status
 
 ROLES = ("leader", "replica", "sync")
@@ -66,11 +66,11 @@ def _facts(serves: ServesAs, yes: bool, max_lag_bytes: int | None) -> dict[str, 
     return {"sentence": sentence, "lag_bytes": serves.lag_bytes}
 
 
-async def health(source: StatusSource, together: Together, request: web.Request) -> web.StreamResponse:
+async def health(source: StatusSource, together: SingleFlight, request: web.Request) -> web.StreamResponse:
     """Healthy, degraded or unhealthy, with each check; 503 when unhealthy."""
     part = request.match_info.get("part", ALL)
 
-    async def write() -> Written:
+    async def write() -> CachedResponse:
         found = health_of(source.status(), part)
         if found is None:
             raise web.HTTPNotFound(text=f"no check or group on this node belongs to {part}")

@@ -22,7 +22,7 @@ from agent.configuration.address import is_only_here
 from agent.configuration.model import ApiTls
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError
-from agent.toolkit.followed_files import FollowedContext
+from agent.toolkit.reloading_files import ReloadingTlsContext
 from agent.toolkit.words import size_text
 from agent.web import alerts, api, gates, page, probes
 from agent.web.access import Access, Need
@@ -47,17 +47,17 @@ _HEADERS = {
     "Referrer-Policy": "no-referrer",
 }
 
-Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
+RouteHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: PeerEdge | None = None) -> web.Application:
     """The application with all its paths. `tests` and the agent start it with `serve`."""
     app = web.Application(middlewares=[_in_time, _say_errors], client_max_size=MAX_BODY_BYTES)
-    edge = api.Edge(source, metrics)
+    edge = api.ApiHandlers(source, metrics)
     live = Live(source, edge.streams)
     peers = PeerEdge(None, {}) if peers is None else peers
     health = partial(probes.health, source, edge.together)
-    routes: tuple[tuple[str, str, Need, Answer], ...] = (
+    routes: tuple[tuple[str, str, Need, RouteHandler], ...] = (
         ("GET", "/livez", Need.PROBE, probes.livez),
         ("GET", "/readyz", Need.PROBE, partial(probes.readyz, source)),
         ("GET", "/groups/{group}/{role}", Need.PROBE, partial(probes.group_role, source)),
@@ -98,7 +98,7 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
     return app
 
 
-def _guarded(access: Access, need: Need, answer: Answer) -> Handler:
+def _guarded(access: Access, need: Need, answer: RouteHandler) -> Handler:
     async def handle(request: web.Request) -> web.StreamResponse:
         request[api.WHO] = await access.admit(request, need)
         return await answer(request)
@@ -187,7 +187,7 @@ class Serving:
 
 async def serve(app: web.Application, host: str, port: int, tls: ApiTls | None = None) -> Serving:
     """Listen on the address. Raises QuorateError with one line when that is not possible, ConfigurationError for bad TLS files."""
-    context = None if tls is None else FollowedContext(tls.files, partial(tls_context, tls))
+    context = None if tls is None else ReloadingTlsContext(tls.files, partial(tls_context, tls))
     runner, loop = web.AppRunner(app, shutdown_timeout=SHUTDOWN_S), asyncio.get_running_loop()
     await runner.setup()
     connections = runner.server

@@ -6,7 +6,7 @@ from typing import Protocol
 
 from agent.coordination.history import HistoryEntry
 from agent.coordination.intents import StoredIntent
-from agent.decision.alert_calls import Calls
+from agent.decision.alert_calls import MatchedAlerts
 from agent.decision.alert_message import AlertMessage
 from agent.decision.view import IntentKind
 from agent.monitoring.check_report import CheckReport
@@ -52,7 +52,7 @@ class StatusSource(Protocol):
     def restart(self, group: str, who: str, why: str) -> None:
         """Request a restart of this node's standby. Raises `CoordinationRefused` with the reason if that is not allowed."""
 
-    async def hear_alerts(self, message: AlertMessage) -> Calls:
+    async def hear_alerts(self, message: AlertMessage) -> MatchedAlerts:
         """Record the remediations that the alerts trigger, without running them yet."""
 
     async def remediation_runs(self) -> tuple[RemediationStatus, ...]:

@@ -23,7 +23,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from agent.configuration.document import Problem, UnreadableDocument, dotted, read_document
 from agent.configuration.validation import Section, validate
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.followed_files import Followed
+from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.secrets import read_private_file
 
 MAX_FILE_BYTES = 1 << 20
@@ -82,11 +82,11 @@ class Tokens:
         return found
 
 
-class FollowedTokens:
+class TokenFile:
     """The tokens of a file that may change. Raises ConfigurationError when it cannot be used at first."""
 
     def __init__(self, path: Path) -> None:
-        self._file = Followed((path,), partial(load_tokens, path))
+        self._file = ReloadingFile((path,), partial(load_tokens, path))
         self._file.get()
 
     def bearer_of(self, token: str) -> Bearer | None:

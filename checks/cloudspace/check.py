@@ -15,11 +15,11 @@ from typing import Annotated, ClassVar, Self
 
 from pydantic import Field, SecretStr, model_validator
 
-from agent.toolkit.followed_files import Followed
 from agent.toolkit.option_types import Duration
+from agent.toolkit.reloading_files import ReloadingFile
 from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
 from checks.cloudspace.cluster import ClusterClient, Question, Seen
-from checks.cloudspace.credentials import Entrance
+from checks.cloudspace.credentials import ClusterAuth
 from checks.cloudspace.facts import CloudspaceFacts, pools_of
 from checks.cloudspace.judging import Reading, judge
 from checks.cloudspace.kubeconfig import Access, InlineTrust, in_cluster, read_kubeconfig
@@ -141,7 +141,7 @@ runners:
         super().__init__(level, options)
         name = options.cloudspace
         self._target = f"{name}'s cluster API"
-        self._cluster = ClusterClient(name, Entrance(self._target, _finder(options)))
+        self._cluster = ClusterClient(name, ClusterAuth(self._target, _finder(options)))
         self._provider_options = options.provider or KubernetesOptions()
         self._provider = LastKnown(self._provider_options.connect(name), self._provider_options.ask_every)
         self._service = HttpClient(options.service_url or "", options.service_url or "", Trust())
@@ -223,10 +223,10 @@ runners:
 def _finder(options: CloudspaceOptions) -> Callable[[], Access]:
     """What says where the cluster is and as whom it is asked; a kubeconfig is read again when it has changed."""
     if options.kubeconfig is not None:
-        return Followed((options.kubeconfig,), partial(read_kubeconfig, options.kubeconfig, options.context)).get
+        return ReloadingFile((options.kubeconfig,), partial(read_kubeconfig, options.kubeconfig, options.context)).get
     if options.url is not None:
         trust = InlineTrust(options.ca, options.verify)
         source = "`token`" if options.token_file is None else f"the token in {options.token_file}"
         given = Access(options.url, trust, token=options.token, token_file=options.token_file, source=source)
         return lambda: given
-    return Followed((), in_cluster).get
+    return ReloadingFile((), in_cluster).get

@@ -15,10 +15,10 @@ from pydantic import Field, TypeAdapter
 from pydantic.dataclasses import dataclass as parsed
 
 from agent.toolkit.words import clean
-from checks.cloudspace.credentials import Entrance, Key
+from checks.cloudspace.credentials import ClusterAuth, Credentials
 from checks.cloudspace.facts import Cluster, Node, Waiting
 from checks.cloudspace.listed import Listed, Metadata
-from checks.http_client import Answer, HttpSession, parse_json, time_of
+from checks.http_client import HttpResponse, HttpSession, parse_json, time_of
 from checks.network import ProbeFailed, Progress, Reason
 
 PAGE = 50
@@ -111,7 +111,7 @@ class Question:
 class ClusterClient:
     """Polls one cluster. `name` identifies the cloudspace in messages."""
 
-    def __init__(self, name: str, entrance: Entrance) -> None:
+    def __init__(self, name: str, entrance: ClusterAuth) -> None:
         self._name = name
         self._entrance = entrance
         self._now_wall_s: float | None = None
@@ -135,7 +135,7 @@ class ClusterClient:
         self._now_wall_s = found[0].now_wall_s
         return Seen(*found, key.ends(found[0].now_wall_s), key.source)
 
-    async def _all(self, session: HttpSession, key: Key, question: Question) -> tuple[Cluster, float]:
+    async def _all(self, session: HttpSession, key: Credentials, question: Question) -> tuple[Cluster, float]:
         nodes, first = await self._listed(session, key, f"/api/v1/nodes?limit={PAGE}", _NODES, lambda one: _node(one, question.pool_labels))
         now_wall_s = time_of(first, session.name)
         path = f"/api/v1/pods?fieldSelector=status.phase%3DPending%2Cspec.nodeName%3D&limit={PAGE}"
@@ -150,8 +150,8 @@ class ClusterClient:
         return Cluster(now_wall_s, counted, len(wanted) - len(counted), unseen, unplaced, region), first.took_s
 
     async def _listed(
-        self, session: HttpSession, key: Key, path: str, adapter: TypeAdapter[Listed[ItemT]], keep: Callable[[ItemT], T]
-    ) -> tuple[list[T], Answer]:
+        self, session: HttpSession, key: Credentials, path: str, adapter: TypeAdapter[Listed[ItemT]], keep: Callable[[ItemT], T]
+    ) -> tuple[list[T], HttpResponse]:
         """What is kept of each item of all pages, and the first answer."""
         kept: list[T] = []
         first, following = None, ""
@@ -167,7 +167,7 @@ class ClusterClient:
         assert first is not None
         return kept, first
 
-    def _well(self, answer: Answer, session: HttpSession, key: Key, right: str) -> Answer:
+    def _well(self, answer: HttpResponse, session: HttpSession, key: Credentials, right: str) -> HttpResponse:
         """The answer, if it is one. Raises ProbeFailed with what its code means."""
         if answer.code == 200:
             return answer

@@ -49,7 +49,7 @@ _EXEC_CREDENTIAL = TypeAdapter(_ExecCredential)
 
 
 @dataclass(frozen=True, slots=True)
-class Key:
+class Credentials:
     """The current credentials. `is_renewed` is true if they are replaced automatically before they expire."""
 
     client: HttpClient
@@ -65,16 +65,16 @@ class Key:
         return self.ends_wall_s if not self.is_renewed or has_no_heir else None
 
 
-class Entrance:
+class ClusterAuth:
     """Authenticates to one cluster. `find` returns its address and credentials; a different result discards the cached ones."""
 
     def __init__(self, name: str, find: Callable[[], Access]) -> None:
         self._name = name
         self._find = find
-        self._made: tuple[Access, Key] | None = None
+        self._made: tuple[Access, Credentials] | None = None
 
     @asynccontextmanager
-    async def open(self, progress: Progress, now_wall_s: float | None) -> AsyncIterator[tuple[HttpSession, Key]]:
+    async def open(self, progress: Progress, now_wall_s: float | None) -> AsyncIterator[tuple[HttpSession, Credentials]]:
         """A session of one run. `now_wall_s`: the time by the cluster's clock, as far as it is known."""
         key = await self._key(progress, now_wall_s)
         headers = {} if key.token is None else {"Authorization": f"Bearer {key.token.get_secret_value()}"}
@@ -87,7 +87,7 @@ class Entrance:
         self._made = None if has_command else self._made
         return has_command
 
-    async def _key(self, progress: Progress, now_wall_s: float | None) -> Key:
+    async def _key(self, progress: Progress, now_wall_s: float | None) -> Credentials:
         access = self._find()
         if self._made is None or self._made[0] is not access or _is_over(self._made[1], now_wall_s):
             key = (
@@ -101,16 +101,16 @@ class Entrance:
         return replace(key, token=token, ends_wall_s=end_of_token(token.get_secret_value()) if token else None)
 
 
-def _is_over(key: Key, now_wall_s: float | None) -> bool:
+def _is_over(key: Credentials, now_wall_s: float | None) -> bool:
     return key.is_renewed and now_wall_s is not None and now_wall_s > (key.ends_wall_s or math.inf) - RENEWED_BEFORE_S
 
 
-def _own_key(name: str, access: Access) -> Key:
+def _own_key(name: str, access: Access) -> Credentials:
     of_token = end_of_token(access.token.get_secret_value()) if access.token else None
     ends = [end for end in (of_token, end_of_certificate(access.trust.cert_data or _content(access.trust.cert))) if end is not None]
     client = HttpClient(name, access.url, access.trust, access.at)
     is_renewed = access.token_file is not None
-    return Key(client, access.token, min(ends, default=None), is_renewed, access.source, access.is_anonymous)
+    return Credentials(client, access.token, min(ends, default=None), is_renewed, access.source, access.is_anonymous)
 
 
 def _content(path: Path | None) -> bytes:
@@ -123,7 +123,7 @@ def _content(path: Path | None) -> bytes:
         return b""
 
 
-async def _printed_key(name: str, access: Access, command: CredentialCommand, progress: Progress) -> Key:
+async def _printed_key(name: str, access: Access, command: CredentialCommand, progress: Progress) -> Credentials:
     """As client-go does: what the command has to know stands in its environment."""
     spec: dict[str, object] = {"interactive": False} | ({} if command.cluster is None else {"cluster": command.cluster})
     told = {"apiVersion": command.api_version, "kind": "ExecCredential", "spec": spec}
@@ -140,7 +140,7 @@ async def _printed_key(name: str, access: Access, command: CredentialCommand, pr
         raise ProbeFailed(Reason.LOCAL, f"{known_as} printed neither a token nor a certificate")
     ends_wall_s = None if status.ends is None else status.ends.timestamp()
     client = HttpClient(name, access.url, trust, access.at)
-    return Key(client, SecretStr(status.token) if status.token else None, ends_wall_s, is_renewed=True)
+    return Credentials(client, SecretStr(status.token) if status.token else None, ends_wall_s, is_renewed=True)
 
 
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----")

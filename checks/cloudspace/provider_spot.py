@@ -19,7 +19,7 @@ from agent.toolkit.words import clean
 from checks.cloudspace.facts import Leaving, ProviderFacts, ProviderPool
 from checks.cloudspace.listed import Listed, Metadata
 from checks.cloudspace.provider import Provider, ProviderOptions
-from checks.http_client import Answer, BaseUrl, HttpClient, HttpSession, parse_json, time_of
+from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json, time_of
 from checks.network import ProbeFailed, Progress, Reason
 from checks.secret_file import at_most_one, secret_of
 from checks.tls_trust import Trust
@@ -251,7 +251,7 @@ class Spot(Provider):
                 break
         return kept
 
-    def _well(self, answer: Answer) -> Answer:
+    def _well(self, answer: HttpResponse) -> HttpResponse:
         if answer.code == 200:
             return answer
         if answer.code == 401:

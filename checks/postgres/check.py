@@ -2,8 +2,8 @@
 
 liveness: the server accepts a connection and answers `SELECT 1`. readiness: it has the expected `role` and free non-reserved connections.
 deep: the role, the three measures of replication lag, no query older than `slow_after`, free connections, and the state of WAL archiving,
-replication slots and transaction IDs (standing.py). The connection is reused between runs (kept.py), so each liveness run also tests that a
-new connection would be accepted.
+replication slots and transaction IDs (maintenance.py). The connection is reused between runs (pool.py), so each liveness run also tests
+that a new connection would be accepted.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from checks.base import CheckOptions, Level, Result, Status
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 from checks.postgres.client import Connection, Target, ask, bounded_sql, parse_target
 from checks.postgres.facts import PLACES, ActivityFacts, PostgresFacts, ReceiverFacts, read_activity, read_facts
-from checks.postgres.kept import KeptConnection
-from checks.postgres.standing import complaints as standing_complaints
-from checks.postgres.standing import read_standing_facts
+from checks.postgres.maintenance import complaints as maintenance_complaints
+from checks.postgres.maintenance import read_maintenance_facts
+from checks.postgres.pool import PooledConnection
 from checks.secret_file import at_most_one, secret_of
 
 _READY = f"""SELECT ARRAY[pg_is_in_recovery(), current_setting('default_transaction_read_only') = 'on',
@@ -95,7 +95,7 @@ pg-lag:
     def __init__(self, level: Level, options: PostgresOptions) -> None:
         self._target = parse_target(options.dsn)
         super().__init__(level, options, self._target.name)
-        self._kept = KeptConnection(knocks=level is Level.LIVENESS)
+        self._kept = PooledConnection(knocks=level is Level.LIVENESS)
 
     async def close(self) -> None:
         await self._kept.close()
@@ -131,9 +131,9 @@ pg-lag:
         progress.enter("reading pg_stat_activity")
         activity = await read_activity(connection, timeout_s, target.name)
         progress.enter("reading the status of archiving, slots and transaction IDs")
-        standing = await read_standing_facts(connection, timeout_s, target.name)
+        standing = await read_maintenance_facts(connection, timeout_s, target.name)
         role = self._judge_role(target.name, in_recovery=facts.in_recovery, read_only=facts.default_read_only)
-        complaints = (*self._complaints(facts, activity), *standing_complaints(standing))
+        complaints = (*self._complaints(facts, activity), *maintenance_complaints(standing))
         status = role.status if role.status is Status.UNHEALTHY or not complaints else Status.DEGRADED
         sentence = "; ".join((role.sentence, *(complaints or (_praise(facts),))))
         return Result(status, sentence, facts=replace(facts, activity=activity))

@@ -29,7 +29,7 @@ from checks.network import (
     OURS,
     RESOLVER,
     Failure,
-    Look,
+    LastKnownResolver,
     ProbeFailed,
     Progress,
     Reason,
@@ -104,7 +104,7 @@ def _startup_packet(parameters: Mapping[str, str]) -> bytes:
     return (len(packet) + 4).to_bytes(4, "big") + packet
 
 
-async def connect(target: Target, progress: Progress, resolver: Resolver | Look = RESOLVER) -> Connection:
+async def connect(target: Target, progress: Progress, resolver: Resolver | LastKnownResolver = RESOLVER) -> Connection:
     """A new connection in autocommit. Raises ProbeFailed; the caller keeps the deadline and may cancel at any moment."""
     if target.is_socket:
         return await _connect_once(target, None, progress)
@@ -353,7 +353,7 @@ async def is_writable(target: Target, timeout_s: float) -> Writable:
     server may well take the writes of others, so that is None. One whose name is gone is asked where it was last; who takes writes
     there may be a stranger, so that is None, too.
     """
-    progress, look = Progress(RunLog()), Look()
+    progress, look = Progress(RunLog()), LastKnownResolver()
     try:
         async with asyncio.timeout(timeout_s):
             in_recovery = await _ask_recovery(target, timeout_s, progress, look)
@@ -363,11 +363,11 @@ async def is_writable(target: Target, timeout_s: float) -> Writable:
         return _not_seen(late(target.name, timeout_s, progress), progress)
     if in_recovery:
         return _not_seen(Failure(Reason.READ_ONLY, f"{target.name} is in recovery and does not accept writes"), progress)
-    writable, sentence = look.vouch(f"{target.name} accepts writes")
+    writable, sentence = look.qualify(f"{target.name} accepts writes")
     return Writable(writable, None if writable else Reason.UNRESOLVED, sentence, progress.elapsed_s)
 
 
-async def _ask_recovery(target: Target, timeout_s: float, progress: Progress, look: Look) -> bool:
+async def _ask_recovery(target: Target, timeout_s: float, progress: Progress, look: LastKnownResolver) -> bool:
     connection = await connect(target, progress, look)
     try:
         progress.enter("querying the recovery status")

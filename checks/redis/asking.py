@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
 from checks.base import RunLog
-from checks.network import MAY_SERVE, RESOLVER, Look, ProbeFailed, Progress, Reason, Resolver, explain_os_error, late
+from checks.network import MAY_SERVE, RESOLVER, LastKnownResolver, ProbeFailed, Progress, Reason, Resolver, explain_os_error, late
 from checks.redis.client import Login, Refused, Session, Target, connected
 
 PROBE_KEY = "quorate:probe"
@@ -29,7 +29,7 @@ class Server:
     context: ssl.SSLContext | None = None
 
 
-async def ask(server: Server, timeout_s: float, *command: str | int, resolver: Resolver | Look = RESOLVER) -> str:
+async def ask(server: Server, timeout_s: float, *command: str | int, resolver: Resolver | LastKnownResolver = RESOLVER) -> str:
     """The answer to one command over a fresh connection. Raises ProbeFailed, for a deadline that passed, too."""
     async with (
         _in_time(server, timeout_s) as progress,
@@ -51,7 +51,7 @@ async def _in_time(server: Server, timeout_s: float) -> AsyncIterator[Progress]:
         raise explain_os_error(error, server.target.name).error from None
 
 
-class KeptConnection:
+class PooledConnection:
     """A persistent connection to one server, so that clients that exhaust `maxclients` cannot lock the agent out."""
 
     def __init__(self, server: Callable[[], Server]) -> None:
@@ -96,11 +96,11 @@ async def is_writable(server: Server, timeout_s: float) -> tuple[bool | None, st
     A full memory is no reason to lead elsewhere: the others hold the same data. One whose name is gone is asked where it was last; who
     takes writes there may be a stranger, so that is None, too.
     """
-    look, sentence = Look(), f"{server.target.name} accepts writes"
+    look, sentence = LastKnownResolver(), f"{server.target.name} accepts writes"
     try:
         await ask(server, timeout_s, "SETRANGE", PROBE_KEY, 0, "", resolver=look)
     except ProbeFailed as failed:
         reason, sentence = failed.failure.reason, failed.failure.sentence
         if not isinstance(failed, Refused) or failed.code != "OOM":
             return None if reason in MAY_SERVE else False, sentence
-    return look.vouch(sentence)
+    return look.qualify(sentence)

@@ -9,7 +9,7 @@ from pydantic import TypeAdapter
 
 from agent.toolkit.words import clean
 from checks.base import Status
-from checks.http_client import Answer, HttpSession, parse_json
+from checks.http_client import HttpResponse, HttpSession, parse_json
 from checks.network import ProbeFailed, Reason, some
 from checks.traefik.facts import Finding, Router, Service, State
 
@@ -33,7 +33,7 @@ async def listed(session: HttpSession, path: str, adapter: TypeAdapter[tuple[T, 
     raise ProbeFailed(Reason.LOCAL, f"{session.name} has more than {len(entries)} entries under {path}, which is too many to read")
 
 
-def parse(adapter: TypeAdapter[T], answer: Answer, name: str) -> T:
+def parse(adapter: TypeAdapter[T], answer: HttpResponse, name: str) -> T:
     """An answer as a typed value. ProbeFailed says why there is none."""
     if answer.code in {401, 403}:
         raise refused(answer, name)
@@ -47,7 +47,7 @@ def parse(adapter: TypeAdapter[T], answer: Answer, name: str) -> T:
     return parse_json(adapter, answer, name)
 
 
-def refused(answer: Answer, name: str) -> ProbeFailed:
+def refused(answer: HttpResponse, name: str) -> ProbeFailed:
     """To be raised for 401 and 403."""
     words = "wrong or missing password" if answer.code == 401 else "forbidden"
     return ProbeFailed(Reason.LOGIN, f"{name} rejected the login: {words}")

@@ -20,7 +20,7 @@ from yarl import URL
 from agent.toolkit.option_types import Duration
 from agent.toolkit.words import clean
 from checks.base import CheckOptions, Level, Result, Status
-from checks.http_client import Answer, BaseUrl, HttpClient, HttpSession, HttpUrl, time_of
+from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, HttpUrl, time_of
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck, host_alone, some
 from checks.secret_file import at_most_one, secret_of
 from checks.tls_trust import Trust
@@ -219,7 +219,7 @@ edge:
 
     # ------------------------------------------------------------ judging
 
-    def _alive(self, ping: Answer, *, drains: bool) -> Result:
+    def _alive(self, ping: HttpResponse, *, drains: bool) -> Result:
         name = self._client.name
         if drains:
             status = Status.DEGRADED if self.level is Level.LIVENESS else Status.UNHEALTHY
@@ -264,7 +264,7 @@ edge:
             yield Status.DEGRADED, f"{facts.overview.warnings} warning(s) in its routers, services and middlewares"
 
 
-def _drains(ping: Answer, terminating_status: int) -> bool:
+def _drains(ping: HttpResponse, terminating_status: int) -> bool:
     """Traefik says the code's own words and no more; a proxy before it that does not reach it says others."""
     return ping.code == terminating_status and ping.text.strip() in {"", responses.get(ping.code, "")}
 

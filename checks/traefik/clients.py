@@ -14,7 +14,7 @@ from functools import cache
 from yarl import URL
 
 from checks.base import CheckOptions, Status
-from checks.http_client import Answer, HttpClient, HttpUrl, StatusCodes
+from checks.http_client import HttpClient, HttpResponse, HttpUrl, StatusCodes
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, abort, explain_os_error, split_address
 from checks.tls_trust import OTHER_NAMES, Trust, explain_certificate, explain_handshake, time_left
 from checks.traefik.facts import Certificate, Finding
@@ -138,7 +138,7 @@ async def ask(request: RequestOptions, client: HttpClient, progress: Progress) -
     return failure.status, f"{request.url}: {failure.sentence}"
 
 
-def judge(request: RequestOptions, answer: Answer) -> Finding | None:
+def judge(request: RequestOptions, answer: HttpResponse) -> Finding | None:
     """What is wrong with an answer. A service that says word for word what Traefik says is taken for Traefik."""
     own = OWN_ANSWERS.get((answer.code, answer.text.strip()))
     if own is not None:

@@ -26,10 +26,10 @@ async def connect(address: str) -> Coordinator:
     if kind == "local":
         return await LocalCoordinator.open(Path(where), SystemClock())
     assert kind == "consul", f"no coordinator of kind {kind}"
-    from agent.coordination.consul.access import Access, ConsulPlace  # noqa: PLC0415
+    from agent.coordination.consul.access import Access, ConsulConfig  # noqa: PLC0415
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - half a second that the local one's many processes spare
 
-    place = ConsulPlace(**json.loads(where))
+    place = ConsulConfig(**json.loads(where))
     return ConsulCoordinator(place, Access(place, Path.read_text), SystemClock())
 
 

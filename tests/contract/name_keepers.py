@@ -14,7 +14,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from actions.signpost import Signpost
+from actions.endpoint import LeaderEndpoint
 from tests.servers.name_servers import ZONE
 
 NAME = f"db.{ZONE}"
@@ -34,7 +34,7 @@ class Keeper(abc.ABC):
     """Whether it changes nothing when something else stands there than was read."""
 
     @abc.abstractmethod
-    def signpost(self, *, secret: str | None = None) -> Signpost:
+    def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
         """A new one; `secret`: a wrong one."""
 
     @abc.abstractmethod

@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import ClassVar
 
-from actions.signpost import AnySignpost, Leader
+from actions.endpoint import AnyEndpoint, Leader
 from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerPlan, free_loopback_addresses
 from tests.plugins.left_out import require_part
 from tests.servers.named_backend import named_backend
@@ -27,7 +27,7 @@ DNS_PORT = 8600
 class Scene(abc.ABC):
     """One kind, and what clients see of it."""
 
-    turned_by: ClassVar[type[AnySignpost]]
+    turned_by: ClassVar[type[AnyEndpoint]]
     compares = True
     """Whether the system keeps the epoch, so that a newer one wins."""
 
@@ -44,7 +44,7 @@ class Scene(abc.ABC):
         """This node, elected just now."""
         return Leader("pg-main", epoch or next(self._epochs), node, "127.0.0.1", self.ports[node])
 
-    def signpost(self, timeout: str = TIMEOUT) -> AnySignpost:
+    def signpost(self, timeout: str = TIMEOUT) -> AnyEndpoint:
         """A new one, as an agent that was just started has it."""
         return self.turned_by(self.turned_by.options_model.model_validate({**self.options(), "timeout": timeout}))
 

@@ -16,8 +16,8 @@ from actions.base import ActionError, ActionTooLate, Guard
 from actions.vip import exec as vip_exec
 from actions.vip import external as vip_moved
 from agent.configuration.model import Group
-from agent.followers.vips import Follower
-from agent.followers.vips_of_groups import routes_of
+from agent.followers.vips import VipDriver
+from agent.followers.vips_of_groups import build_vips
 from tests.guards import GUARD, no_step
 from tests.plugins.left_out import require_part
 from tests.servers.keepalived import Keepalived
@@ -54,18 +54,18 @@ MODES: Mapping[str, Make] = {
 
 
 @pytest.fixture(params=MODES.values(), ids=MODES)
-def followers(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Follower, ...]]:
+def followers(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[VipDriver, ...]]:
     """All that one entry of `follows_leader` makes, in a network of its own. Here everybody waits for what takes its time."""
     monkeypatch.setattr(vip_moved, "WAIT_S", 20.0)
     monkeypatch.setattr(vip_exec, "LOOK_S", 20.0)
     with wired(), ExitStack() as stack:
         vip = request.param(tmp_path, stack)
         group = Group.model_validate({"engine": "postgres", "members": {"pg1": {}}, "follows_leader": ({"vip": vip},)})
-        yield routes_of("pg-main", group, "pg1")
+        yield build_vips("pg-main", group, "pg1")
 
 
 @pytest.fixture
-async def raised(followers: tuple[Follower, ...]) -> tuple[Follower, ...]:
+async def raised(followers: tuple[VipDriver, ...]) -> tuple[VipDriver, ...]:
     for follower in followers:
         assert not await follower.points_here()
         await follower.raise_here(GUARD, lambda: 30.0)
@@ -79,7 +79,7 @@ def stands() -> bool:
     return FOUR in shown or SIX in shown
 
 
-async def test_raised_it_points_here_and_twice_is_harmless(raised: tuple[Follower, ...]) -> None:
+async def test_raised_it_points_here_and_twice_is_harmless(raised: tuple[VipDriver, ...]) -> None:
     for follower in raised:
         assert await follower.rival() is None
         await follower.raise_here(GUARD, lambda: 30.0)
@@ -88,7 +88,7 @@ async def test_raised_it_points_here_and_twice_is_harmless(raised: tuple[Followe
         assert await follower.points_here()
 
 
-async def test_dropped_nothing_points_here_and_twice_is_harmless(raised: tuple[Follower, ...]) -> None:
+async def test_dropped_nothing_points_here_and_twice_is_harmless(raised: tuple[VipDriver, ...]) -> None:
     for _ in range(2):
         for follower in raised:
             await follower.drop()
@@ -97,7 +97,7 @@ async def test_dropped_nothing_points_here_and_twice_is_harmless(raised: tuple[F
     assert not ip("route", "show", "table", "all", "proto", "81") + ip("-6", "route", "show", "table", "all", "proto", "81")
 
 
-async def test_one_whose_raising_is_cut_short_is_dropped(followers: tuple[Follower, ...]) -> None:
+async def test_one_whose_raising_is_cut_short_is_dropped(followers: tuple[VipDriver, ...]) -> None:
     for follower in followers:
         raising = asyncio.ensure_future(follower.raise_here(GUARD, lambda: 30.0))
         for _ in range(20):
@@ -110,7 +110,7 @@ async def test_one_whose_raising_is_cut_short_is_dropped(followers: tuple[Follow
     assert not stands()
 
 
-async def test_without_permission_nothing_is_raised(followers: tuple[Follower, ...]) -> None:
+async def test_without_permission_nothing_is_raised(followers: tuple[VipDriver, ...]) -> None:
     def refuse() -> None:
         raise ActionTooLate("over")
 

@@ -13,7 +13,7 @@ from agent.decision.lease import (
     Attempt,
     LeaseRecord,
     LeaseState,
-    Sight,
+    ObservedLease,
     Tenure,
     Terms,
     is_expired,
@@ -80,7 +80,7 @@ class World:
     in_flight: list[tuple[LeaseRecord, int]] = field(default_factory=list)
     tenure: Tenure = field(init=False)
     stored: tuple[LeaseRecord, int] = field(init=False)
-    sight: Sight | None = None
+    sight: ObservedLease | None = None
 
     def __post_init__(self) -> None:
         record = replace(PLAIN, terms=self.terms)

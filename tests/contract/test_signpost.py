@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Overtaken
 from actions.loading import Folder, known_kinds
-from actions.signpost import Direction, Leader, Overtaken, Signpost
 from tests.contract.name_keepers import ADDRESSES, Keeper, Keepers
 from tests.guards import GUARD, no_step
 from tests.plugins.left_out import does_not_apply
@@ -34,7 +34,7 @@ async def keeper(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterato
 
 
 @pytest.fixture
-async def signpost(keeper: Keeper) -> AsyncIterator[Signpost]:
+async def signpost(keeper: Keeper) -> AsyncIterator[LeaderEndpoint]:
     one = keeper.signpost()
     yield one
     await one.close()
@@ -44,11 +44,11 @@ def test_every_provider_is_in_this_suite() -> None:
     assert {name.partition(" ")[0] for name in KEEPERS} == set(known_kinds(Folder.DNS))
 
 
-async def arrives(signpost: Signpost, leader: Leader) -> Direction:
+async def arrives(signpost: LeaderEndpoint, leader: Leader) -> EndpointState:
     """Wait until every server says it: a secondary hears of a change a little later."""
 
-    async def here() -> Direction | None:
-        direction = await signpost.look(leader)
+    async def here() -> EndpointState | None:
+        direction = await signpost.read_state(leader)
         return direction if direction.here else None
 
     direction = await eventually_async(here, what=f"{signpost.name} points to {leader.node}")
@@ -56,85 +56,85 @@ async def arrives(signpost: Signpost, leader: Leader) -> Direction:
     return direction
 
 
-async def test_it_turns_and_says_so(keeper: Keeper, signpost: Signpost) -> None:
-    before = await signpost.look(FIRST)
+async def test_it_turns_and_says_so(keeper: Keeper, signpost: LeaderEndpoint) -> None:
+    before = await signpost.read_state(FIRST)
     assert (before.here, before.epoch) == (False, None)
     assert "missing" in before.sentence or "points to nothing" in before.sentence
-    await signpost.turn(FIRST, GUARD)
+    await signpost.update(FIRST, GUARD)
     assert (await arrives(signpost, FIRST)).epoch == 7
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg1"])
-    other = await signpost.look(SECOND)
+    other = await signpost.read_state(SECOND)
     assert (other.here, other.epoch) == (False, 7)
 
 
-async def test_to_repeat_it_writes_nothing(signpost: Signpost) -> None:
+async def test_to_repeat_it_writes_nothing(signpost: LeaderEndpoint) -> None:
     asked: list[None] = []
     guard = Guard(lambda: asked.append(None), no_step)
-    await signpost.turn(FIRST, guard)
+    await signpost.update(FIRST, guard)
     assert asked
     asked.clear()
-    await signpost.turn(FIRST, guard)
+    await signpost.update(FIRST, guard)
     assert asked == []
 
 
-async def test_the_next_leader_leaves_nothing_of_the_last(keeper: Keeper, signpost: Signpost) -> None:
+async def test_the_next_leader_leaves_nothing_of_the_last(keeper: Keeper, signpost: LeaderEndpoint) -> None:
     """pg1 has an IPv6 address and pg2 has none: it must go."""
-    await signpost.turn(FIRST, GUARD)
-    await signpost.turn(SECOND, GUARD)
+    await signpost.update(FIRST, GUARD)
+    await signpost.update(SECOND, GUARD)
     await arrives(signpost, SECOND)
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg2"])
 
 
-async def test_what_is_half_done_is_seen_and_mended(keeper: Keeper, signpost: Signpost) -> None:
-    await signpost.turn(FIRST, GUARD)
+async def test_what_is_half_done_is_seen_and_mended(keeper: Keeper, signpost: LeaderEndpoint) -> None:
+    await signpost.update(FIRST, GUARD)
     await arrives(signpost, FIRST)
     await asyncio.to_thread(keeper.by_hand, "192.0.2.99")
-    half = await signpost.look(FIRST)
+    half = await signpost.read_state(FIRST)
     assert not half.here
     assert "192.0.2.99" in half.sentence
-    await signpost.turn(FIRST, GUARD)
+    await signpost.update(FIRST, GUARD)
     await arrives(signpost, FIRST)
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg1"])
 
 
-async def test_an_old_leader_gives_way(keeper: Keeper, signpost: Signpost) -> None:
-    await signpost.turn(SECOND, GUARD)
+async def test_an_old_leader_gives_way(keeper: Keeper, signpost: LeaderEndpoint) -> None:
+    await signpost.update(SECOND, GUARD)
     with pytest.raises(Overtaken, match="epoch 8"):
-        await signpost.turn(FIRST, GUARD)
+        await signpost.update(FIRST, GUARD)
     assert (await arrives(signpost, SECOND)).epoch == 8
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg2"])
 
 
-async def test_of_two_at_the_same_moment_the_newer_wins(keeper: Keeper, signpost: Signpost) -> None:
+async def test_of_two_at_the_same_moment_the_newer_wins(keeper: Keeper, signpost: LeaderEndpoint) -> None:
     """The newer one writes after the older one has read, and right before it writes."""
     if not keeper.compares:
         does_not_apply("it changes without comparing; the next look of the newer leader turns it back")
-    await signpost.turn(FIRST, GUARD)
+    await signpost.update(FIRST, GUARD)
     meanwhile = Guard(lambda: keeper.by_hand("192.0.2.13", "9 pg3"), no_step)
     with pytest.raises(Overtaken, match="epoch 9"):
-        await signpost.turn(SECOND, meanwhile)
-    await signpost.turn(THIRD, GUARD)
+        await signpost.update(SECOND, meanwhile)
+    await signpost.update(THIRD, GUARD)
     await arrives(signpost, THIRD)
 
 
-async def test_without_permission_nothing_is_changed(keeper: Keeper, signpost: Signpost) -> None:
+async def test_without_permission_nothing_is_changed(keeper: Keeper, signpost: LeaderEndpoint) -> None:
     def refuse() -> None:
         raise ActionTooLate("the lease ran out")
 
-    await signpost.turn(FIRST, GUARD)
+    await signpost.update(FIRST, GUARD)
     await arrives(signpost, FIRST)
     with pytest.raises(ActionTooLate):
-        await signpost.turn(SECOND, Guard(refuse, no_step))
+        await signpost.update(SECOND, Guard(refuse, no_step))
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg1"])
 
 
-async def test_with_a_wrong_secret_nothing_is_changed_and_it_is_not_told(keeper: Keeper, signpost: Signpost) -> None:
-    await signpost.turn(FIRST, GUARD)
+async def test_with_a_wrong_secret_nothing_is_changed_and_it_is_not_told(keeper: Keeper, signpost: LeaderEndpoint) -> None:
+    await signpost.update(FIRST, GUARD)
     await arrives(signpost, FIRST)
     secret = "d3JvbmctYnV0LXdlbGwtZm9ybWVk"
     stranger = keeper.signpost(secret=secret)
     with pytest.raises(ActionError) as refused:
-        await stranger.turn(SECOND, GUARD)
+        await stranger.update(SECOND, GUARD)
     await stranger.close()
     assert secret not in str(refused.value)
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg1"])
@@ -145,9 +145,9 @@ async def test_a_provider_that_is_down_is_one_sentence(keeper: Keeper) -> None:
     signpost = keeper.signpost()
     began_s = time.monotonic()
     with pytest.raises(ActionError) as looked:
-        await signpost.look(FIRST)
+        await signpost.read_state(FIRST)
     with pytest.raises(ActionError):
-        await signpost.turn(FIRST, GUARD)
+        await signpost.update(FIRST, GUARD)
     await signpost.close()
     assert time.monotonic() - began_s < PATIENCE_S
     assert "\n" not in str(looked.value)

@@ -16,8 +16,8 @@ from inspect import isabstract
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
+from actions.endpoint import Leader, LeaderEndpoint, Overtaken
 from actions.loading import Folder, known_kinds
-from actions.signpost import Leader, Overtaken, Signpost
 from tests.contract.proxy_scenes import Scene
 from tests.guards import GUARD, no_step
 from tests.plugins.left_out import does_not_apply
@@ -77,7 +77,7 @@ def test_every_kind_is_in_this_suite() -> None:
 
 async def turned(scene: Scene, node: str) -> Leader:
     leader = scene.leader(node)
-    await scene.signpost().turn(leader, GUARD)
+    await scene.signpost().update(leader, GUARD)
     await arrived(scene, node)
     return leader
 
@@ -86,8 +86,8 @@ async def arrived(scene: Scene, node: str) -> None:
     await asyncio.to_thread(eventually, lambda: scene.reached() == node, what=f"clients reach {node}")
 
 
-async def is_here(signpost: Signpost, leader: Leader) -> bool:
-    direction = await signpost.look(leader)
+async def is_here(signpost: LeaderEndpoint, leader: Leader) -> bool:
+    direction = await signpost.read_state(leader)
     assert direction.sentence
     return direction.here
 
@@ -95,19 +95,19 @@ async def is_here(signpost: Signpost, leader: Leader) -> bool:
 async def test_turned_clients_reach_the_leader_and_nobody_else(scene: Scene) -> None:
     signpost, leader = scene.signpost(), scene.leader("pg2")
     assert not await is_here(signpost, leader)
-    await signpost.turn(leader, GUARD)
+    await signpost.update(leader, GUARD)
     assert await is_here(signpost, leader)
     assert await is_here(scene.signpost(), leader)
     await arrived(scene, "pg2")
     if scene.compares:
-        assert (await signpost.look(leader)).epoch == leader.epoch
+        assert (await signpost.read_state(leader)).epoch == leader.epoch
     assert not await is_here(signpost, scene.leader("pg1"))
     await signpost.close()
 
 
 async def test_turned_again_it_changes_nothing(scene: Scene) -> None:
     leader = await turned(scene, "pg2")
-    await scene.signpost().turn(leader, Permits(0).guard)
+    await scene.signpost().update(leader, Permits(0).guard)
     assert scene.reached() == "pg2"
 
 
@@ -115,10 +115,10 @@ async def test_a_turn_that_was_cut_off_anywhere_is_mended_by_the_next(scene: Sce
     for most in range(10):
         permits, leader = Permits(most), scene.leader("pg2" if most % 2 == 0 else "pg1")
         try:
-            await scene.signpost().turn(leader, permits.guard)
+            await scene.signpost().update(leader, permits.guard)
         except ActionTooLate:
             assert not await is_here(scene.signpost(), leader)
-            await scene.signpost().turn(leader, GUARD)
+            await scene.signpost().update(leader, GUARD)
             assert await is_here(scene.signpost(), leader)
             await arrived(scene, leader.node)
         else:
@@ -147,7 +147,7 @@ async def test_clients_are_served_all_the_while(scene: Scene) -> None:
 
 async def test_without_permission_clients_stay_where_they_are(scene: Scene) -> None:
     with pytest.raises(ActionTooLate):
-        await scene.signpost().turn(scene.leader("pg2"), Permits(0).guard)
+        await scene.signpost().update(scene.leader("pg2"), Permits(0).guard)
     assert scene.reached() == "pg1"
 
 
@@ -155,7 +155,7 @@ async def test_what_was_undone_by_hand_is_seen_and_mended(scene: Scene) -> None:
     leader = await turned(scene, "pg2")
     scene.spoil()
     assert not await is_here(scene.signpost(), leader)
-    await scene.signpost().turn(leader, GUARD)
+    await scene.signpost().update(leader, GUARD)
     assert await is_here(scene.signpost(), leader)
     await arrived(scene, "pg2")
 
@@ -166,7 +166,7 @@ async def test_an_older_epoch_loses(scene: Scene) -> None:
     older = scene.leader("pg1")
     newer = await turned(scene, "pg2")
     with pytest.raises(Overtaken, match=f"epoch {newer.epoch}, which is newer than epoch {older.epoch}"):
-        await scene.signpost().turn(older, GUARD)
+        await scene.signpost().update(older, GUARD)
     assert await is_here(scene.signpost(), newer)
     assert scene.reached() == "pg2"
 
@@ -174,14 +174,14 @@ async def test_an_older_epoch_loses(scene: Scene) -> None:
 async def test_one_that_does_not_answer_is_one_clear_error_in_time(scene: Scene) -> None:
     leader = scene.leader("pg2")
     with scene.out_of_order():
-        for ask in (lambda: scene.signpost("700ms").look(leader), lambda: scene.signpost("700ms").turn(leader, GUARD)):
+        for ask in (lambda: scene.signpost("700ms").read_state(leader), lambda: scene.signpost("700ms").update(leader, GUARD)):
             began_s = time.monotonic()
             with pytest.raises(ActionError) as caught:
                 await ask()
             assert time.monotonic() - began_s < PATIENCE_S
             assert "did not respond within 0.7 s" in str(caught.value)
             assert "\n" not in str(caught.value)
-    await scene.signpost().turn(leader, GUARD)
+    await scene.signpost().update(leader, GUARD)
     await arrived(scene, "pg2")
 
 
@@ -189,6 +189,6 @@ async def test_after_a_restart_the_next_look_finds_what_was_forgotten(scene: Sce
     leader = await turned(scene, "pg2")
     scene.restart()
     if not await is_here(scene.signpost(), leader):
-        await scene.signpost().turn(leader, GUARD)
+        await scene.signpost().update(leader, GUARD)
     assert await is_here(scene.signpost(), leader)
     await arrived(scene, "pg2")

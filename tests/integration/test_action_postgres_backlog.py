@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack
 import psycopg
 import pytest
 
-from actions.base import ActionError, ActionStranded
+from actions.base import ActionError, ReinitRequired
 from actions.postgres.instance import parse_lsn
 from actions.postgres.lifecycle import Start
 from actions.postgres.promotion import Promote
@@ -128,7 +128,7 @@ async def test_a_standby_whose_next_wal_is_gone_says_so(version: str) -> None:
         server.psql("CHECKPOINT")
         server.psql("CHECKPOINT")
         await c.do(Start(c.instance, c.session))
-        with pytest.raises(ActionStranded, match="a no longer has the WAL after 0/"):
+        with pytest.raises(ReinitRequired, match="a no longer has the WAL after 0/"):
             await follow(c, a).apply(c.guard)
 
 

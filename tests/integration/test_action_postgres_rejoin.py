@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from actions.base import ActionError, ActionStranded
+from actions.base import ActionError, ReinitRequired
 from actions.instance import Login
 from actions.postgres import keep, rejoin
 from actions.postgres.files import is_sealed, newest_timeline
@@ -162,7 +162,7 @@ async def test_a_rewind_that_nobody_has_the_wal_for_gives_way_to_a_copy(one_spli
     for _ in range(4):
         new.psql("SELECT pg_logical_emit_message(false, '', ''), pg_switch_wal()")
         new.psql("CHECKPOINT")
-    with pytest.raises(ActionStranded, match="new no longer has the WAL needed after the rewind"):
+    with pytest.raises(ReinitRequired, match="new no longer has the WAL needed after the rewind"):
         await rewind(one_split, rejoin_timeout_s=20.0).apply(one_split.old.guard)
     assert (await read_offline(one_split.old.instance)).state is ControlState.ABSENT
     await one_split.old.do(copy(one_split))

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from actions.base import ActionError, ActionLeft, ActionTimeout, Patience
+from actions.base import ActionAbandoned, ActionError, ActionTimeout, CancellableWait
 from actions.postgres import files
 from actions.postgres.files import read_history
 from actions.postgres.instance import Upstream, format_lsn, parse_lsn, slot_name
@@ -154,14 +154,14 @@ async def test_who_waits_for_a_leader_that_does_not_answer_leaves_off_when_told(
     b = one_group.b
     before = files.read_role_settings(b.server.data_dir)
     async with hung() as port:
-        guard = replace(b.guard, patience=Patience())
+        guard = replace(b.guard, patience=CancellableWait())
         action = Follow(b.instance, b.session, Upstream("a", "127.0.0.1", port))
         following = asyncio.create_task(action.apply(guard))
         await eventually_async(lambda: "did not respond" in action.lateness())
         assert files.read_role_settings(b.server.data_dir) == before, "nobody knows yet what it has"
         began_s = time.monotonic()
         guard.patience.end("a leads no more")
-        with pytest.raises(ActionLeft, match="a leads no more"):
+        with pytest.raises(ActionAbandoned, match="a leads no more"):
             await following
         await b.do(stop_receiving(b))
         assert time.monotonic() - began_s < b.instance.follow_timeout_s

@@ -11,7 +11,7 @@ import pytest
 import trustme
 
 from checks.base import Level, Result, RunLog, Status
-from checks.postgres import kept as postgres_kept
+from checks.postgres import pool as postgres_kept
 from checks.postgres.check import PostgresCheck, PostgresOptions
 from tests.polling import eventually
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster, initdb_with_tls

@@ -21,10 +21,10 @@ from agent.decision.lease import Terms
 from agent.decision.situation import Situation
 from agent.decision.transaction import Transaction
 from agent.decision.view import ServiceState
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import SentVote
+from agent.group.failsafe_voter import FailsafeVoter
 from agent.group.fences.watchdog_client import Armed
-from agent.group.promise_desk import PromiseGiver
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, has_passed, remaining_s
@@ -89,7 +89,7 @@ class Cluster:
 async def voter(stack: AsyncExitStack, name: str) -> Voter:
     stage = await stack.enter_async_context(staged(GROUP, clock=RunningClock()))
     stage.knowledge.node = name
-    desk = PromiseGiver(stage.knowledge, stage.tools.remembered, stage.clock)
+    desk = FailsafeVoter(stage.knowledge, stage.tools.remembered, stage.clock)
     app = make_app(Face(), Metrics(), Access(None), PeerEdge(PeerVerifier(name, KEYS, stage.clock), {GROUP.name: desk}))
     serving = await serve(app, "127.0.0.1", 0)
     stack.push_async_callback(serving.close)
@@ -182,7 +182,7 @@ async def restarted() -> AsyncIterator[Cluster]:
                 await stage.tools.remembered.note_record(record)
             await stage.tools.remembered.note_seen(1, 9)
             await stage.tools.remembered.loss_is_over()
-            stage.tools.remembered = Remembered(stage.folder, GROUP.name)
+            stage.tools.remembered = PersistentGroupState(stage.folder, GROUP.name)
             stage.knowledge.high = max(stage.knowledge.high, HighWaterMark(1, 9))
             stage.service.seen = replace(stage.service.seen, state=ServiceState.PRIMARY)
             stage.watchdog.armed = Armed(1, now.after(1.2), "n")

@@ -80,7 +80,7 @@ async def test_a_standby_starts_with_at_least_what_its_primary_had(pair: Pair) -
     a.server.stop()
     a.server.start()
     service = PostgresAdapter(b.instance, {"a": a.upstream}, 2.0)
-    service.meet({"a": ""})
+    service.set_replica_names({"a": ""})
 
     async def must_restart() -> str:
         seen = await service.read(5.0)

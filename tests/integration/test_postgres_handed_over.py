@@ -9,8 +9,8 @@ import pytest
 
 from actions.postgres.instance import slot_name
 from agent.configuration.loader import load
-from agent.engines.postgres.judge import judge
 from agent.engines.postgres.leave import hand_back
+from agent.engines.postgres.preflight import judge
 from tests.servers.postgres import PASSWORDS, PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import new_server, standby_of
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from actions.redis.dates import DATES_FILE
+from actions.redis.aof_position import DATES_FILE
 from actions.redis.files import UNLOADABLE
 from agent.engines.redis.rules import UNDATED
 from agent.watchdog.process import members_of

@@ -26,7 +26,7 @@ from agent.engines.parts import follow_sentinel
 from agent.engines.sentinel import watch
 from agent.engines.sentinel.loop import SentinelLoop
 from agent.followers.hooks import HookSpec
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder, Writer
 from agent.reporting.events import EventLog
 from agent.toolkit.clock import SystemClock
@@ -149,7 +149,7 @@ async def played(
                 stack.callback(states.close)
                 audit = scene.audits[node] = EventLog(clock, structlog.get_logger())
                 routes = (Pointer(wire, node),) if node != "eye" else ()
-                memory = Remembered(states, "cache")
+                memory = PersistentGroupState(states, "cache")
                 loop = scene.loops[node] = follow_sentinel(configuration, "cache", node, clock, audit, memory, hooks, routes)
                 await loop.start()
                 stack.push_async_callback(loop.stop)

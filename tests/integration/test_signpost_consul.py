@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError
-from actions.proxies.consul_service import ConsulServiceOptions, ConsulServiceSignpost
-from actions.proxies.traefik import TraefikConsulOptions, TraefikConsulSignpost
-from actions.signpost import Leader, Overtaken, Signpost
+from actions.endpoint import Leader, LeaderEndpoint, Overtaken
+from actions.proxies.consul_service import ConsulServiceEndpoint, ConsulServiceOptions
+from actions.proxies.traefik import TraefikConsulEndpoint, TraefikConsulOptions
 from tests.guards import GUARD
 from tests.lab.servers.consul.consul import Acl, ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
@@ -44,22 +44,22 @@ def token_file(consul: ConsulCluster, tmp_path: Path) -> Iterator[Path]:
         consul.servers[0].ask("/v1/catalog/deregister", "PUT", json.dumps({"Node": node}))
 
 
-def signpost(kind: str, consul: ConsulCluster, token_file: Path | None) -> Signpost:
+def signpost(kind: str, consul: ConsulCluster, token_file: Path | None) -> LeaderEndpoint:
     place = {"url": consul.urls[0], "timeout": "10s", "token_file": token_file and str(token_file)}
     if kind == "consul_service":
-        return ConsulServiceSignpost(ConsulServiceOptions.model_validate({**place, "name": "pg-main"}))
-    return TraefikConsulSignpost(TraefikConsulOptions.model_validate({**place, "service": "db"}))
+        return ConsulServiceEndpoint(ConsulServiceOptions.model_validate({**place, "name": "pg-main"}))
+    return TraefikConsulEndpoint(TraefikConsulOptions.model_validate({**place, "service": "db"}))
 
 
 @KINDS
 async def test_the_rights_of_the_policy_are_enough_and_needed(kind: str, consul: ConsulCluster, token_file: Path) -> None:
     one = signpost(kind, consul, token_file)
-    assert not (await one.look(leader(1))).here
-    await one.turn(leader(1), GUARD)
-    assert (await one.look(leader(1))).here
+    assert not (await one.read_state(leader(1))).here
+    await one.update(leader(1), GUARD)
+    assert (await one.read_state(leader(1))).here
     with pytest.raises(ActionError, match="denied access"):
-        await signpost(kind, consul, None).turn(leader(2), GUARD)
-    assert (await one.look(leader(1))).here
+        await signpost(kind, consul, None).update(leader(2), GUARD)
+    assert (await one.read_state(leader(1))).here
 
 
 @KINDS
@@ -67,20 +67,20 @@ async def test_of_two_leaders_at_once_the_newer_one_stays(kind: str, consul: Con
     overtaken = 0
     for epoch in range(1, 60, 2):
         both = [leader(epoch + 1), leader(epoch)]
-        outcomes = await asyncio.gather(*(signpost(kind, consul, token_file).turn(each, GUARD) for each in both), return_exceptions=True)
+        outcomes = await asyncio.gather(*(signpost(kind, consul, token_file).update(each, GUARD) for each in both), return_exceptions=True)
         assert outcomes[0] is None
         assert outcomes[1] is None or isinstance(outcomes[1], Overtaken), outcomes
-        assert (await signpost(kind, consul, token_file).look(both[0])).here
+        assert (await signpost(kind, consul, token_file).read_state(both[0])).here
         overtaken += outcomes[1] is not None
     assert overtaken, "they never met"
 
 
 @KINDS
 async def test_another_groups_signpost_is_left_alone(kind: str, consul: ConsulCluster, token_file: Path) -> None:
-    await signpost(kind, consul, token_file).turn(leader(1), GUARD)
+    await signpost(kind, consul, token_file).update(leader(1), GUARD)
     with pytest.raises(ActionError, match="belongs to group pg-main"):
-        await signpost(kind, consul, token_file).turn(leader(9, "other"), GUARD)
-    assert (await signpost(kind, consul, token_file).look(leader(1))).here
+        await signpost(kind, consul, token_file).update(leader(9, "other"), GUARD)
+    assert (await signpost(kind, consul, token_file).read_state(leader(1))).here
 
 
 async def test_instances_of_somebody_else_are_told_of_and_stay(consul: ConsulCluster, token_file: Path) -> None:
@@ -89,17 +89,17 @@ async def test_instances_of_somebody_else_are_told_of_and_stay(consul: ConsulClu
     consul.servers[0].ask("/v1/catalog/register", "PUT", json.dumps(strange))
     one = signpost("consul_service", consul, token_file)
     with pytest.raises(ActionError, match="did not register, on strange"):
-        await one.turn(leader(1), GUARD)
-    direction = await one.look(leader(1))
+        await one.update(leader(1), GUARD)
+    direction = await one.read_state(leader(1))
     assert (direction.here, direction.epoch) == (False, 1)
     consul.servers[0].ask("/v1/catalog/deregister", "PUT", json.dumps({"Node": "strange"}))
-    assert (await one.look(leader(1))).here
+    assert (await one.read_state(leader(1))).here
 
 
 async def test_what_traefik_was_told_else_stays(consul: ConsulCluster, token_file: Path) -> None:
     kept = "traefik/tcp/services/db/loadbalancer/healthcheck/interval"
     consul.servers[0].ask(f"/v1/kv/{kept}", "PUT", "1s")
     consul.servers[0].ask("/v1/kv/traefik/tcp/services/db/loadBalancer/servers/3/address", "PUT", "192.0.2.3:1")
-    await signpost("traefik_consul", consul, token_file).turn(leader(1), GUARD)
+    await signpost("traefik_consul", consul, token_file).update(leader(1), GUARD)
     keys = set(json.loads(consul.servers[0].ask("/v1/kv/traefik?keys=1")))
     assert keys == {kept, "traefik/tcp/services/db/loadbalancer/servers/0/address"}

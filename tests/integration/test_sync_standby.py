@@ -88,7 +88,7 @@ class Eyes:
     def __init__(self, group: Group) -> None:
         self._primary = group.a
         self._service = PostgresAdapter(group.a.instance, {"b": group.b.upstream, "c": group.c.upstream}, 0.3)
-        self._service.meet({"b": "", "c": ""})
+        self._service.set_replica_names({"b": "", "c": ""})
         self._clock = SystemClock()
         self._before = ServiceView(ServiceState.UNKNOWN)
 

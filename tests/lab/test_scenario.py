@@ -68,7 +68,7 @@ def test_a_step_without_a_time_stays_behind_the_one_above() -> None:
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("", "x:1: is empty; expected keys and values"),
+        ("", "x:1: the file is empty; expected keys and values"),
         ("hots: {}", "x:1: hots: unknown key (did you mean hosts?)"),
         ("steps:\n  - {at: 5, fault: heal}", "x:2: steps[0].at: expected a duration with a unit"),
         ("steps: [{at: 1s, fault: kil}]", "expected one of kill_service"),

@@ -20,9 +20,9 @@ from agent.decision.lease import (
     Debt,
     LeaseRecord,
     LeaseState,
+    ObservedLease,
     Position,
     Promotion,
-    Sight,
     Tenure,
     Terms,
     encode_record,
@@ -34,10 +34,12 @@ from agent.decision.transaction import Entry
 from agent.decision.view import (
     Branch,
     CoordinationView,
+    EndpointView,
     FenceView,
     InFlight,
     Intent,
     IntentKind,
+    LastHookRun,
     LeaseView,
     MemberView,
     Observation,
@@ -45,8 +47,6 @@ from agent.decision.view import (
     PrimarySighting,
     ServiceState,
     ServiceView,
-    SignpostView,
-    Told,
     View,
     VoteView,
 )
@@ -178,7 +178,7 @@ class Builder:
         if self.key == "unreadable":
             return LeaseView(exists=True, entry=replace(entry, value=b"?"))
         wait_s = self.record.terms.takeover_wait_s
-        sight = Sight(self.record.epoch, self.record.sequence, self.index, self.moved, wait_s, max(wait_s, self.wait_s or 0.0))
+        sight = ObservedLease(self.record.epoch, self.record.sequence, self.index, self.moved, wait_s, max(wait_s, self.wait_s or 0.0))
         return LeaseView(exists=True, record=self.record, entry=entry, sight=sight)
 
     def _tenure(self, raw: Any) -> Tenure | None:
@@ -344,7 +344,7 @@ class Builder:
             highest_epoch=words.take("highest_epoch", 0),
             is_reloaded=words.take("is_reloaded", default=False),
             pending_restore=words.take("pending_restore", ""),
-            signposts=tuple(SignpostView("dns db", self.record.epoch, here) for here in words.take("points_here", [])),
+            signposts=tuple(EndpointView("dns db", self.record.epoch, here) for here in words.take("points_here", [])),
             is_double=words.take("is_double", default=False),
             replay_lag_bytes=words.take("replay_lag_bytes"),
         )
@@ -486,7 +486,7 @@ class Builder:
             vote_is_uncertain=take("vote_is_uncertain", default=False),
             routes=routes(take("routes", []), self._maybe),
             signposts=signposts(take("signposts", [])),
-            told=None if told is None else Told(told["epoch"], HookRole(told["role"])),
+            told=None if told is None else LastHookRun(told["epoch"], HookRole(told["role"])),
             receipts=receipts(take("receipts", {})),
             forced=forced(self.record, take("forced", {}), self.at_s),
         )

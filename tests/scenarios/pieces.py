@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from agent.decision.lease import Debt, LeaseRecord, LeaseState, Position, Receipt
-from agent.decision.view import Branch, FormationConsent, MemberView, ReceiptView, Replica, ServiceView, SignpostView, VipView
+from agent.decision.view import Branch, EndpointView, FormationConsent, MemberView, ReceiptView, Replica, ServiceView, VipView
 from agent.toolkit.instant import Instant
 from tests.scenarios.words import Words
 
@@ -89,9 +89,9 @@ def word_views(raw: Mapping[str, Any], here: list[int], system: str, history: li
     return words
 
 
-def signposts(epochs: list[int | str]) -> tuple[SignpostView, ...]:
+def signposts(epochs: list[int | str]) -> tuple[EndpointView, ...]:
     """One for each epoch that this node turns it for; `none`: it leaves it alone."""
-    return tuple(SignpostView("dns db", None if epoch == "none" else int(epoch)) for epoch in epochs)
+    return tuple(EndpointView("dns db", None if epoch == "none" else int(epoch)) for epoch in epochs)
 
 
 def own_member(node: str, service: ServiceView, at_s: float, said: MemberView | None) -> MemberView:

@@ -9,7 +9,7 @@ from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.memory import Memory
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.decision.view import Branch, ServiceState
-from agent.group.knowledge import Knowledge
+from agent.group.runtime_state import GroupRuntimeState
 from agent.watchdog import deadline as watch
 
 GROUP = "pg-main"
@@ -100,7 +100,7 @@ class Node:
     disk: HighWaterMark = field(default_factory=HighWaterMark)
     own_timelines: tuple[tuple[int, int], ...] = ()
     life: int = 0
-    knowledge: Knowledge | None = None
+    knowledge: GroupRuntimeState | None = None
     memory: Memory = field(default_factory=Memory)
     frozen_until_s: float = 0.0
     cut_until_s: float = 0.0

@@ -1,8 +1,8 @@
 """A toy world for the core: a perfect coordinator as a dict, services as lists of writes, and the watchdog's own rules of a deadline.
 
-Everything runs from one seed, in steps of 50 ms; messages take their time, get lost in either direction and overtake each other. What
-is real: `decide`, `Knowledge`, the transactions of lease.py, the readings, the watchdog's deadline. What is a toy: all that they touch.
-It must never grow into the simulator: no clock rates, no disks, no failsafe.
+Everything runs from one seed, in steps of 50 ms; messages take their time, get lost in either direction and overtake each other. What is
+real: `decide`, `GroupRuntimeState`, the transactions of lease.py, the readings, the watchdog's deadline. What is a toy: all that they
+touch. It must never grow into the simulator: no clock rates, no disks, no failsafe.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from agent.decision.memory import Memory
 from agent.decision.transaction import Operation, Transaction, Verb
 from agent.decision.view import FenceView, Observation, Replica, ServiceState, ServiceView
 from agent.engines.rules import decide
-from agent.group.knowledge import Knowledge
+from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.instant import NANOSECONDS, Instant, has_passed, remaining_s
 from agent.watchdog import deadline as watch
 from tests.scenarios.toy_hand import Hand
@@ -120,7 +120,7 @@ class World:
         session = f"s-{node.name}-{node.life}"
         self.store.sessions.add(session)
         high = node.disk
-        known = Knowledge(node.name, f"{node.name}-{node.life}", self.group, high, session=session)
+        known = GroupRuntimeState(node.name, f"{node.name}-{node.life}", self.group, high, session=session)
         known.own_timelines = node.own_timelines
         node.knowledge = known
         at = None if node.guard.deadline is None else Instant(*node.guard.deadline.at)

@@ -88,7 +88,7 @@ class RedisGroup:
             own = {"data_dir": self.data_dir(name), "config_file": self.config_file(name), "socket": self.folder / f"{name}.sock"}
             return {"port": self.ports[name], **{key: str(path) for key, path in own.items()}}
 
-        section = {"bin_dir": str(binary.parent), "admin": login("quorate-admin"), "monitor": login("quorate")}
+        section = {"bin_dir": str(binary.parent), "control": binary.name, "admin": login("quorate-admin"), "monitor": login("quorate")}
         return {
             "state_dir": str(self.folder / "state"),
             "coordination": {"local": {"path": str(self.folder / "coordination.sqlite")}},

@@ -15,7 +15,7 @@ from pathlib import Path
 from agent.watchdog import protocol
 from agent.watchdog.deadline import NANOSECONDS
 from agent.watchdog.host import moment
-from agent.watchdog.protocol import Answer, HandOver, Request, decode_answer, encode
+from agent.watchdog.protocol import HandOver, Reply, Request, decode_answer, encode
 from tests.polling import eventually
 
 ROOT = Path(__file__).parents[2]
@@ -44,11 +44,11 @@ class Running:
         assert self.process.poll() is None, self.log.read_text()
         return self.client.connect_ex(str(self.state / protocol.SOCKET)) == 0
 
-    def ask(self, request: Request) -> Answer:
+    def ask(self, request: Request) -> Reply:
         self.client.send(encode(request))
         return decode_answer(self.client.recv(protocol.LARGEST_ANSWER))
 
-    def arm(self, ahead_s: float) -> Answer:
+    def arm(self, ahead_s: float) -> Reply:
         now = moment()
         ahead = int(ahead_s * NANOSECONDS)
         return self.ask(HandOver("g", 1, now.boot_ns + ahead, now.raw_ns + ahead, "n"))

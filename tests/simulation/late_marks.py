@@ -7,20 +7,20 @@ from dataclasses import replace
 
 from agent.coordination.values import VoteValue, encode
 from agent.decision.command import CastVote, Command
-from agent.decision.failsafe import Answer, Question, promise_to, why_not_promise
+from agent.decision.failsafe import PromiseReply, Question, promise_to, why_not_promise
 from agent.decision.lease import vote_key
 from agent.decision.transaction import Operation, Verb
 from agent.group.commands import executor
 from agent.group.commands import votes as vote_writer
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import SentVote
-from agent.group.promise_desk import PromiseGiver, standing_of
-from agent.group.tools import GroupTools
-from agent.simulation.bending import everywhere, member
+from agent.group.failsafe_voter import FailsafeVoter, standing_of
+from agent.group.tools import ExecutorContext
+from agent.simulation.patching import everywhere, member
 
 
 def promise_marked_after_its_disk() -> AbstractContextManager[None]:
-    async def answer(desk: PromiseGiver, question: Question) -> Answer:
+    async def answer(desk: FailsafeVoter, question: Question) -> PromiseReply:
         knowledge, now = desk._knowledge, desk._clock.now()
         reason = why_not_promise(question, standing_of(knowledge, question.epoch, now), now)
         if reason:
@@ -31,18 +31,18 @@ def promise_marked_after_its_disk() -> AbstractContextManager[None]:
         knowledge.promise = promise
         return desk._say(question, "")
 
-    return member(PromiseGiver, "answer", answer)
+    return member(FailsafeVoter, "answer", answer)
 
 
 def promise_not_on_disk() -> AbstractContextManager[None]:
-    async def note_promise(remembered: Remembered, promise: object) -> None:
+    async def note_promise(remembered: PersistentGroupState, promise: object) -> None:
         """It is in memory alone."""
 
-    return member(Remembered, "note_promise", note_promise)
+    return member(PersistentGroupState, "note_promise", note_promise)
 
 
 def vote_marked_after_its_disk() -> AbstractContextManager[None]:
-    async def cast_vote(tools: GroupTools, command: Command) -> str:
+    async def cast_vote(tools: ExecutorContext, command: Command) -> str:
         assert isinstance(command, CastVote)
         knowledge, vote = tools.knowledge, SentVote(command.epoch, command.down, command.over_index)
         seen = (await vote_writer._lease_as_decided(tools, command.epoch),) if command.down else ()

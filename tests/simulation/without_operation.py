@@ -14,7 +14,7 @@ from contextlib import closing
 from agent.decision import lease
 from agent.decision.lease import CountedVote, Entry, LeaseRecord
 from agent.decision.transaction import Operation, Transaction, Verb
-from agent.simulation import bending, directed, run, trace
+from agent.simulation import directed, patching, run, trace
 from agent.simulation.pool import cores, spread
 from tests.simulation.failing import LAST_LINES, complaint
 
@@ -47,11 +47,11 @@ def main(name: str) -> int:
     tries: list[Try] = [(CAUGHT_BY[name], 0)]
     tries += [(schedule.name, seed) for seed in range(VARIANTS) for schedule in directed.SCHEDULES]
     tries += [(None, seed) for seed in range(SEEDS)]
-    with run.quiet(), bending.everywhere(lease.takeover, without(name)), closing(spread(broken_in, tries, cores())) as found:
+    with run.quiet(), patching.everywhere(lease.takeover, without(name)), closing(spread(broken_in, tries, cores())) as found:
         failed = next((each for each in found if each is not None), None)
     if failed is None:
         return 0
-    with run.quiet(), bending.everywhere(lease.takeover, without(name)):
+    with run.quiet(), patching.everywhere(lease.takeover, without(name)):
         sys.stdout.write(f"{told(failed)}\n")
     return 1
 

@@ -16,12 +16,12 @@ from agent.cli.status_commands import explain_lines
 from agent.cli.status_view import history, render
 from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.decision.command import TakeLease
+from agent.decision.command_builders import take_vacancy
 from agent.decision.decide import Decision
 from agent.decision.durability import SyncWait
 from agent.decision.group import Candidacy
 from agent.decision.lease import LeaseState
 from agent.decision.memory import Memory
-from agent.decision.orders import take_vacancy
 from agent.decision.safeguards import CRASHED, KILLED
 from agent.decision.view import FenceView, Replica, ServiceState, ServiceView, View
 from agent.engines.rules import decide

@@ -68,8 +68,8 @@ def _kinds(function: Callable[..., object], seen: set[CodeType]) -> Iterator[typ
 
 
 def _is_ours(value: object) -> bool:
-    """A function of orders.py: conditions only ask which commands are in flight."""
-    return hasattr(value, "__code__") and getattr(value, "__module__", "") == "agent.decision.orders"
+    """A function of command_builders.py: conditions only ask which commands are in flight."""
+    return hasattr(value, "__code__") and getattr(value, "__module__", "") == "agent.decision.command_builders"
 
 
 def _named(code: CodeType, scope: dict[str, object], seen: set[CodeType]) -> Iterator[object]:

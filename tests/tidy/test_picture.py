@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decision import orders
+from agent.decision import command_builders
 from agent.decision.command import CastVote, Command, FenceService, Resource
 from agent.decision.rules import TABLE
 from tests.scenarios.reading import load_all, play
@@ -43,7 +43,7 @@ def test_commands_inside_closures_are_found() -> None:
     kind: type[Command] = CastVote
     rule = replace(BY_NAME["renew"], commands=lambda ctx: (kind(0, down=True, over_index=0, evidence=str(ctx)),))  # type: ignore[call-arg]
     assert ordered_by(rule) == {"CastVote"}
-    stop = orders.fence("x")
+    stop = command_builders.fence("x")
     assert ordered_by(replace(rule, commands=lambda ctx: stop(ctx))) == {FenceService.__name__}  # noqa: PLW0108  # a closure is the point
 
 

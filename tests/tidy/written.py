@@ -13,12 +13,12 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from actions.endpoint import AnyEndpoint
 from actions.loading import Folder
 from actions.loading import known_kinds as known_followers
 from actions.loading import load_kind as load_follower
-from actions.signpost import AnySignpost
 from agent.cli.main import whole_command
-from agent.configuration.model import Follower
+from agent.configuration.model import FollowsLeaderEntry
 from agent.configuration.schema import schema, sentences
 from agent.reporting.metric_table import TABLE as METRICS
 from checks.base import AnyCheck
@@ -36,7 +36,7 @@ def kinds() -> tuple[type[AnyCheck], ...]:
     return tuple(kind for kind in found if kind.__module__.startswith("checks."))
 
 
-def followers(folder: Folder) -> tuple[type[AnySignpost], ...]:
+def followers(folder: Folder) -> tuple[type[AnyEndpoint], ...]:
     return tuple(load_follower(folder, kind) for kind in known_followers(folder))
 
 
@@ -58,7 +58,7 @@ def table() -> str:
 
 def follower_table() -> str:
     """The types of client routing."""
-    own = sentences(Follower)
+    own = sentences(FollowsLeaderEntry)
     rows = [(key, f"{own[key][0].lower()}{own[key][1:-1]}") for key in ("vip", "hook")]
     rows += [(f"dns: {{provider: {kind.kind}}}", kind.leads_by) for kind in followers(Folder.DNS)]
     rows += [(kind.kind, kind.leads_by) for kind in followers(Folder.PROXIES)]

@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.followed_files import Followed
+from agent.toolkit.reloading_files import ReloadingFile
 
 
 @dataclass(frozen=True, slots=True)
-class ConsulPlace:
+class ConsulConfig:
     """The configured connection settings for Consul."""
 
     urls: tuple[str, ...]
@@ -29,19 +29,19 @@ class ConsulPlace:
     tls_server_name: str | None = None
 
     def __repr__(self) -> str:
-        return f"ConsulPlace({', '.join(self.urls)}, {self.prefix})"
+        return f"ConsulConfig({', '.join(self.urls)}, {self.prefix})"
 
 
 class Access:
     """The token and TLS context for each request. Raises ConfigurationError if they cannot be read at startup."""
 
-    def __init__(self, place: ConsulPlace, read_secret: Callable[[Path], str]) -> None:
+    def __init__(self, place: ConsulConfig, read_secret: Callable[[Path], str]) -> None:
         file = place.token_file
         self._fixed = place.token
-        self._token = None if file is None else Followed((file,), lambda: read_secret(file))
+        self._token = None if file is None else ReloadingFile((file,), lambda: read_secret(file))
         files = tuple(each for each in (place.ca_file, place.cert, place.key) if each is not None)
         uses_tls = any(url.startswith("https:") for url in place.urls)
-        self._tls = Followed(files, lambda: _context(place)) if uses_tls else None
+        self._tls = ReloadingFile(files, lambda: _context(place)) if uses_tls else None
         self.server_name = place.tls_server_name
         """What the servers' certificates must name, where it is not the address."""
         self.token()
@@ -56,7 +56,7 @@ class Access:
         return True if self._tls is None else self._tls.get()
 
 
-def _context(place: ConsulPlace) -> ssl.SSLContext:
+def _context(place: ConsulConfig) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=None if place.ca_file is None else str(place.ca_file))
     except (OSError, ssl.SSLError) as error:

@@ -23,7 +23,7 @@ from aiohttp.abc import ResolveResult
 from yarl import URL
 
 from agent.coordination.consul.access import Access
-from agent.coordination.consul.requests import NO_ANSWER_OF_CONSUL, Answer, Repeat, Request, current_leader
+from agent.coordination.consul.requests import NO_ANSWER_OF_CONSUL, ConsulResponse, Repeat, Request, current_leader
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.http_names import Names
@@ -223,7 +223,7 @@ class ConsulClient:
         finally:
             del self._knocks[url]
 
-    async def _exchange(self, session: aiohttp.ClientSession, url: str, request: Request[T], flight: _Flight) -> Answer:
+    async def _exchange(self, session: aiohttp.ClientSession, url: str, request: Request[T], flight: _Flight) -> ConsulResponse:
         token = self._access.token()
         headers = {"Content-Type": "application/json"} | ({} if token is None else {"X-Consul-Token": token})
         async with session.request(
@@ -241,7 +241,7 @@ class ConsulClient:
                 body += chunk
                 if len(body) > MAX_ANSWER_BYTES:
                     raise ValueError(f"the response is larger than {size_text(MAX_ANSWER_BYTES)}")
-            return Answer(response.status, response.headers, body.decode("utf-8"))
+            return ConsulResponse(response.status, response.headers, body.decode("utf-8"))
 
 
 def _session(connector: aiohttp.TCPConnector) -> aiohttp.ClientSession:
@@ -283,7 +283,7 @@ def _failure(url: str, error: Exception, waited_s: float, *, sent: bool) -> _Not
     return (_Unknown if sent else _Nothing)(f"Consul at {url}: {what[:LONGEST_QUOTE]}")
 
 
-def _value(url: str, request: Request[T], answer: Answer) -> T:
+def _value(url: str, request: Request[T], answer: ConsulResponse) -> T:
     """What the answer says, or the error that it is."""
     _refuse_filtered(url, answer)
     if not 200 <= answer.status < 300 and answer.status not in _JUDGED_BY_READER:
@@ -294,13 +294,13 @@ def _value(url: str, request: Request[T], answer: Answer) -> T:
         raise _Unknown(f"Consul at {url}: the response (HTTP {answer.status}) is not a valid Consul response") from error
 
 
-def _refuse_filtered(url: str, answer: Answer) -> None:
+def _refuse_filtered(url: str, answer: ConsulResponse) -> None:
     """Consul leaves out what a token may not read, as if it were not there. A missing key must never mean a missing right."""
     if answer.headers.get("X-Consul-Results-Filtered-By-ACLs") == "true":
         raise CoordinationRefused(f"Consul at {url}: the ACL token cannot read all of quorate's keys")
 
 
-def _error_of(url: str, answer: Answer) -> CoordinationError:
+def _error_of(url: str, answer: ConsulResponse) -> CoordinationError:
     said = " ".join(answer.body.split()).removeprefix("rpc error making call: ")[:LONGEST_QUOTE]
     sentence = f"Consul at {url}: HTTP {answer.status} {said}".rstrip()
     if answer.status in _NOT_ALLOWED:

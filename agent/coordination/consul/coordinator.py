@@ -12,7 +12,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
-from agent.coordination.consul.access import Access, ConsulPlace
+from agent.coordination.consul.access import Access, ConsulConfig
 from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.requests import (
     cleans_up,
@@ -46,7 +46,7 @@ ELECTION_S_PER_MULTIPLIER = 3.0
 class ConsulCoordinator:
     """`Coordinator` on Consul. Create it in the event loop that uses it; construction sends no request."""
 
-    def __init__(self, place: ConsulPlace, access: Access, clock: Clock) -> None:
+    def __init__(self, place: ConsulConfig, access: Access, clock: Clock) -> None:
         self._place = place
         self._clock = clock
         self._client = ConsulClient(place.urls, access, clock)

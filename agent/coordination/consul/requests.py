@@ -41,7 +41,7 @@ class Repeat(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ConsulResponse:
     """An HTTP response: status, headers and body."""
 
     status: int
@@ -58,14 +58,14 @@ class Request(Generic[T]):
     """With its parameters."""
     body: bytes
     repeat: Repeat
-    read: Callable[[Answer], T]
+    read: Callable[[ConsulResponse], T]
 
 
-def _get(path: str, read: Callable[[Answer], T], **parameters: str | int) -> Request[T]:
+def _get(path: str, read: Callable[[ConsulResponse], T], **parameters: str | int) -> Request[T]:
     return Request("GET", _path(path, parameters), b"", Repeat.SAFE, read)
 
 
-def _put(path: str, body: object, repeat: Repeat, read: Callable[[Answer], T], **parameters: str | int) -> Request[T]:
+def _put(path: str, body: object, repeat: Repeat, read: Callable[[ConsulResponse], T], **parameters: str | int) -> Request[T]:
     return Request("PUT", _path(path, parameters), b"" if body is None else json.dumps(body).encode(), repeat, read)
 
 
@@ -73,7 +73,7 @@ def _path(path: str, parameters: Mapping[str, str | int]) -> str:
     return f"/v1/{quote(path, safe='/:')}" + (f"?{urlencode(parameters)}" if parameters else "")
 
 
-def _json(answer: Answer) -> Any:
+def _json(answer: ConsulResponse) -> Any:
     """What was answered; None where there is nothing. What is read of it raises NO_ANSWER_OF_CONSUL when it is of another shape."""
     if answer.status == _NOT_FOUND:
         return None
@@ -82,7 +82,7 @@ def _json(answer: Answer) -> Any:
     return json.loads(answer.body)
 
 
-def _list(answer: Answer) -> list[dict[str, Any]]:
+def _list(answer: ConsulResponse) -> list[dict[str, Any]]:
     """Consul says null, or 404, for a list without anything."""
     found = _json(answer)
     if not isinstance(found, list | None):
@@ -90,7 +90,7 @@ def _list(answer: Answer) -> list[dict[str, Any]]:
     return found or []
 
 
-def _is_done(answer: Answer) -> bool:
+def _is_done(answer: ConsulResponse) -> bool:
     return 200 <= answer.status < 300
 
 
@@ -102,7 +102,7 @@ def list_folder(prefix: str, folder: str, index: int | None = None, wait_s: floa
     start = f"{prefix}/"
     wait: dict[str, str | int] = {} if index is None else {"index": index, "wait": f"{max(1, round(wait_s * 1000))}ms"}
 
-    def snapshot(answer: Answer) -> Snapshot:
+    def snapshot(answer: ConsulResponse) -> Snapshot:
         entries = {str(item["Key"]).removeprefix(start): _entry(item) for item in _list(answer)}
         return Snapshot(int(answer.headers["X-Consul-Index"]), entries)
 
@@ -112,7 +112,7 @@ def list_folder(prefix: str, folder: str, index: int | None = None, wait_s: floa
 def get_key(prefix: str, key: str) -> Request[bytes | None]:
     """One key's value; None: there is none. Unlike a folder's reading it is refused to whom may not read it."""
 
-    def value(answer: Answer) -> bytes | None:
+    def value(answer: ConsulResponse) -> bytes | None:
         found = _list(answer)
         return _entry(found[0]).value if found else None
 
@@ -149,7 +149,7 @@ def _operation(prefix: str, operation: Operation, stamp: int) -> dict[str, Any]:
     return raw
 
 
-def _outcome(answer: Answer) -> Committed | Refused:
+def _outcome(answer: ConsulResponse) -> Committed | Refused:
     raw = json.loads(answer.body)
     if answer.status == _CONFLICT:
         first = raw["Errors"][0]
@@ -199,7 +199,7 @@ def session_exists(session: str) -> Request[bool]:
 def list_sessions() -> Request[tuple[KnownSession, ...]]:
     """All living sessions of the datacentre that the token may see."""
 
-    def sessions(answer: Answer) -> tuple[KnownSession, ...]:
+    def sessions(answer: ConsulResponse) -> tuple[KnownSession, ...]:
         return tuple(KnownSession(str(each["ID"]), str(each.get("Name", ""))) for each in _list(answer))
 
     return _get("session/list", sessions, consistent=1)
@@ -216,7 +216,7 @@ def current_leader() -> Request[str]:
 def raft_multiplier() -> Request[int | None]:
     """How slow the answering server's elections are, as a multiple of the fastest; None: it is no server, or does not say."""
 
-    def multiplier(answer: Answer) -> int | None:
+    def multiplier(answer: ConsulResponse) -> int | None:
         raw = _json(answer)
         said = str(raw.get("DebugConfig", {}).get("ConsulRaftElectionTimeout", ""))
         if not raw.get("Config", {}).get("Server") or not said.endswith("s") or not said[:-1].isdecimal():

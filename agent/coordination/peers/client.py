@@ -19,11 +19,11 @@ import aiohttp
 
 from agent.coordination.peers.keys import KnownKeys, PeerKeys
 from agent.coordination.peers.signing import MAC, PEER, STAMP, Answered, Asked, signed_with
-from agent.decision.failsafe import Answer, Question
+from agent.decision.failsafe import PromiseReply, Question
 from agent.toolkit.clock import Clock
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import ConfigurationError, PeerError
-from agent.toolkit.followed_files import FollowedContext
+from agent.toolkit.reloading_files import ReloadingTlsContext
 
 MAX_ANSWER_BYTES = 16 << 10
 KEPT_ALIVE_S = 25.0
@@ -57,7 +57,7 @@ def tls_to_peers(tls: ApiTls) -> ssl.SSLContext:
     With `client_ca` they show one of that authority, and so does this agent. It follows its files when they change. Raises
     ConfigurationError with one line when they cannot be used now.
     """
-    return FollowedContext(tls.files, partial(_to_peers, tls))
+    return ReloadingTlsContext(tls.files, partial(_to_peers, tls))
 
 
 def _to_peers(tls: ApiTls) -> ssl.SSLContext:
@@ -83,7 +83,7 @@ class _Reply:
 
 
 class PeerClient:
-    """Implements tools.PeerLine. `addresses` has each agent's HOST:PORT, and `tls` is the context for https, if it is used."""
+    """Implements tools.PeerTransport. `addresses` has each agent's HOST:PORT, and `tls` is the context for https, if it is used."""
 
     def __init__(self, node: str, addresses: Mapping[str, str], keys: KnownKeys, clock: Clock, tls: ssl.SSLContext | None = None) -> None:
         self._node = node
@@ -97,13 +97,13 @@ class PeerClient:
         self._session: aiohttp.ClientSession | None = None
         self._is_closed = False
 
-    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> Answer:
+    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:
         """The node's own answer to this very question. Raises `PeerError` when there is none that can be trusted."""
         reply = await self._ask(node, f"/api/v1/peers/{question.group}/promise", dumps(question), timeout_s)
         if reply.status != 200:
             raise PeerError(f"the agent responded with HTTP {reply.status}")
         try:
-            return loads(Answer, reply.body)
+            return loads(PromiseReply, reply.body)
         except CodecError as error:
             raise PeerError(f"invalid reply from the agent ({error})") from None
 

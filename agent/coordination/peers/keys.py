@@ -14,8 +14,8 @@ from typing import Protocol
 
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.followed_files import Followed
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.secrets import LONGEST_SECRET_BYTES, read_private_file
 
 SHORTEST_KEY = 32
@@ -63,11 +63,11 @@ def load_peer_keys(file: Path) -> PeerKeys:
     return PeerKeys(tuple(key.encode("utf-8") for key in keys))
 
 
-class FollowedKeys:
+class PeerKeyFile:
     """The keys of a file that may change. Raises ConfigurationError with one line when it cannot be used at first."""
 
     def __init__(self, file: Path, clock: Clock) -> None:
-        self._file = Followed((file,), partial(load_peer_keys, file))
+        self._file = ReloadingFile((file,), partial(load_peer_keys, file))
         self._clock = clock
         self._current = self._file.get().keys
         self._former: dict[bytes, Instant] = {}

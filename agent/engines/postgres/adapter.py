@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import psycopg
 
-from actions.base import ActionError, ActionStranded, ActionTimeout, Guard
+from actions.base import ActionError, ActionTimeout, Guard, ReinitRequired
 from actions.postgres.archive import HANGS_S, configured_restore_command, latest_timeline
 from actions.postgres.files import renew_passfile
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
@@ -27,18 +27,18 @@ from agent.decision.view import Inventory, ServiceState, ServiceView
 from agent.engines.instances import login_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.inventory import read_inventory
-from agent.engines.postgres.logins import follower_doors, refusal
+from agent.engines.postgres.logins import refusal, standby_logins
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
 from agent.engines.postgres.stuck_start import STUCK_S, StuckStart
+from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.survey import Survey
 from agent.watchdog.deadline import Kind
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress
 from checks.postgres.client import connect
 from checks.postgres.facts import PostgresFacts
-from checks.postgres.standing import complaints, read_standing_facts
+from checks.postgres.maintenance import complaints, read_maintenance_facts
 
 SENDER_TIMEOUTS = 2
 """An upstream asks a silent standby for a reply after sync_timeout, and drops it after twice that: never before the set has shrunk for it.
@@ -66,8 +66,8 @@ class PostgresAdapter:
         self._upstreams = upstreams
         self._fence_budget_s = fence_budget_s
         self._session = PostgresSession(instance)
-        self._survey = Survey(
-            (self._renew_password, self._keep_slots, self._ask_standing, self._ask_doors, self._ask_archive), SystemClock()
+        self._survey = BackgroundPoller(
+            (self._renew_password, self._keep_slots, self._check_maintenance, self._check_logins, self._ask_archive), SystemClock()
         )
         self._audit = ArchiveAudit(instance)
         self._seen: PostgresFacts | None = None
@@ -96,7 +96,7 @@ class PostgresAdapter:
     def main_pid(self) -> int | None:
         return self._reader.main_pid()
 
-    def meet(self, streams: Mapping[str, str], record: LeaseRecord | None = None) -> None:
+    def set_replica_names(self, streams: Mapping[str, str], record: LeaseRecord | None = None) -> None:
         self._reader.streams, self._record = replace(self._reader.streams, said=streams), record
 
     def _group(self) -> GroupHistory:
@@ -139,22 +139,22 @@ class PostgresAdapter:
             await session.drop()
         return ""
 
-    async def _ask_standing(self) -> str:
+    async def _check_maintenance(self) -> str:
         """On a connection of its own, so that no slow answer makes the service look silent."""
         with contextlib.suppress(ProbeFailed, TimeoutError):
             async with asyncio.timeout(STANDING_S), await connect(target_of(self._instance), Progress(RunLog())) as connection:
-                standing = await read_standing_facts(connection, STANDING_S)
+                standing = await read_maintenance_facts(connection, STANDING_S)
                 self._reader.refusals.transaction_age = standing.oldest_transaction
                 with contextlib.suppress(ProbeFailed):  # an unreadable pg_hba.conf must not hide the other findings
                     self._inventory = await read_inventory(connection, STANDING_S)
                 return next(complaints(standing), "")
         return ""
 
-    async def _ask_doors(self) -> str:
+    async def _check_logins(self) -> str:
         """Of a standby: nothing of it is needed while it leads."""
         if self._seen is None or not self._seen.in_recovery:
             return ""
-        for one in follower_doors(self._instance, self._upstreams):
+        for one in standby_logins(self._instance, self._upstreams):
             if why := await refusal(one):
                 return f"this standby could not follow {one.member} after a failover, because its {one.purpose} login fails there: {why}"
         return ""
@@ -204,7 +204,7 @@ class PostgresAdapter:
     async def follow(self, leader: str, guard: Guard) -> None:
         try:
             await Follow(self._instance, self._session, self._upstream(leader)).apply(guard)
-        except ActionStranded:
+        except ReinitRequired:
             if self._has_retried_archive or not await self._lacks_its_archive():
                 raise
             self._has_retried_archive = True  # the group's timelines may be known by now, which saves a base backup

@@ -6,7 +6,7 @@ from actions.base import ActionError, Guard
 from actions.postgres.files import is_sealed
 from actions.postgres.promotion import SetSyncNames
 from actions.postgres.session import PostgresSession
-from actions.postgres.settings import change_settings, read_standing
+from actions.postgres.settings import change_settings, read_recovery_status
 from actions.postgres.slots import drop_kept_slots
 from agent.configuration.model import Configuration
 from agent.engines.postgres.adapter import instance_and_upstreams
@@ -17,7 +17,7 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
     instance, _ = instance_and_upstreams(configuration, group, node)
     session = PostgresSession(instance)
     try:
-        if (await read_standing(session)).in_recovery:
+        if (await read_recovery_status(session)).in_recovery:
             await change_settings(instance, session, {"synchronous_standby_names": ""})  # of the time when it led
             await drop_kept_slots(instance, session)
             login = f", with the password in {instance.passfile}" if instance.replication.password else ""

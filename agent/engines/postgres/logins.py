@@ -25,7 +25,7 @@ REFUSED = frozenset({Reason.LOGIN, Reason.NO_DATABASE, Reason.TLS})
 
 
 @dataclass(frozen=True, slots=True)
-class Door:
+class LoginTarget:
     """A login to test: one role on one member's server."""
 
     member: str
@@ -34,21 +34,21 @@ class Door:
     target: Target
 
 
-def door(member: str, login: Login, purpose: str, conninfo: str) -> Door:
+def login_target(member: str, login: Login, purpose: str, conninfo: str) -> LoginTarget:
     """`conninfo` has no password."""
-    return Door(member, login.user, purpose, parse_target(conninfo, None if login.password is None else SecretStr(login.password)))
+    return LoginTarget(member, login.user, purpose, parse_target(conninfo, None if login.password is None else SecretStr(login.password)))
 
 
-def follower_doors(instance: PostgresInstance, upstreams: Mapping[str, Upstream]) -> Iterator[Door]:
+def standby_logins(instance: PostgresInstance, upstreams: Mapping[str, Upstream]) -> Iterator[LoginTarget]:
     """What this member needs at each other one that may lead."""
     for name, upstream in upstreams.items():
         conninfo = make_conninfo(instance.remote_conninfo(upstream, instance.replication, None), replication="true")
-        yield door(name, instance.replication, "replication", conninfo)
+        yield login_target(name, instance.replication, "replication", conninfo)
         if instance.rewind is not None:
-            yield door(name, instance.rewind, "pg_rewind", instance.remote_conninfo(upstream, instance.rewind, instance.database))
+            yield login_target(name, instance.rewind, "pg_rewind", instance.remote_conninfo(upstream, instance.rewind, instance.database))
 
 
-async def refusal(one: Door) -> str:
+async def refusal(one: LoginTarget) -> str:
     """Why this role is not let in, as the server says; empty: it is, or nobody can tell."""
     try:
         async with asyncio.timeout(LOGIN_S):

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from actions.base import ActionError, ActionLeft, Guard, Patience
+from actions.base import ActionAbandoned, ActionError, CancellableWait, Guard
 from actions.redis import files
 from actions.redis.files import Line
 from actions.redis.instance import LOOPBACK, NOBODY, Address, RedisInstance, Upstream
@@ -148,16 +148,16 @@ class RedisAdapter:
         del mode  # Redis itself knows how much it has to copy
         if find_server(self.data_dir) is None:
             await StartAnew(self._instance).apply(guard)
-        patience = Patience()
+        patience = CancellableWait()
         looks = asyncio.create_task(self._end_in_vain(self._upstreams[leader], patience), name=f"the copy of {leader}")
         try:
             await self._receive(Copy(self._instance, self._upstreams[leader]), replace(guard, patience=patience))
-        except ActionLeft as left:
+        except ActionAbandoned as left:
             raise ActionError(f"the full synchronisation was abandoned: {left}") from None
         finally:
             looks.cancel()
 
-    async def _end_in_vain(self, leader: Upstream, patience: Patience) -> None:
+    async def _end_in_vain(self, leader: Upstream, patience: CancellableWait) -> None:
         """Redis itself would go on asking a leader that is gone, and until the copy ends this replica cannot be made the next one."""
         server = server_of(self._observed[leader[1:]])
         while not (why := await _why_gone(server, leader.node, self._instance.follow_timeout_s)):  # noqa: ASYNC110 (another host)

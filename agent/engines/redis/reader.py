@@ -18,20 +18,20 @@ from pydantic import SecretStr
 
 from actions.base import ActionError
 from actions.instance_process import Process, any_is_runnable, oldest_s
-from actions.redis.dates import last_date, note_date
+from actions.redis.aof_position import last_date, note_date
 from actions.redis.files import Line, is_sealed
 from actions.redis.instance import Address, RedisInstance
 from actions.redis.process import find_server
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
-from agent.engines.redis.ailments import Copies, Rights, refused_writes
-from agent.engines.redis.dates import Dates
+from agent.engines.redis.aof_position import AofTracker
+from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, refused_writes
 from agent.engines.redis.streams import members_at, strangers
 from agent.toolkit.clock import SystemClock
 from agent.watchdog.process import members_of
 from checks.network import OURS, ProbeFailed, Reason
 from checks.redis import client as redis_client
-from checks.redis.asking import KeptConnection, Server
+from checks.redis.asking import PooledConnection, Server
 from checks.redis.client import Refused, Target, network_target
 from checks.redis.facts import RedisFacts, Role, parse_info
 
@@ -57,10 +57,10 @@ class RedisReader:
         self._nodes = nodes
         self._learn = learn
         self._clock = SystemClock()
-        self._connection = KeptConnection(partial(server_of, instance.local))
-        self._rights = Rights(self._connection.ask, instance.local.login.user)
+        self._connection = PooledConnection(partial(server_of, instance.local))
+        self._rights = AclProbe(self._connection.ask, instance.local.login.user)
         places = (instance.config_file, instance.data_dir)
-        self._dates = Dates(partial(note_date, *places), partial(last_date, *places), self._clock)
+        self._dates = AofTracker(partial(note_date, *places), partial(last_date, *places), self._clock)
         self._answered: tuple[int, int] | None = None
         """The server (pid, start time) that has answered."""
         self._known: Line | None = None
@@ -69,7 +69,7 @@ class RedisReader:
         """Where it was stopped in order, until it runs again."""
         self.fault = ""
         """Why it does not start, until it answers."""
-        self._copies = Copies()
+        self._copies = FullSyncTracker()
 
     async def read(self, timeout_s: float) -> ServiceView:
         """The facts of this moment."""

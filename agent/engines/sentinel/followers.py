@@ -17,8 +17,8 @@ from actions.base import ActionError, ActionTooLate, Guard
 from actions.hook import Occasion, Role, run_hook
 from agent.decision.command import HookRole
 from agent.engines.sentinel.rules import Choice, Verdict
+from agent.followers.endpoints import LeaderEndpoints
 from agent.followers.hooks import HookMemory, HookSpec
-from agent.followers.signposts import Signposts
 from agent.followers.vips import Vips
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
@@ -62,8 +62,8 @@ class SentinelFollower:
         everything_points_here: Callable[[int], None],
         hooks_ended: Callable[[int, str, str], None],
     ) -> None:
-        self.routes: Vips | None = None
-        self.signposts: Signposts | None = None
+        self.vips: Vips | None = None
+        self.signposts: LeaderEndpoints | None = None
         self._place = place
         self._clock = clock
         self._remembered = remembered
@@ -129,8 +129,8 @@ class SentinelFollower:
         if self._hooking is not None:
             self._hooking.cancel()
             await asyncio.gather(self._hooking, return_exceptions=True)
-        if self.routes is not None:
-            await self.routes.close()
+        if self.vips is not None:
+            await self.vips.close()
         if self.signposts is not None:
             await self.signposts.close()
 
@@ -158,20 +158,20 @@ class SentinelFollower:
         return await self._look()
 
     async def _look(self) -> float:
-        if self.routes is not None:
-            await self.routes.look()
+        if self.vips is not None:
+            await self.vips.look()
         return self._place.every_s
 
     async def _raise(self) -> bool:
         """Whether somebody else still answers for any of it."""
-        if self.routes is None:
+        if self.vips is None:
             return False
-        await self.routes.renew(self.left_s)
-        return bool(await self.routes.raise_all(self.guard, self.left_s))
+        await self.vips.renew(self.left_s)
+        return bool(await self.vips.raise_all(self.guard, self.left_s))
 
     async def _drop(self) -> bool:
-        if self.routes is not None:
-            await self.routes.drop_all()
+        if self.vips is not None:
+            await self.vips.drop_all()
         return False
 
     def _turn_signposts(self, epoch: int | None) -> None:

@@ -17,11 +17,11 @@ from agent.coordination.intents import StoredIntent
 from agent.decision.command import IntentOutcome
 from agent.decision.event_kind import EventKind
 from agent.decision.situation import SentinelSituation
-from agent.decision.view import IntentKind, SignpostView, VipView
+from agent.decision.view import EndpointView, IntentKind, VipView
 from agent.engines.sentinel.followers import Place, SentinelFollower
 from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.rules import Choice, SentinelView, Verdict, judge
-from agent.engines.sentinel.status import Sight, explanation_of, serves_of, status_of, writes_of
+from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, status_of, writes_of
 from agent.engines.sentinel.switchover import ask_for_failover
 from agent.engines.sentinel.watch import SentinelWatch
 from agent.followers.hooks import HookMemory, HookSpec
@@ -53,7 +53,7 @@ class _Order:
 
 
 class SentinelLoop:
-    """The loop of one Sentinel group. `routes_changed` is the callback for the code that builds its VIPs."""
+    """The loop of one Sentinel group. `vips_changed` is the callback for the code that builds its VIPs."""
 
     def __init__(
         self,
@@ -79,7 +79,7 @@ class SentinelLoop:
         )
         self.verdict = self._judged(None)
         self._routes: tuple[VipView, ...] = ()
-        self._signposts: tuple[SignpostView, ...] = ()
+        self._signposts: tuple[EndpointView, ...] = ()
         self._told_master = ""
         """Its address. The same one after a silence is no change."""
         self._news: tuple[str, Instant] | None = None
@@ -168,7 +168,7 @@ class SentinelLoop:
     def _hooks_ended(self, epoch: int, done: str, problem: str) -> None:
         self._audit.note(EventKind.COMMAND_FAILED if problem else EventKind.HOOKS_RUN, self._group, epoch, problem or done)
 
-    def routes_changed(self, routes: tuple[VipView, ...]) -> None:
+    def vips_changed(self, routes: tuple[VipView, ...]) -> None:
         """Take how everything that follows the leader stands here."""
         before = {route.name: route.state for route in self._routes}
         self._routes = routes
@@ -178,7 +178,7 @@ class SentinelLoop:
                 why = f": {route.sentence}" if route.sentence else ""
                 self._note(EventKind.ROUTE_CHANGED, f"{route.name}: {was.value if was else 'unknown'} -> {route.state.value}{why}")
 
-    def take_signposts(self, signposts: tuple[SignpostView, ...]) -> None:
+    def take_signposts(self, signposts: tuple[EndpointView, ...]) -> None:
         """Take how everything stands that sends clients to this node from elsewhere."""
         self._signposts = signposts
 
@@ -188,9 +188,9 @@ class SentinelLoop:
 
     # ------------------------------------------------------------------ the face
 
-    def _sight(self) -> Sight:
+    def _sight(self) -> SentinelSnapshot:
         left_s = self.follower.left_s() if self.follower.leads else None
-        return Sight(
+        return SentinelSnapshot(
             self._group, self._node, self._members, self._witnesses, self._views, self.verdict, self._routes, left_s, self._signposts
         )
 

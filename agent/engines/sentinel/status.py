@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from agent.decision.view import ServiceState, SignpostView, VipState, VipView
+from agent.decision.view import EndpointView, ServiceState, VipState, VipView
 from agent.engines.sentinel.rules import Hearing, RedisView, SentinelView, Verdict, heirs, newest_of
 from agent.reporting.explanation import Explanation, RuleHeld
 from agent.reporting.serving import ServesAs
@@ -16,7 +16,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class SentinelSnapshot:
     """One node's view of the group. `members` maps addresses to nodes; `left_s` is how long this node still counts as the master's host."""
 
     group: str
@@ -27,10 +27,10 @@ class Sight:
     verdict: Verdict
     routes: tuple[VipView, ...]
     left_s: float | None
-    signposts: tuple[SignpostView, ...] = ()
+    signposts: tuple[EndpointView, ...] = ()
 
 
-def status_of(sight: Sight, writes: Writes, now: Instant) -> GroupStatus:
+def status_of(sight: SentinelSnapshot, writes: Writes, now: Instant) -> GroupStatus:
     """The group's part of the document."""
     verdict = sight.verdict
     status = GroupStatus(
@@ -60,7 +60,7 @@ def status_of(sight: Sight, writes: Writes, now: Instant) -> GroupStatus:
     return judged(status, sight.node)
 
 
-def writes_of(sight: Sight, now: Instant) -> Sighting:
+def writes_of(sight: SentinelSnapshot, now: Instant) -> Sighting:
     """Whether the master that the sentinels name takes writes, as they see it."""
     master = next((member for member in _members(sight) if member.role is Role.LEADER), None)
     if master is None or master.state is ServiceState.UNKNOWN:
@@ -69,7 +69,7 @@ def writes_of(sight: Sight, now: Instant) -> Sighting:
     return Sighting(master.name, now, "" if is_up else master.problem, taken=is_up)
 
 
-def _serving_s(sight: Sight) -> float | None:
+def _serving_s(sight: SentinelSnapshot) -> float | None:
     """How long this node may count as the master's host and serve; None: it is not, or the sentinels do not reach its Redis."""
     seen = newest_of(sight.views, sight.verdict.choice)
     down = {each.address for each in seen.instances if each.is_down} if seen is not None else set()
@@ -91,13 +91,13 @@ def _sentinel(view: SentinelView, verdict: Verdict, now: Instant) -> SentinelSta
     )
 
 
-def _members(sight: Sight) -> tuple[MemberStatus, ...]:
+def _members(sight: SentinelSnapshot) -> tuple[MemberStatus, ...]:
     seen = newest_of(sight.views, sight.verdict.choice)
     instances = {} if seen is None else {each.address: each for each in seen.instances}
     return tuple(_member(sight, node, instances.get(address)) for address, node in sorted(sight.members.items(), key=lambda each: each[1]))
 
 
-def _member(sight: Sight, node: str, redis: RedisView | None) -> MemberStatus:
+def _member(sight: SentinelSnapshot, node: str, redis: RedisView | None) -> MemberStatus:
     leads = node == sight.verdict.leader
     own = sight.routes if node == sight.node else ()
     problem = _problem(redis, own, leads=leads, led=sight.verdict.leader is not None)
@@ -155,7 +155,7 @@ def _witness(name: str) -> MemberStatus:
     )
 
 
-def explanation_of(sight: Sight) -> Explanation:
+def explanation_of(sight: SentinelSnapshot) -> Explanation:
     """Whom Sentinel would choose now, and what is in its way."""
     verdict = sight.verdict
     order, rejected = heirs(sight.views, verdict.choice, sight.members)
@@ -171,7 +171,7 @@ def explanation_of(sight: Sight) -> Explanation:
     )
 
 
-def serves_of(sight: Sight) -> ServesAs:
+def serves_of(sight: SentinelSnapshot) -> ServesAs:
     """As what this node's Redis may be used: the master by Sentinel's choice while that lasts, a replica while its link is up."""
     own = next((member for member in _members(sight) if member.name == sight.node), None)
     if _serving_s(sight) is not None:

@@ -17,7 +17,7 @@ from agent.configuration.model import Configuration
 from agent.coordination.peers.client import tls_to_peers
 from checks.base import RunLog
 from checks.http_client import NameResolver
-from checks.network import Look, ProbeFailed, Progress
+from checks.network import LastKnownResolver, ProbeFailed, Progress
 from checks.tcp import reach
 
 OURS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.EADDRNOTAVAIL, errno.EACCES, errno.EPERM})
@@ -46,17 +46,17 @@ class ServiceProbe:
         return await (self._ask_agent(node, timeout_s) if port is None else self._ask_port(node, port, timeout_s))
 
     async def _ask_port(self, node: str, port: int, timeout_s: float) -> tuple[bool | None, str]:
-        look, progress = Look(), Progress(RunLog())
+        look, progress = LastKnownResolver(), Progress(RunLog())
         try:
             async with asyncio.timeout(timeout_s):
                 await reach(self._hosts[node], port, timeout_s, progress, look)
         except (ProbeFailed, OSError) as error:  # a timeout is one, too
             return _silent(f"{node} on port {port}", error, progress)
-        return look.vouch(f"{node} accepts connections on port {port}")
+        return look.qualify(f"{node} accepts connections on port {port}")
 
     async def _ask_agent(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """One connection a question: a connection that was cut says nothing about a new one."""
-        look, progress = Look(), Progress(RunLog())
+        look, progress = LastKnownResolver(), Progress(RunLog())
         try:
             async with (
                 aiohttp.ClientSession(
@@ -71,7 +71,7 @@ class ServiceProbe:
         except (ProbeFailed, aiohttp.ClientError, OSError) as error:
             return _silent(f"the agent of {node}", error, progress)
         if status == LEADS:
-            return look.vouch(f"the agent of {node} reports that it is the leader")
+            return look.qualify(f"the agent of {node} reports that it is the leader")
         if status == DOES_NOT:
             return False, f"the agent of {node} reports that it is not the leader"
         return None, f"the agent of {node} returned HTTP {status}"

@@ -1,4 +1,4 @@
-"""Runs commands, one at a time per resource and each with a deadline, and records their outcomes in Knowledge.
+"""Runs commands, one at a time per resource and each with a deadline, and records their outcomes in GroupRuntimeState.
 
 EXECUTORS maps each command to its executor (tests/tidy checks that it is complete). Fencing cancels whatever runs on its resource. A
 FollowLeader yields to any other command, but is never interrupted during a change: it only stops waiting for streaming to begin. A command
@@ -14,19 +14,19 @@ from typing import Any
 
 import structlog
 
-from actions.base import ActionError, ActionLeft, Patience
+from actions.base import ActionAbandoned, ActionError, CancellableWait
 from agent.decision import command as kinds
 from agent.decision.command import Command, DropVips, FenceService, Finished, FollowLeader, Resource
 from agent.decision.view import InFlight
 from agent.group.commands import failsafe, followers, lease, receipts, remote_fence, service, votes
-from agent.group.tools import GroupTools
+from agent.group.tools import ExecutorContext
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import holder_elapsed_s
 
 log = structlog.get_logger()
 
-Run = Callable[[GroupTools, Any], Awaitable[str]]
+Run = Callable[[ExecutorContext, Any], Awaitable[str]]
 """Each takes the kind of command that stands before it in the table."""
 
 EXECUTORS: Mapping[type[Command], Run] = {
@@ -68,13 +68,13 @@ GOES_FIRST = (FenceService, DropVips)
 class _Running:
     command: Command
     task: asyncio.Task[None]
-    patience: Patience
+    patience: CancellableWait
 
 
 class Executor:
     """Runs the commands of one group. `on_finished` is called when a command ends, and must not block."""
 
-    def __init__(self, tools: GroupTools, clock: Clock, on_finished: Callable[[Finished], None]) -> None:
+    def __init__(self, tools: ExecutorContext, clock: Clock, on_finished: Callable[[Finished], None]) -> None:
         self._tools = tools
         self._clock = clock
         self._on_finished = on_finished
@@ -94,12 +94,12 @@ class Executor:
             last.patience.end(f"stopped following {last.command.leader} because a newer command took over")
         self._next += 1
         self._tools.knowledge.in_flight[self._next] = InFlight(command, self._clock.now())
-        before, patience = {one.task for one in running}, Patience()
+        before, patience = {one.task for one in running}, CancellableWait()
         task = asyncio.create_task(self._run(self._next, command, before, patience), name=f"command {command.stored_as}")
         self._running[command.resource] = (*running, _Running(command, task, patience))
         return True
 
-    async def _run(self, number: int, command: Command, before: set[asyncio.Task[None]], patience: Patience) -> None:
+    async def _run(self, number: int, command: Command, before: set[asyncio.Task[None]], patience: CancellableWait) -> None:
         """One command from begin to end. Never raises but for its own cancellation, which is also an end."""
         began = self._clock.now()
         error: Exception | None = None
@@ -122,7 +122,7 @@ class Executor:
             ended = self._clock.now()
             knowledge = self._tools.knowledge
             knowledge.in_flight.pop(number, None)
-            if not isinstance(error, ActionLeft):  # no failure of the next leader's
+            if not isinstance(error, ActionAbandoned):  # no failure of the next leader's
                 knowledge.note_outcome(command, ok, ended, sentence)
             self._on_finished(Finished(command, ok, sentence, holder_elapsed_s(began, ended), error))
 

@@ -11,17 +11,17 @@ import asyncio
 
 from agent.decision import failsafe
 from agent.decision.command import AskPromises
-from agent.decision.failsafe import Answer, Question
+from agent.decision.failsafe import PromiseReply, Question
 from agent.decision.lease import Tenure
 from agent.group.commands.lease import hand_over
-from agent.group.tools import GroupTools
+from agent.group.tools import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused, PeerError
 from agent.toolkit.instant import Instant, has_passed
 
 SHORTEST_TIMEOUT_S = 0.2
 
 
-async def ask_promises(tools: GroupTools, command: AskPromises) -> str:
+async def ask_promises(tools: ExecutorContext, command: AskPromises) -> str:
     """Ask once around. Raises `CoordinationRefused` when the promises do not suffice, or there is no lease to ask for any more."""
     tenure, asked = _alive(tools, command.epoch), tools.clock.now()
     if tenure is None:
@@ -38,13 +38,13 @@ async def ask_promises(tools: GroupTools, command: AskPromises) -> str:
     return f"failsafe acknowledgements: {counted} received, {needed} required"
 
 
-def _refuse_when_forgotten(tools: GroupTools, tenure: Tenure) -> None:
+def _refuse_when_forgotten(tools: ExecutorContext, tenure: Tenure) -> None:
     """A renewal with other voters may have been sent before the state folder was lost, and may yet commit."""
     if tenure.dated is None and tools.remembered.state.lost:
         raise CoordinationRefused("the state directory was lost, so the current voters are unknown until a lease renewal commits")
 
 
-async def _ask_all(tools: GroupTools, question: Question, voters: tuple[str, ...], asked: Instant) -> list[str]:
+async def _ask_all(tools: ExecutorContext, question: Question, voters: tuple[str, ...], asked: Instant) -> list[str]:
     """Take each promise as it comes; why the others did not promise, one sentence each."""
     timeout_s = max(SHORTEST_TIMEOUT_S, tools.knowledge.group.renew_s)
     tasks = [asyncio.create_task(_ask(tools, voter, question, timeout_s), name=f"ask {voter}") for voter in voters]
@@ -62,12 +62,12 @@ async def _ask_all(tools: GroupTools, question: Question, voters: tuple[str, ...
     return refusals
 
 
-async def _ask(tools: GroupTools, voter: str, question: Question, timeout_s: float) -> tuple[str, str]:
+async def _ask(tools: ExecutorContext, voter: str, question: Question, timeout_s: float) -> tuple[str, str]:
     """The voter, and why it did not promise; empty: it did."""
     if tools.peers is None:
         return voter, "no peer key is configured (api.peer_key_file)"
     try:
-        answer: Answer = await tools.peers.ask_promise(voter, question, timeout_s)
+        answer: PromiseReply = await tools.peers.ask_promise(voter, question, timeout_s)
     except PeerError as error:
         return voter, str(error)
     if not answer.fits(question, voter):
@@ -75,7 +75,7 @@ async def _ask(tools: GroupTools, voter: str, question: Question, timeout_s: flo
     return voter, "" if answer.promised else answer.reason or "refused without a reason"
 
 
-async def _count(tools: GroupTools, epoch: int, voter: str, asked: Instant) -> None:
+async def _count(tools: ExecutorContext, epoch: int, voter: str, asked: Instant) -> None:
     """A promise counts only inside its epoch, before the deadline has passed, and when no give-up was sent meanwhile."""
     tenure = _alive(tools, epoch)
     if tenure is not None:
@@ -83,14 +83,14 @@ async def _count(tools: GroupTools, epoch: int, voter: str, asked: Instant) -> N
         await _move_deadline(tools, tenure)
 
 
-async def _move_deadline(tools: GroupTools, before: Tenure) -> None:
+async def _move_deadline(tools: ExecutorContext, before: Tenure) -> None:
     """Hand it over when it moved on."""
     after = tools.knowledge.tenure
     if after is not None and after.deadline != before.deadline:
         await hand_over(tools)
 
 
-def _alive(tools: GroupTools, epoch: int) -> Tenure | None:
+def _alive(tools: ExecutorContext, epoch: int) -> Tenure | None:
     """The own tenure of this epoch, unless its time is over or it is being given up."""
     tenure = tools.knowledge.tenure
     if tenure is None or tenure.epoch != epoch or tenure.vacating or tenure.deadline is None:

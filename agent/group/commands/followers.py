@@ -12,63 +12,63 @@ from actions.base import ActionTooLate
 from actions.hook import Occasion, Role, run_hook
 from agent.decision.command import Command, HookRole, RunHooks
 from agent.decision.group import FenceLayer
-from agent.decision.view import Told
-from agent.group.tools import GroupTools
+from agent.decision.view import LastHookRun
+from agent.group.tools import ExecutorContext
 from agent.toolkit.instant import has_passed, remaining_s
 
 log = structlog.get_logger()
 
 
-async def raise_vips(tools: GroupTools, command: Command) -> str:
+async def raise_vips(tools: ExecutorContext, command: Command) -> str:
     """Under the lease's guard, which is asked again right before and right after each change."""
-    assert tools.routes is not None
-    blocked = await tools.routes.raise_all(tools.vips_guard(command), lambda: lifetime_s(tools))
+    assert tools.vips is not None
+    blocked = await tools.vips.raise_all(tools.vips_guard(command), lambda: lifetime_s(tools))
     return f"did not assign {', '.join(blocked)} (in use by another host)" if blocked else "all VIPs are assigned to this node"
 
 
-async def drop_vips(tools: GroupTools, _: Command) -> str:
-    assert tools.routes is not None
-    await tools.routes.drop_all()
+async def drop_vips(tools: ExecutorContext, _: Command) -> str:
+    assert tools.vips is not None
+    await tools.vips.drop_all()
     return "removed all VIPs from this node"
 
 
-async def probe_vips(tools: GroupTools, _: Command) -> str:
-    assert tools.routes is not None
-    await tools.routes.ask()
+async def probe_vips(tools: ExecutorContext, _: Command) -> str:
+    assert tools.vips is not None
+    await tools.vips.ask()
     return "probed the VIPs for address conflicts"
 
 
-async def point_signposts(tools: GroupTools, command: Command) -> str:
+async def point_signposts(tools: ExecutorContext, command: Command) -> str:
     """Under the lease's guard, which is asked again right before each write. Waits for none of them."""
     assert tools.signposts is not None
     tools.signposts.point(command.epoch, tools.vips_guard(command))
     return "updating DNS records and proxies to point to this node"
 
 
-async def rest_signposts(tools: GroupTools, _: Command) -> str:
+async def rest_signposts(tools: ExecutorContext, _: Command) -> str:
     assert tools.signposts is not None
     tools.signposts.rest()
     return "stopped managing DNS records and proxies"
 
 
-async def run_hooks(tools: GroupTools, command: RunHooks) -> str:
+async def run_hooks(tools: ExecutorContext, command: RunHooks) -> str:
     """Run them in their order; a failure ends the run. Which of them ran is not remembered: the next try runs all."""
     knowledge = tools.knowledge
     guard = tools.vips_guard(command) if command.role is HookRole.ELECTED else tools.fence_guard()
     occasion = Occasion(knowledge.group.name, command.epoch, Role(command.role.value), knowledge.node)
     said = [await run_hook(hook.command, hook.timeout_s, occasion, guard) for hook in tools.hooks if hook.role is command.role]
     await tools.remembered.note_told(command.epoch, command.role)
-    knowledge.told = Told(command.epoch, command.role)
+    knowledge.told = LastHookRun(command.epoch, command.role)
     return f"ran the on_{command.role.value} hooks" + "".join(f"; {words}" for words in said if words)
 
 
-async def renew_vips(tools: GroupTools) -> None:
+async def renew_vips(tools: ExecutorContext) -> None:
     """At each moved deadline: what points here goes on with it."""
-    if tools.routes is not None:
-        await tools.routes.renew(lambda: lifetime_s(tools))
+    if tools.vips is not None:
+        await tools.vips.renew(lambda: lifetime_s(tools))
 
 
-def lifetime_s(tools: GroupTools) -> float | None:
+def lifetime_s(tools: ExecutorContext) -> float | None:
     """What is left of the own lease for what points here; None while a pause has stopped its clock. Raises ActionTooLate."""
     knowledge, tenure = tools.knowledge, tools.knowledge.tenure
     if tenure is None or knowledge.high.epoch > tenure.epoch:

@@ -23,7 +23,7 @@ from agent.decision.transaction import Transaction
 from agent.decision.view import IntentKind
 from agent.group.commands.followers import renew_vips
 from agent.group.fences.watchdog_client import Armed
-from agent.group.tools import GroupTools, Watchdog
+from agent.group.tools import ExecutorContext, Watchdog
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, remaining_s
@@ -32,7 +32,7 @@ SHORTEST_TIMEOUT_S = 0.2
 HAND_OVER_TIMEOUT_S = 0.5
 
 
-async def form_group(tools: GroupTools, command: FormGroup) -> str:
+async def form_group(tools: ExecutorContext, command: FormGroup) -> str:
     """Write the first record, or make a lost key anew under the live deadline.
 
     A service that runs as its operator started it goes on: the watchdog guards it before anybody can count on the record.
@@ -60,7 +60,7 @@ async def form_group(tools: GroupTools, command: FormGroup) -> str:
     return f"bootstrapped the group in epoch {record.epoch}" if command.is_first else "recreated the missing lease key"
 
 
-async def _index_of_what_arrived(tools: GroupTools, record: LeaseRecord, error: CoordinationError) -> int:
+async def _index_of_what_arrived(tools: ExecutorContext, record: LeaseRecord, error: CoordinationError) -> int:
     """A first record around a service that runs may be there although nobody said so. Raises `error` when it is not.
 
     After a refusal it never will be, for the words that it was built upon have changed: the service is left as it ran.
@@ -74,7 +74,7 @@ async def _index_of_what_arrived(tools: GroupTools, record: LeaseRecord, error: 
     raise error
 
 
-def _above_all_seen(tools: GroupTools, record: LeaseRecord) -> LeaseRecord:
+def _above_all_seen(tools: ExecutorContext, record: LeaseRecord) -> LeaseRecord:
     """The record with a sequence that nobody has read before.
 
     A restarted holder knows its lease by its disk, or by a reading of before the last write of its earlier life arrived. Numbered on from
@@ -87,7 +87,7 @@ def _above_all_seen(tools: GroupTools, record: LeaseRecord) -> LeaseRecord:
     return replace(record, sequence=max(record.sequence, high.sequence + 2 * lease.MAX_ATTEMPTS + 1))
 
 
-async def renew_lease(tools: GroupTools, command: RenewLease) -> str:
+async def renew_lease(tools: ExecutorContext, command: RenewLease) -> str:
     """Renew over what was written last; under a new session when the old one ended."""
     wanted, refused = command.record, None
     try:
@@ -108,7 +108,7 @@ async def renew_lease(tools: GroupTools, command: RenewLease) -> str:
     return f"renewed the lease (sequence {record.sequence})"
 
 
-async def vacate_lease(tools: GroupTools, command: VacateLease) -> str:
+async def vacate_lease(tools: ExecutorContext, command: VacateLease) -> str:
     """Give the lease up. The service stays down in this epoch from here on, whatever the answer."""
     tenure = _tenure(tools, command)
     attempt = _remember(tools, command.record)
@@ -122,7 +122,7 @@ async def vacate_lease(tools: GroupTools, command: VacateLease) -> str:
     return f"released the lease of epoch {record.epoch}: {record.cause}"
 
 
-async def take_lease(tools: GroupTools, command: TakeLease) -> str:
+async def take_lease(tools: ExecutorContext, command: TakeLease) -> str:
     """Take the lease over from the record last seen. The intent is on disk before it is sent."""
     record = _named(tools, command.record)
     knowledge = tools.knowledge
@@ -140,14 +140,14 @@ async def take_lease(tools: GroupTools, command: TakeLease) -> str:
     return f"acquired the lease for epoch {record.epoch}: {record.cause}"
 
 
-def _refuse_when_promised(tools: GroupTools, command: TakeLease) -> None:
+def _refuse_when_promised(tools: ExecutorContext, command: TakeLease) -> None:
     """A promise may have been given since the decision. It is no promise to take nothing back from oneself."""
     over = lease.decode_record(command.over.value)
     if over.holder != tools.knowledge.node and not over.is_vacant:
         tools.refuse_when_bound(over.epoch)
 
 
-def _tenure(tools: GroupTools, command: Command) -> Tenure:
+def _tenure(tools: ExecutorContext, command: Command) -> Tenure:
     """The own lease of the command's epoch. Raises when it went away since the decision."""
     tenure = tools.knowledge.tenure
     if tenure is None or tenure.epoch != command.epoch:
@@ -155,7 +155,7 @@ def _tenure(tools: GroupTools, command: Command) -> Tenure:
     return tenure
 
 
-def _refuse_without_time(tools: GroupTools, command: Command) -> None:
+def _refuse_without_time(tools: ExecutorContext, command: Command) -> None:
     """No word of any member stands behind a key that is made anew: only the live deadline of its holder does."""
     _tenure(tools, command)
     deadline = tools.owned_deadline
@@ -163,18 +163,18 @@ def _refuse_without_time(tools: GroupTools, command: Command) -> None:
         raise CoordinationRefused(f"cannot recreate the lease key because the lease of epoch {command.epoch} has expired")
 
 
-def _session(tools: GroupTools) -> str:
+def _session(tools: ExecutorContext) -> str:
     if tools.knowledge.session is None:
         raise CoordinationRefused("this node has no coordinator session yet")
     return tools.knowledge.session
 
 
-def _named(tools: GroupTools, record: LeaseRecord) -> LeaseRecord:
+def _named(tools: ExecutorContext, record: LeaseRecord) -> LeaseRecord:
     """The record with the name of this very attempt in it."""
     return replace(record, nonce=tools.clock.nonce())
 
 
-def _remember(tools: GroupTools, wanted: LeaseRecord) -> Attempt:
+def _remember(tools: ExecutorContext, wanted: LeaseRecord) -> Attempt:
     """Name the attempt, note it in the tenure and take its SENT time, before anything leaves.
 
     Where as many are undecided as a tenure remembers (a minute without a coordinator), the newest of them is sent once more: under its
@@ -191,13 +191,13 @@ def _remember(tools: GroupTools, wanted: LeaseRecord) -> Attempt:
     return attempt
 
 
-def _timeout_s(tools: GroupTools) -> float:
+def _timeout_s(tools: ExecutorContext) -> float:
     """A lease write that takes longer than two renewals, or than half the ttl, is as good as lost: the next one is sent."""
     group = tools.knowledge.group
     return max(SHORTEST_TIMEOUT_S, min(2 * group.renew_s, group.terms.ttl_s / 2))
 
 
-async def _send(tools: GroupTools, transaction: Transaction, attempt: Attempt) -> int:
+async def _send(tools: ExecutorContext, transaction: Transaction, attempt: Attempt) -> int:
     """Run it. After an error it stays undecided, and a reading judges. After a refusal, too, it is forgotten only after a reading.
 
     What was sent twice, by us or by whoever carried it, may be refused now because it was done before.
@@ -211,7 +211,7 @@ async def _send(tools: GroupTools, transaction: Transaction, attempt: Attempt) -
     raise CoordinationRefused(f"the coordinator rejected the transaction at operation {result.operation} ({result.reason})")
 
 
-async def _hold(tools: GroupTools, record: LeaseRecord, index: int, sent: Instant) -> None:
+async def _hold(tools: ExecutorContext, record: LeaseRecord, index: int, sent: Instant) -> None:
     """The write is committed: date the tenure by SENT, remember the high water, and hand the deadline over."""
     knowledge = tools.knowledge
     knowledge.committed_index = max(knowledge.committed_index, index)
@@ -231,7 +231,7 @@ async def _hold(tools: GroupTools, record: LeaseRecord, index: int, sent: Instan
             await tools.remembered.record_confirmed(knowledge.tenure)
 
 
-async def hand_over(tools: GroupTools) -> None:
+async def hand_over(tools: ExecutorContext) -> None:
     """Give the deadline of the own tenure to what fences by itself: the watchdog, then the kernel what the watchdog acknowledged.
 
     Without an acknowledgement the deadline of before stays in force.
@@ -250,7 +250,7 @@ async def hand_over(tools: GroupTools) -> None:
     await renew_vips(tools)
 
 
-async def _hand_to_watchdog(tools: GroupTools, epoch: int, deadline: Instant, nonce: str) -> bool:
+async def _hand_to_watchdog(tools: ExecutorContext, epoch: int, deadline: Instant, nonce: str) -> bool:
     """Move the watchdog's deadline, or suspend it for a pause. Whether it acknowledged, or need not."""
     knowledge = tools.knowledge
     if FenceLayer.WATCHDOG not in knowledge.group.required_fences:
@@ -270,7 +270,7 @@ async def _hand_to_watchdog(tools: GroupTools, epoch: int, deadline: Instant, no
     return True
 
 
-async def _suspend(tools: GroupTools, watchdog: Watchdog, epoch: int) -> bool:
+async def _suspend(tools: ExecutorContext, watchdog: Watchdog, epoch: int) -> bool:
     """Whether the watchdog is suspended. One that refuses (its disk is full, or nothing is armed) needs the new deadline instead."""
     knowledge = tools.knowledge
     try:
@@ -283,7 +283,7 @@ async def _suspend(tools: GroupTools, watchdog: Watchdog, epoch: int) -> bool:
     return True
 
 
-def _stays_paused(tools: GroupTools) -> bool:
+def _stays_paused(tools: ExecutorContext) -> bool:
     """The pause is committed, no renewal that lifts it is in flight, and no resume is requested."""
     tenure, reading = tools.knowledge.tenure, tools.knowledge.reading
     if tenure is None or reading is None:
@@ -291,7 +291,7 @@ def _stays_paused(tools: GroupTools) -> bool:
     return tenure.stays_paused and not any(intent.kind is IntentKind.RESUME for intent in reading.intents)
 
 
-def may_disarm(tools: GroupTools) -> bool:
+def may_disarm(tools: ExecutorContext) -> bool:
     """A pause disarms the fences once every live voter has confirmed it. From then on only a resume arms them."""
     knowledge, reading = tools.knowledge, tools.knowledge.reading
     tenure, now, renew_s = knowledge.tenure, tools.clock.now(), knowledge.group.renew_s
@@ -303,13 +303,13 @@ def may_disarm(tools: GroupTools) -> bool:
     return bool(alive) and all(member.paused_epoch == tenure.epoch for member in alive)
 
 
-def time_left_s(tools: GroupTools) -> float | None:
+def time_left_s(tools: ExecutorContext) -> float | None:
     """Seconds left of the own lease, for the agent's last line; None without one."""
     deadline = tools.owned_deadline
     return None if deadline is None else remaining_s(deadline, tools.clock.now())
 
 
-def farewell(tools: GroupTools) -> str | None:
+def farewell(tools: ExecutorContext) -> str | None:
     """What happens if this node's agent does not come back; None: nothing, it does not lead."""
     knowledge, tenure = tools.knowledge, tools.knowledge.tenure
     if tenure is None:

@@ -13,11 +13,11 @@ from agent.decision.lease import Receipt, receipt_key
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import ServiceState
 from agent.group.commands.votes import commit
-from agent.group.tools import GroupTools
+from agent.group.tools import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused
 
 
-async def write_receipt(tools: GroupTools, command: WriteReceipt) -> str:
+async def write_receipt(tools: ExecutorContext, command: WriteReceipt) -> str:
     """Say that the service here is over for the debts that the command names."""
     knowledge = tools.knowledge
     epoch = max(debt.epoch for debt in command.debts)
@@ -30,7 +30,7 @@ async def write_receipt(tools: GroupTools, command: WriteReceipt) -> str:
     return f"confirmed that the local service is fenced for epoch {epoch}"
 
 
-def _refuse_unless_over(tools: GroupTools, epoch: int) -> None:
+def _refuse_unless_over(tools: ExecutorContext, epoch: int) -> None:
     """The decision may be a moment old: nothing may have begun since that could make the service writable."""
     knowledge = tools.knowledge
     proven = knowledge.service.state in (ServiceState.DOWN, ServiceState.STANDBY)

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from actions.base import ActionError
 from agent.decision.command import FenceRemotely
-from agent.group.tools import GroupTools
+from agent.group.tools import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused
 
 
-async def fence_remotely(tools: GroupTools, command: FenceRemotely) -> str:
+async def fence_remotely(tools: ExecutorContext, command: FenceRemotely) -> str:
     """End the service of the node that the command names, unless it leads again by now."""
     reading = tools.knowledge.reading
     record = None if reading is None else reading.lease.record

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import structlog
 
-from actions.base import ActionError, ActionStranded
+from actions.base import ActionError, ReinitRequired
 from agent.decision.command import (
     Command,
     DisconnectClients,
@@ -24,9 +24,9 @@ from agent.decision.command import (
     StopService,
 )
 from agent.decision.lease import Position
-from agent.engines.contract import Flushes, ServesReads
+from agent.engines.contract import ServesReads, SupportsCheckpoint
 from agent.group.disk.journal import JournalOutcome
-from agent.group.tools import GroupTools, disk_errors
+from agent.group.tools import ExecutorContext, disk_errors
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.files import StorageError
 
@@ -34,7 +34,7 @@ log = structlog.get_logger()
 
 
 @asynccontextmanager
-async def _journaled(tools: GroupTools, command: Command) -> AsyncIterator[str]:
+async def _journaled(tools: ExecutorContext, command: Command) -> AsyncIterator[str]:
     """Begin and end an entry of the journal around a command; an entry without an end is what a crash or a fence leaves."""
     entry, cancelled = "", False
     with contextlib.suppress(*disk_errors(command)):
@@ -56,7 +56,7 @@ async def _journaled(tools: GroupTools, command: Command) -> AsyncIterator[str]:
             await tools.refresh()
 
 
-async def fence(tools: GroupTools, command: FenceService) -> str:
+async def fence(tools: ExecutorContext, command: FenceService) -> str:
     """Kill first, write the journal after: nothing may stand between a fence and its effect, and a full disk does not undo the proof."""
     try:
         await tools.the_service().fence(tools.fence_guard())
@@ -73,13 +73,13 @@ async def fence(tools: GroupTools, command: FenceService) -> str:
     return f"fenced the service and verified that no process remains (reason: {command.cause})"
 
 
-async def stop(tools: GroupTools, command: StopService) -> str:
+async def stop(tools: ExecutorContext, command: StopService) -> str:
     async with _journaled(tools, command) as entry:
         if not command.epoch:
             await tools.remembered.note_took_writes()
             tools.knowledge.took_writes = True
         service = tools.the_service()
-        if isinstance(service, Flushes) and not command.hurry:
+        if isinstance(service, SupportsCheckpoint) and not command.hurry:
             await service.flush()
         position = await service.stop(tools.open_guard(command, entry))
         await tools.release_watchdog()
@@ -94,32 +94,32 @@ def _where(position: Position) -> str:
     return f" at LSN {position.lsn >> 32:X}/{position.lsn & 0xFFFFFFFF:X} on timeline {position.timeline}" if position.lsn else ""
 
 
-async def start(tools: GroupTools, command: Command) -> str:
+async def start(tools: ExecutorContext, command: Command) -> str:
     async with _journaled(tools, command) as entry:
         await tools.the_service().start(tools.open_guard(command, entry))
     return "started the service read-only"
 
 
-async def stop_receiving(tools: GroupTools, command: StopReceiving) -> str:
+async def stop_receiving(tools: ExecutorContext, command: StopReceiving) -> str:
     async with _journaled(tools, command) as entry:
         position = await tools.the_service().stop_receiving(tools.open_guard(command, entry))
         tools.knowledge.stopped_for_epoch, tools.knowledge.stopped_at = command.epoch, position
     return f"stopped replication{_where(position)} for the election in epoch {command.epoch}"
 
 
-async def follow(tools: GroupTools, command: FollowLeader) -> str:
+async def follow(tools: ExecutorContext, command: FollowLeader) -> str:
     async with _journaled(tools, command) as entry:
         tools.knowledge.stopped_for_epoch = None
         guard = replace(tools.open_guard(command, entry), patience=tools.patience)
         try:
             await tools.the_service().follow(command.leader, guard)
-        except ActionStranded:
+        except ReinitRequired:
             tools.knowledge.is_stranded = True
             raise
     return f"now following {command.leader}"
 
 
-async def rejoin(tools: GroupTools, command: RejoinService) -> str:
+async def rejoin(tools: ExecutorContext, command: RejoinService) -> str:
     async with _journaled(tools, command) as entry:
         tools.knowledge.stopped_for_epoch = None
         await tools.the_service().rejoin(command.leader, command.mode, tools.open_guard(command, entry))
@@ -128,7 +128,7 @@ async def rejoin(tools: GroupTools, command: RejoinService) -> str:
     return f"rejoined {command.leader} after {how}"
 
 
-async def promote(tools: GroupTools, command: PromoteService) -> str:
+async def promote(tools: ExecutorContext, command: PromoteService) -> str:
     """Make the service writable. That this node promotes in this epoch is on its disk before it does."""
     knowledge = tools.knowledge
     async with _journaled(tools, command) as entry:
@@ -145,13 +145,13 @@ async def promote(tools: GroupTools, command: PromoteService) -> str:
     return f"promoted in epoch {command.epoch}" + ("" if position is None or not position.lsn else f" to timeline {position.timeline}")
 
 
-async def seal(tools: GroupTools, command: Command) -> str:
+async def seal(tools: ExecutorContext, command: Command) -> str:
     async with _journaled(tools, command) as entry:
         await tools.the_service().seal(tools.open_guard(command, entry))
     return "sealed the service, so it starts read-only after any restart"
 
 
-async def unseal(tools: GroupTools, command: Command) -> str:
+async def unseal(tools: ExecutorContext, command: Command) -> str:
     async with _journaled(tools, command) as entry:
         tenure = tools.knowledge.tenure
         if tenure is None or not tenure.stays_paused:
@@ -160,13 +160,13 @@ async def unseal(tools: GroupTools, command: Command) -> str:
     return "unsealed the service for the pause, so it accepts writes after a restart"
 
 
-async def set_sync_names(tools: GroupTools, command: SetSyncNames) -> str:
+async def set_sync_names(tools: ExecutorContext, command: SetSyncNames) -> str:
     async with _journaled(tools, command) as entry:
         await tools.the_service().set_sync_names(command.names, tools.lease_guard(command, entry))
     return f"commits now wait for {', '.join(command.names)}" if command.names else "commits no longer wait for any standby"
 
 
-async def disconnect_clients(tools: GroupTools, command: DisconnectClients) -> str:
+async def disconnect_clients(tools: ExecutorContext, command: DisconnectClients) -> str:
     service = tools.the_service()
     count = await service.disconnect_clients(command.older_than_s) if isinstance(service, ServesReads) else 0
     return f"closed {count} client connections that may have been meant for the primary"

@@ -15,19 +15,19 @@ from agent.decision.lease import LeaseRecord, UnreadableRecord, decode_record, f
 from agent.decision.transaction import Operation, Transaction, Verb
 from agent.decision.view import ServiceState
 from agent.group.disk.state_folder import SentVote
-from agent.group.tools import GroupTools
+from agent.group.tools import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.files import StorageError
 
 
-async def cast_vote(tools: GroupTools, command: CastVote) -> str:
+async def cast_vote(tools: ExecutorContext, command: CastVote) -> str:
     """Write the vote over the index it was last read with, if the lease has not moved since the decision."""
     knowledge = tools.knowledge
     seen = (await _lease_as_decided(tools, command.epoch),) if command.down else ()
     vote, before = SentVote(command.epoch, command.down, command.over_index), knowledge.own_vote
     if command.down:
         tools.refuse_when_bound(command.epoch)
-    knowledge.own_vote = vote  # no await since the look at the promise, and before the disk: group/promise_desk.py
+    knowledge.own_vote = vote  # no await since the look at the promise, and before the disk: group/failsafe_voter.py
     try:
         await tools.remembered.note_vote(vote)
     except StorageError:
@@ -44,7 +44,7 @@ async def cast_vote(tools: GroupTools, command: CastVote) -> str:
     return f"{action} in epoch {command.epoch}" + (f" (last probe: {command.evidence})" if command.evidence else "")
 
 
-async def _lease_as_decided(tools: GroupTools, epoch: int) -> Operation:
+async def _lease_as_decided(tools: ExecutorContext, epoch: int) -> Operation:
     """The fresh look before a vote `down`: the lease is still the one that the decision saw. And the check that it stays so.
 
     Without the check a copy that comes late, when the folder was emptied and the lease made anew, would stand against that one.
@@ -66,7 +66,7 @@ def _height(record: LeaseRecord) -> tuple[int, int]:
     return record.epoch, record.sequence
 
 
-async def give_word(tools: GroupTools, _: Command) -> str:
+async def give_word(tools: ExecutorContext, _: Command) -> str:
     """Promise that the service here is not writable and stays so without a lease."""
     knowledge = tools.knowledge
     service = knowledge.service
@@ -84,7 +84,7 @@ async def give_word(tools: GroupTools, _: Command) -> str:
     return "confirmed for the bootstrap that the local service stays read-only without a lease"
 
 
-async def finish_intent(tools: GroupTools, command: FinishIntent) -> str:
+async def finish_intent(tools: ExecutorContext, command: FinishIntent) -> str:
     """Write into the intent how it ended: that takes it off the list, and whoever asked reads it there."""
     group = tools.knowledge.group
     key = intent_key(group.name, command.identity)
@@ -96,7 +96,7 @@ async def finish_intent(tools: GroupTools, command: FinishIntent) -> str:
     return f"{command.outcome.value}: {command.sentence}"
 
 
-async def commit(tools: GroupTools, transaction: Transaction) -> None:
+async def commit(tools: ExecutorContext, transaction: Transaction) -> None:
     """Run it, and remember how far the store had come. Raises `CoordinationRefused` when it was refused for certain."""
     group = tools.knowledge.group
     result = await tools.coordinator.transact(transaction, group.renew_s * 2)

@@ -20,7 +20,7 @@ import structlog
 from agent.decision.failsafe import KeptPromise
 from agent.decision.high_water_mark import NOWHERE, HighWaterMark, Seen
 from agent.decision.lease import LeaseRecord
-from agent.decision.view import Told
+from agent.decision.view import LastHookRun
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import AlreadyRunning
 from agent.toolkit.files import PerhapsWritten, StorageError, failed, private_folder, reason_of, replace_file
@@ -89,7 +89,7 @@ class GroupState:
     """What was promised to a holder. It counts anew, in full, from each start of the agent."""
     kept_records: tuple[LeaseRecord, ...] = ()
     """For a holder: its confirmed record, and those sent since whose voters or terms differ, as far as promises rest on them."""
-    told: Told | None = None
+    told: LastHookRun | None = None
     """What this node's hooks were told last."""
     shared: str = ""
     """The shared terms of the group as its file said them last."""

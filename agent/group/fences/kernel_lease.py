@@ -21,7 +21,7 @@ from typing import Protocol, TypeVar
 import structlog
 
 from actions.base import ActionError, ActionTooLate
-from actions.port import Door, DoorState, Port, PortExpired
+from actions.port import Port, PortExpired, PortFilter, PortFilterState
 from agent.configuration.engine_section import instance_of
 from agent.configuration.followers import vips_of
 from agent.configuration.model import Configuration
@@ -47,7 +47,7 @@ def _nothing() -> None:
 class PortControl(Protocol):
     """Control of the client port in the packet filter (actions/port.py). All methods raise ActionError."""
 
-    def read(self) -> Door: ...
+    def read(self) -> PortFilter: ...
     def close(self) -> None: ...
     def open_for(self, left_ms: int) -> None: ...
     def open_standing(self) -> None: ...
@@ -172,21 +172,21 @@ class KernelLease:
     # ------------------------------------------------------------------ what the thread does
 
     def _put_in_place(self) -> bool:
-        if self._port.read().state is DoorState.MISSING:
+        if self._port.read().state is PortFilterState.MISSING:
             self._port.close()
         return False
 
     def _shut(self) -> bool:
         before = self._port.read().state
-        if before is not DoorState.CLOSED:
+        if before is not PortFilterState.CLOSED:
             self._port.close()
-        return before is DoorState.CLOSED
+        return before is PortFilterState.CLOSED
 
     def _open_standing(self) -> bool:
         before = self._port.read().state
-        if before is not DoorState.STANDING:
+        if before is not PortFilterState.STANDING:
             self._port.open_standing()
-        return before is DoorState.CLOSED
+        return before is PortFilterState.CLOSED
 
     def _lease(self, deadline: Instant) -> bool:
         """Read the clock, arm, read back what was armed, read the clock again: what froze us in between leaves no open door behind.
@@ -204,7 +204,7 @@ class KernelLease:
         try:
             self._port.renew(self._left_ms(deadline))
         except PortExpired:
-            was_cut = self._port.read().state is DoorState.CLOSED
+            was_cut = self._port.read().state is PortFilterState.CLOSED
         for _ in range(ATTEMPTS):
             if self._closes_in_time(deadline):
                 return was_cut

@@ -16,7 +16,7 @@ from agent.configuration.model import RemoteFence
 from agent.configuration.remote_fence import filled
 
 
-class RemoteMeans:
+class RemoteFencer:
     """One group's remote fence. `addresses` has the configured address of each node."""
 
     def __init__(self, fence: RemoteFence, addresses: Mapping[str, str]) -> None:

@@ -26,7 +26,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
 from agent.toolkit.machine import boot_id
 from agent.watchdog import protocol
 from agent.watchdog.deadline import Kind
-from agent.watchdog.protocol import Answer, Request
+from agent.watchdog.protocol import Reply, Request
 
 START_TIMEOUT_S = 3.0
 TIMEOUT_S = 2.0
@@ -40,7 +40,7 @@ NO_DEVICE = protocol.UseDevice("", 0)
 KEPT_ENVIRONMENT = ("PATH", "LD_LIBRARY_PATH", "LANG")
 """All that a started watchdog gets of the agent's environment: no secret, no notification socket."""
 
-_Answer = TypeVar("_Answer", bound=Answer)
+_Answer = TypeVar("_Answer", bound=Reply)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,28 +4,28 @@ import asyncio
 
 import pytest
 
-from actions.base import ActionLeft, Patience
+from actions.base import ActionAbandoned, CancellableWait
 
 
 async def test_patience_that_ends_lets_go_of_what_only_waits() -> None:
-    patience = Patience()
+    patience = CancellableWait()
     asyncio.get_running_loop().call_soon(patience.end, "pg2 leads no more")
-    with pytest.raises(ActionLeft, match="pg2 leads no more"):
+    with pytest.raises(ActionAbandoned, match="pg2 leads no more"):
         async with patience.lasts():
             await asyncio.Event().wait()
     patience.end("a second time it says nothing")
-    with pytest.raises(ActionLeft, match="pg2 leads no more"):
+    with pytest.raises(ActionAbandoned, match="pg2 leads no more"):
         async with patience.lasts():
             pytest.fail("nobody waits any more")
 
 
 async def test_a_deadline_inside_is_not_taken_for_the_end_of_patience() -> None:
     with pytest.raises(TimeoutError):
-        async with Patience().lasts(), asyncio.timeout(0):
+        async with CancellableWait().lasts(), asyncio.timeout(0):
             await asyncio.Event().wait()
 
 
 async def test_a_deadline_outside_is_kept() -> None:
     with pytest.raises(TimeoutError):
-        async with asyncio.timeout(0), Patience().lasts():
+        async with asyncio.timeout(0), CancellableWait().lasts():
             await asyncio.Event().wait()

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTimeout
-from actions.http_exchange import Answer, Request, exchange, send
+from actions.http_exchange import HttpResponse, Request, exchange, send
 from tests.servers.misbehaving import GARBAGE, answering, hung, refused
 from tests.unit.actions import web_servers
 from tests.unit.actions.web_servers import never, served
@@ -13,13 +13,13 @@ from tests.unit.actions.web_servers import never, served
 FOUND = b"HTTP/1.1 302 Found\r\nLocation: /elsewhere\r\nContent-Length: 2\r\n\r\nno"
 
 
-async def ask(port: int, timeout_s: float = 20.0) -> Answer:
+async def ask(port: int, timeout_s: float = 20.0) -> HttpResponse:
     return await exchange("the other", Request("GET", f"http://127.0.0.1:{port}/"), {}, timeout_s)
 
 
 async def test_an_answer_is_taken_as_it_is() -> None:
     async with answering(FOUND) as port:
-        assert await ask(port) == Answer(302, "no")
+        assert await ask(port) == HttpResponse(302, "no")
 
 
 async def test_every_failure_is_a_sentence_about_the_other_side() -> None:

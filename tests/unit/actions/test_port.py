@@ -12,7 +12,7 @@ import pytest
 
 from actions.base import ActionError, ActionTooLate
 from actions.netfilter import Netfilter, flush_chain
-from actions.port import SHORTEST_MS, Door, DoorState, Port, PortExpired
+from actions.port import SHORTEST_MS, Port, PortExpired, PortFilter, PortFilterState
 from tests.polling import eventually
 from tests.servers.own_network import own_network, ruleset
 
@@ -29,8 +29,8 @@ def port() -> Iterator[Port]:
         door.hang_up()
 
 
-def is_leased(door: Door, below_ms: int = LONG_MS) -> bool:
-    return door.state is DoorState.LEASED and door.left_ms is not None and 0 < door.left_ms <= below_ms
+def is_leased(door: PortFilter, below_ms: int = LONG_MS) -> bool:
+    return door.state is PortFilterState.LEASED and door.left_ms is not None and 0 < door.left_ms <= below_ms
 
 
 def test_the_rules_in_their_order(port: Port) -> None:
@@ -52,19 +52,19 @@ def test_the_rules_in_their_order(port: Port) -> None:
 
 
 def test_a_door_closed_open_leased_and_closed_again(port: Port) -> None:
-    assert port.read() == Door(DoorState.MISSING)
+    assert port.read() == PortFilter(PortFilterState.MISSING)
     port.close()
-    assert port.read() == Door(DoorState.CLOSED)
+    assert port.read() == PortFilter(PortFilterState.CLOSED)
     port.open_for(LONG_MS)
     assert is_leased(port.read())
     port.open_standing()
-    assert port.read() == Door(DoorState.STANDING)
+    assert port.read() == PortFilter(PortFilterState.STANDING)
     port.renew(LONG_MS // 2)
     assert is_leased(port.read(), LONG_MS // 2)
     port.close()
     port.close()
-    assert port.read() == Door(DoorState.CLOSED)
-    assert [Door(state).is_open for state in DoorState] == [False, False, True, True]
+    assert port.read() == PortFilter(PortFilterState.CLOSED)
+    assert [PortFilter(state).is_open for state in PortFilterState] == [False, False, True, True]
 
 
 def test_a_renewal_moves_the_end_in_both_directions(port: Port) -> None:
@@ -77,16 +77,16 @@ def test_a_renewal_moves_the_end_in_both_directions(port: Port) -> None:
 
 def test_an_expired_lease_is_not_renewed(port: Port) -> None:
     port.open_for(SHORTEST_MS)
-    eventually(lambda: port.read().state is DoorState.CLOSED, 5, "it expires by itself")
+    eventually(lambda: port.read().state is PortFilterState.CLOSED, 5, "it expires by itself")
     with pytest.raises(PortExpired, match=r"port 5432: it has expired"):
         port.renew(LONG_MS)
-    assert port.read() == Door(DoorState.CLOSED)
+    assert port.read() == PortFilter(PortFilterState.CLOSED)
 
 
 def test_a_door_that_is_not_there_is_not_renewed(port: Port) -> None:
     with pytest.raises(PortExpired):
         port.renew(LONG_MS)
-    assert port.read() == Door(DoorState.MISSING)
+    assert port.read() == PortFilter(PortFilterState.MISSING)
 
 
 @pytest.mark.parametrize("left_ms", [SHORTEST_MS - 1, 0])
@@ -112,7 +112,7 @@ def test_what_somebody_flushed_is_noticed_and_comes_back(port: Port) -> None:
     line = Netfilter()
     line.change((flush_chain(port.table, "out_h1"),))
     line.close()
-    assert port.read() == Door(DoorState.MISSING)
+    assert port.read() == PortFilter(PortFilterState.MISSING)
     port.open_for(LONG_MS)
     assert is_leased(port.read())
 
@@ -123,7 +123,7 @@ def test_two_members_in_one_namespace_do_not_meet(port: Port) -> None:
     other.close()
     assert is_leased(port.read())
     other.undo()
-    assert other.read() == Door(DoorState.MISSING)
+    assert other.read() == PortFilter(PortFilterState.MISSING)
     assert is_leased(port.read())
     other.hang_up()
 
@@ -132,7 +132,7 @@ def test_undone_there_is_nothing_left(port: Port) -> None:
     port.undo()
     port.open_standing()
     port.undo()
-    assert port.read() == Door(DoorState.MISSING)
+    assert port.read() == PortFilter(PortFilterState.MISSING)
     assert ruleset() == ""
     port.undo()
 

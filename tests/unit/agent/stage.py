@@ -25,12 +25,12 @@ from agent.decision.transaction import Transaction
 from agent.decision.view import ServiceState, ServiceView
 from agent.group.crash_points import CrashPoint
 from agent.group.disk.journal import Journal
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder, Writer
 from agent.group.fences.kernel_lease import KernelLease
 from agent.group.fences.watchdog_client import Armed, WatchdogClient
-from agent.group.knowledge import Knowledge
-from agent.group.tools import GroupTools
+from agent.group.runtime_state import GroupRuntimeState
+from agent.group.tools import ExecutorContext
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant
@@ -319,7 +319,7 @@ class Wires:
 class Stage:
     """Everything of one node, and what a test looks at."""
 
-    tools: GroupTools
+    tools: ExecutorContext
     clock: ShiftedClock
     wires: Wires
     service: StandInService
@@ -328,7 +328,7 @@ class Stage:
     refreshed: list[str] = field(default_factory=list)
 
     @property
-    def knowledge(self) -> Knowledge:
+    def knowledge(self) -> GroupRuntimeState:
         return self.tools.knowledge
 
     async def read(self) -> None:
@@ -381,10 +381,10 @@ async def _staged(folder: Path, spec: GroupSpec, clock: ShiftedClock, *, fenced:
     state = StateFolder.open(folder / NODE, WRITER)
     journal = Journal.open(state.path, WRITER.incarnation, clock)
     service, watchdog = StandInService(folder / "data"), StandInWatchdog()
-    remembered = Remembered(state, spec.name)
-    knowledge = Knowledge(NODE, WRITER.incarnation, spec, HighWaterMark())
+    remembered = PersistentGroupState(state, spec.name)
+    knowledge = GroupRuntimeState(NODE, WRITER.incarnation, spec, HighWaterMark())
     knowledge.session = await wires.open_session("test")
-    tools = GroupTools(
+    tools = ExecutorContext(
         clock=clock,
         coordinator=wires,
         knowledge=knowledge,

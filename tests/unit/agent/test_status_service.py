@@ -301,7 +301,7 @@ async def test_such_a_group_has_the_same_face(tmp_path: Path) -> None:
     played.say(R1, R1, R1)
     scheduler = Scheduler(played.clock)
     coordinator = await LocalCoordinator.open(tmp_path / "coordination.sqlite", played.clock)
-    face = StatusService("r1", played.clock, coordinator, {}, scheduler, played.audit, followed={"cache": played.loop})
+    face = StatusService("r1", played.clock, coordinator, {}, scheduler, played.audit, sentinel_groups={"cache": played.loop})
     served, explained = face.serves("cache"), face.explain("cache")
     assert served is not None
     assert explained is not None

@@ -5,7 +5,7 @@ from pydantic import ValidationError
 
 from checks.base import Level, Status
 from checks.consul import Autopilot, ConsulCheck, ConsulFacts, ConsulOptions, ServerHealth, _judge_code
-from checks.http_client import Answer
+from checks.http_client import HttpResponse
 from checks.network import ProbeFailed, Reason
 
 THREE = ("192.0.2.1:8300", "192.0.2.2:8300", "192.0.2.3:8300")
@@ -58,11 +58,11 @@ def test_slow_reads_and_slow_elections() -> None:
 
 
 def test_codes() -> None:
-    _judge_code(Answer(200, b"", {}, 0.0), "x")
-    _judge_code(Answer(404, b"", {}, 0.0), "x", also=404)
+    _judge_code(HttpResponse(200, b"", {}, 0.0), "x")
+    _judge_code(HttpResponse(404, b"", {}, 0.0), "x", also=404)
     for code, reason in ((403, Reason.LOGIN), (401, Reason.LOGIN), (500, Reason.FAILED), (404, Reason.FAILED)):
         with pytest.raises(ProbeFailed, match=r"no\W+way") as caught:
-            _judge_code(Answer(code, b"no\nway", {}, 0.0), "x")
+            _judge_code(HttpResponse(code, b"no\nway", {}, 0.0), "x")
         assert caught.value.failure.reason is reason
 
 

@@ -7,7 +7,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from checks import http_client
 from checks.base import RunLog
-from checks.http_client import BODY_LIMIT_BYTES, Answer, BaseUrl, HttpClient, parse_json, time_of
+from checks.http_client import BODY_LIMIT_BYTES, BaseUrl, HttpClient, HttpResponse, parse_json, time_of
 from checks.network import ProbeFailed, Progress, Reason
 from checks.tls_trust import Trust
 from tests.servers.misbehaving import answering, refused
@@ -20,7 +20,7 @@ def client(port: int) -> HttpClient:
     return HttpClient("the server", f"http://127.0.0.1:{port}", Trust())
 
 
-async def get(port: int, path: str = "/x") -> Answer:
+async def get(port: int, path: str = "/x") -> HttpResponse:
     async with asyncio.timeout(60), client(port).open(Progress(RunLog())) as session:
         return await session.get(path)
 
@@ -79,12 +79,12 @@ async def test_a_page_or_a_line_without_an_end_is_not_read(limit: str, page: byt
 
 
 def test_a_code_is_one_of_those_expected_or_of_their_classes() -> None:
-    answer = Answer(204, b"", {}, 0.0)
+    answer = HttpResponse(204, b"", {}, 0.0)
     assert [answer.is_one_of(expected) for expected in (("204",), ("200", "2xx"), ("200", "3xx"), ())] == [True, True, False, False]
 
 
-def answer_of(body: bytes) -> Answer:
-    return Answer(200, body, {}, 0.0)
+def answer_of(body: bytes) -> HttpResponse:
+    return HttpResponse(200, body, {}, 0.0)
 
 
 def test_json_becomes_a_typed_value_or_garbage() -> None:
@@ -98,7 +98,7 @@ def test_json_becomes_a_typed_value_or_garbage() -> None:
 
 
 def test_the_time_is_the_servers_own() -> None:
-    assert time_of(Answer(200, b"", {"Date": "Thu, 01 Jan 1970 00:01:00 GMT"}, 0.0), "it") == 60
+    assert time_of(HttpResponse(200, b"", {"Date": "Thu, 01 Jan 1970 00:01:00 GMT"}, 0.0), "it") == 60
     for headers in ({}, {"Date": "noon"}):
         with pytest.raises(ProbeFailed, match="Date header"):
-            time_of(Answer(200, b"", headers, 0.0), "it")
+            time_of(HttpResponse(200, b"", headers, 0.0), "it")

@@ -12,7 +12,7 @@ from checks.base import Level, Result, RunLog, Status
 from checks.loading import load_kind
 from checks.network import (
     LastKnown,
-    Look,
+    LastKnownResolver,
     ProbeFailed,
     Progress,
     Reason,
@@ -225,9 +225,9 @@ async def test_a_slow_lookup_does_not_bring_a_lost_name_back(monkeypatch: pytest
 async def test_whoever_answers_where_a_lost_name_led_may_be_a_stranger(monkeypatch: pytest.MonkeyPatch) -> None:
     names, said = NameService(monkeypatch), []
     for names.is_away in (False, True):
-        look = Look()
+        look = LastKnownResolver()
         assert await look.resolve("db.example.test") == ["127.0.0.1"]
-        said.append(look.vouch("it takes writes"))
+        said.append(look.qualify("it takes writes"))
     assert said == [
         (True, "it takes writes"),
         (None, "it takes writes, but its name no longer resolves, so its last known address may now belong to another server"),

@@ -13,7 +13,7 @@ import pytest
 from actions.base import ActionError
 from actions.dns import cloudflare as dns_cloudflare
 from actions.dns.cloudflare import CloudflareOptions
-from actions.signpost import AskedToWait, Leader, Signpost
+from actions.endpoint import AskedToWait, Leader, LeaderEndpoint
 from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers
 from tests.guards import GUARD
 from tests.servers.cloudflare import ZONE_ID, Cloudflare, cloudflare
@@ -37,14 +37,14 @@ async def test_a_name_behind_cloudflare_has_its_automatic_ttl(server: Cloudflare
     server.put("A", f"db.{ZONE}", "192.0.2.11")
     server.put("CNAME", f"db.{ZONE}", "left.alone.test")
     behind = dns_cloudflare.Cloudflare(options(server, proxied=True))
-    assert not (await behind.look(LEADER)).here, "it is not behind Cloudflare yet"
-    await behind.turn(LEADER, GUARD)
-    assert (await behind.look(LEADER)).here
+    assert not (await behind.read_state(LEADER)).here, "it is not behind Cloudflare yet"
+    await behind.update(LEADER, GUARD)
+    assert (await behind.read_state(LEADER)).here
     kept = {(record["type"], record["content"], record["ttl"], record["proxied"]) for record in server.records.values()}
     assert kept == {("A", "192.0.2.11", 1, True), ("TXT", '"7 pg1"', 60, False), ("CNAME", "left.alone.test", 60, False)}
     await behind.close()
     plain = dns_cloudflare.Cloudflare(options(server))
-    assert not (await plain.look(LEADER)).here
+    assert not (await plain.read_state(LEADER)).here
     await plain.close()
 
 
@@ -52,9 +52,9 @@ async def test_a_rate_limit_is_passed_on(server: Cloudflare) -> None:
     one = dns_cloudflare.Cloudflare(options(server))
     server.busy = 1
     with pytest.raises(AskedToWait) as asked:
-        await one.look(LEADER)
+        await one.read_state(LEADER)
     assert asked.value.wait_s == 7
-    assert not (await one.look(LEADER)).here
+    assert not (await one.read_state(LEADER)).here
     await one.close()
 
 
@@ -62,7 +62,7 @@ async def test_without_a_token_nobody_is_asked(server: Cloudflare, monkeypatch: 
     monkeypatch.delenv("CLOUDFLARE_API_TOKEN")
     one = dns_cloudflare.Cloudflare(options(server))
     with pytest.raises(ActionError, match="token_file or the variable CLOUDFLARE_API_TOKEN"):
-        await one.look(LEADER)
+        await one.read_state(LEADER)
     assert server.asked == []
 
 
@@ -79,7 +79,7 @@ class CloudflareKeeper(Keeper):
         self._folder = folder
         self._stopped = False
 
-    def signpost(self, *, secret: str | None = None, **more: Any) -> Signpost:
+    def signpost(self, *, secret: str | None = None, **more: Any) -> LeaderEndpoint:
         file = self._folder / f"token-{secret is None}"
         file.write_text(secret or self.server.token, encoding="ascii")
         url = "http://127.0.0.1:1" if self._stopped else self.server.url

@@ -14,7 +14,7 @@ import pytest
 from actions.base import ActionError
 from actions.dns import consul as dns_consul
 from actions.dns.consul import ConsulOptions
-from actions.signpost import Leader, Signpost
+from actions.endpoint import Leader, LeaderEndpoint
 from agent.demo.throwaway_postgres import free_port
 from tests.contract.name_keepers import COMMON, Keeper, Keepers, blocking
 from tests.guards import GUARD
@@ -53,12 +53,12 @@ async def test_clients_are_told_by_dns(consul: ConsulServer) -> None:
     def told(name: str, kind: str) -> dict[str, int]:
         return answers(consul.plan.address, consul.plan.dns_port, name, kind)
 
-    await one.turn(FIRST, GUARD)
-    assert (await one.look(FIRST)).here
+    await one.update(FIRST, GUARD)
+    assert (await one.read_state(FIRST)).here
     for name in ("db.query.consul", "rw.query.consul"):
         assert await asyncio.to_thread(told, name, "A") == {"192.0.2.11": 3, "192.0.2.111": 3}
     assert await asyncio.to_thread(told, "db.service.consul", "AAAA") == {"2001:db8::11": 0}
-    await one.turn(SECOND, GUARD)
+    await one.update(SECOND, GUARD)
     assert await asyncio.to_thread(told, "rw.query.consul", "A") == {"192.0.2.12": 3}
     assert await asyncio.to_thread(told, "db.query.consul", "AAAA") == {}
     await one.close()
@@ -66,13 +66,13 @@ async def test_clients_are_told_by_dns(consul: ConsulServer) -> None:
 
 async def test_a_query_of_another_hand_is_mended(consul: ConsulServer) -> None:
     one = dns_consul.ConsulName(options(consul, "mended"))
-    await one.turn(FIRST, GUARD)
+    await one.update(FIRST, GUARD)
     (query,) = [each for each in json.loads(consul.ask("/v1/query")) if each["Name"] == "mended"]
     consul.ask(f"/v1/query/{query['ID']}", "PUT", json.dumps({"Name": "mended", "Service": {"Service": "db"}}))
-    direction = await one.look(FIRST)
+    direction = await one.read_state(FIRST)
     assert (direction.here, direction.sentence) == (False, "the prepared query mended has a different definition")
-    await one.turn(FIRST, GUARD)
-    assert (await one.look(FIRST)).here
+    await one.update(FIRST, GUARD)
+    assert (await one.read_state(FIRST)).here
     await one.close()
 
 
@@ -81,8 +81,8 @@ async def test_instances_of_others_are_left_alone(consul: ConsulServer) -> None:
     consul.ask("/v1/agent/service/register", "PUT", json.dumps({"Name": "shared", "Address": "203.0.113.9"}))
     eventually(lambda: json.loads(consul.ask("/v1/catalog/service/shared")))
     one = dns_consul.ConsulName(options(consul, "shared"))
-    await one.turn(SECOND, GUARD)
-    assert (await one.look(SECOND)).here
+    await one.update(SECOND, GUARD)
+    assert (await one.read_state(SECOND)).here
     there = {each["ServiceAddress"] for each in json.loads(consul.ask("/v1/catalog/service/shared"))}
     assert there == {"203.0.113.9", "192.0.2.12"}
     told = await asyncio.to_thread(answers, consul.plan.address, consul.plan.dns_port, "shared.query.consul", "A")
@@ -94,10 +94,10 @@ async def test_what_is_no_consul(tmp_path: Path) -> None:
     secret = tmp_path / "token"
     one = dns_consul.ConsulName(ConsulOptions(provider="consul", url="http://127.0.0.1:1", name="db", token_file=secret))
     with pytest.raises(ActionError, match=r"token_file: cannot read /"):
-        await one.look(FIRST)
+        await one.read_state(FIRST)
     secret.write_text("x", encoding="ascii")
     with pytest.raises(ActionError, match="Consul is unreachable: Connection refused"):
-        await one.look(FIRST)
+        await one.read_state(FIRST)
     await one.close()
 
 
@@ -112,7 +112,7 @@ class ConsulKeeper(Keeper):
         self._folder = folder
         self.token = cluster.token_for('node "quorate" {policy="write"} service "db" {policy="write"} query "db" {policy="write"}')
 
-    def signpost(self, *, secret: str | None = None) -> Signpost:
+    def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
         file = self._folder / f"token-{secret is None}"
         file.write_text(secret or self.token, encoding="ascii")
         return dns_consul.ConsulName(ConsulOptions(provider="consul", url=self.server.plan.url, token_file=file, **COMMON))

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from actions.base import ActionError
 from actions.dns.http_api import WAIT_S, HttpApi, first_words
-from actions.signpost import AskedToWait
+from actions.endpoint import AskedToWait
 
 SECRET = "hunter2"
 

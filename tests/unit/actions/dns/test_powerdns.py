@@ -14,7 +14,7 @@ from actions.dns import rfc2136 as dns_rfc2136
 from actions.dns.powerdns import PowerDnsOptions
 from actions.dns.rfc2136 import Rfc2136Options
 from actions.dns.zone import Place, RecordType
-from actions.signpost import Leader, Signpost
+from actions.endpoint import Leader, LeaderEndpoint
 from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking, send
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
@@ -37,7 +37,7 @@ def options(server: PowerDnsServer, zone: str = ZONE) -> PowerDnsOptions:
 
 async def test_the_zones_own_name_keeps_its_other_records(server: PowerDnsServer) -> None:
     one = dns_powerdns.PowerDns(options(server))
-    await one.turn(Leader("pg-main", 7, "pg1", "2001:db8::11"), GUARD)
+    await one.update(Leader("pg-main", 7, "pg1", "2001:db8::11"), GUARD)
     await one.close()
     assert answers("127.0.0.1", server.port, ZONE, "AAAA") == {"2001:db8::11": 5}
     assert answers("127.0.0.1", server.port, f"rw.{ZONE}", "AAAA") == {"2001:db8::11": 5}
@@ -57,7 +57,7 @@ async def test_a_secondary_hears_of_a_turn(counts: str) -> None:
         secondary.wait()
         one = dns_powerdns.PowerDns(options(primary))
         for node in (11, 12):
-            await one.turn(Leader("pg-main", node, f"pg{node}", f"192.0.2.{node}"), GUARD)
+            await one.update(Leader("pg-main", node, f"pg{node}", f"192.0.2.{node}"), GUARD)
             wanted = {f"192.0.2.{node}": 5}
             await eventually_async(lambda wanted=wanted: answers("::1", secondary.port, f"rw.{ZONE}", "A") == wanted, 15, "it is told")
         await one.close()
@@ -90,7 +90,7 @@ class PowerDnsKeeper(Keeper):
     def __init__(self, server: PowerDnsServer) -> None:
         self.server = server
 
-    def signpost(self, *, secret: str | None = None) -> Signpost:
+    def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
         key = self.server.key_file
         if secret is not None:
             key = self.server.directory / "wrong.key"
@@ -118,7 +118,7 @@ class UpdatedPowerDnsKeeper(PowerDnsKeeper):
 
     compares = True
 
-    def signpost(self, *, secret: str | None = None) -> Signpost:
+    def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
         key = self.server.tsig_file if secret is None else write_key(self.server.directory, "quorate", secret)
         server = f"127.0.0.1:{self.server.port}"
         options = Rfc2136Options(provider="rfc2136", zone=ZONE, server=server, secondaries=(), tsig_file=key, **COMMON)

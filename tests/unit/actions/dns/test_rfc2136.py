@@ -12,7 +12,7 @@ import pytest
 
 from actions.dns import rfc2136 as dns_rfc2136
 from actions.dns.rfc2136 import Rfc2136Options
-from actions.signpost import Leader, Signpost
+from actions.endpoint import Leader, LeaderEndpoint
 from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
@@ -33,7 +33,7 @@ def servers() -> Iterator[tuple[BindServer, BindServer]]:
         yield primary, secondary
 
 
-def signpost(primary: BindServer, **options: Any) -> Signpost:
+def signpost(primary: BindServer, **options: Any) -> LeaderEndpoint:
     given = {"provider": "rfc2136", "name": "db", "zone": ZONE, "server": f"127.0.0.1:{primary.port}", "tsig_file": primary.key_file}
     return dns_rfc2136.Rfc2136(Rfc2136Options.model_validate({**given, **options}))
 
@@ -41,10 +41,10 @@ def signpost(primary: BindServer, **options: Any) -> Signpost:
 async def test_several_names_turn_as_one_and_the_secondary_has_heard(servers: tuple[BindServer, BindServer]) -> None:
     primary, secondary = servers
     one = signpost(primary, name=["db", "rw"], ttl=3)
-    await one.turn(LEADER, GUARD)
+    await one.update(LEADER, GUARD)
 
     async def here() -> bool:
-        return (await one.look(LEADER)).here
+        return (await one.read_state(LEADER)).here
 
     await eventually_async(here)
     for name in ("db", "rw"):
@@ -54,8 +54,8 @@ async def test_several_names_turn_as_one_and_the_secondary_has_heard(servers: tu
 async def test_a_secondary_that_is_away_keeps_it_from_counting_as_done(servers: tuple[BindServer, BindServer]) -> None:
     primary = servers[0]
     lonely = signpost(primary, name="rw", secondaries=[f"127.0.0.1:{primary.port}", "127.0.0.1:1"])
-    await lonely.turn(LEADER, GUARD)
-    direction = await lonely.look(LEADER)
+    await lonely.update(LEADER, GUARD)
+    direction = await lonely.read_state(LEADER)
     assert (direction.here, direction.epoch) == (False, 7)
     assert direction.sentence == "cannot query 127.0.0.1: Connection refused"
 
@@ -69,7 +69,7 @@ class Rfc2136Keeper(Keeper):
     def __init__(self, primary: BindServer, secondary: BindServer) -> None:
         self.primary, self.secondary = primary, secondary
 
-    def signpost(self, *, secret: str | None = None) -> Signpost:
+    def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
         key = self.primary.key_file if secret is None else write_key(self.primary.directory, "quorate", secret)
         server = f"127.0.0.1:{self.primary.port}"
         return dns_rfc2136.Rfc2136(Rfc2136Options(provider="rfc2136", zone=ZONE, server=server, tsig_file=key, **COMMON))

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from actions.base import ActionError
-from actions.signpost import Leader
+from actions.endpoint import Leader
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
@@ -38,7 +38,7 @@ def primary() -> Iterator[BindServer]:
 )
 async def test_each_refusal_is_one_sentence(primary: BindServer, options: dict[str, Any], said: str) -> None:
     with pytest.raises(ActionError) as refused:
-        await signpost(primary, **options).turn(LEADER, GUARD)
+        await signpost(primary, **options).update(LEADER, GUARD)
     assert said in str(refused.value)
 
 
@@ -56,7 +56,7 @@ async def test_a_wrong_key_file(primary: BindServer, tmp_path: Path, text: str, 
     file = tmp_path / "tsig.key"
     file.write_text(text, encoding="ascii")
     with pytest.raises(ActionError, match=said) as refused:
-        await signpost(primary, name="rw", tsig_file=file).turn(Leader("pg-main", 99, "pg1", "192.0.2.99"), GUARD)
+        await signpost(primary, name="rw", tsig_file=file).update(Leader("pg-main", 99, "pg1", "192.0.2.99"), GUARD)
     assert "hunter2" not in str(refused.value)
 
 
@@ -64,7 +64,7 @@ async def test_an_old_key_is_taken_by_the_name_that_its_file_has_for_it() -> Non
     with BindServer(require_part("BIND")) as old:
         old.key_file.write_text(old.key_file.read_text().replace("hmac-sha256", "hmac-md5"))
         old.start()
-        await signpost(old).turn(LEADER, GUARD)
+        await signpost(old).update(LEADER, GUARD)
         assert answers("127.0.0.1", old.port, f"db.{ZONE}", "A")
 
 
@@ -73,5 +73,5 @@ async def test_a_server_that_hangs_is_given_up(primary: BindServer) -> None:
         frozen.start()
         frozen.freeze()
         with pytest.raises(ActionError, match="did not respond within 3 s"):
-            await signpost(frozen).look(LEADER)
+            await signpost(frozen).read_state(LEADER)
     assert eventually(lambda: answers("127.0.0.1", primary.port, ZONE, "SOA"))

@@ -15,7 +15,7 @@ import pytest
 from actions.base import ActionError
 from actions.dns import route53 as dns_route53
 from actions.dns.route53 import Route53Options
-from actions.signpost import Leader, Signpost
+from actions.endpoint import Leader, LeaderEndpoint
 from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking
 from tests.guards import GUARD
 from tests.servers.name_servers import ZONE
@@ -47,8 +47,8 @@ async def test_of_failover_records_only_the_primary_one_turns(keeper: Route53Kee
     keeper.client.change_resource_record_sets(HostedZoneId=keeper.zone_id, ChangeBatch=changes)
     one = keeper.signpost(set_identifier="quorate", health_check="check-1")
     for leader in (LEADER, Leader("pg-main", 8, "pg2", "192.0.2.12")):
-        await one.turn(leader, GUARD)
-        assert (await one.look(leader)).here
+        await one.update(leader, GUARD)
+        assert (await one.read_state(leader)).here
     kept = {each.get("SetIdentifier"): each for each in keeper.record_sets() if each["Type"] == "A"}
     assert set(kept) == {"far", "quorate"}
     assert kept["far"]["ResourceRecords"] == [{"Value": "203.0.113.9"}]
@@ -60,9 +60,9 @@ async def test_of_failover_records_only_the_primary_one_turns(keeper: Route53Kee
 @pytest.mark.slow
 async def test_a_name_that_is_of_another_kind_is_said(keeper: Route53Keeper) -> None:
     seeing, blind = keeper.signpost(), _blind(keeper)
-    await seeing.turn(LEADER, GUARD)
+    await seeing.update(LEADER, GUARD)
     with pytest.raises(ActionError, match=r"changed after it was read: .*already exists"):
-        await blind.turn(Leader("pg-main", 8, "pg2", "192.0.2.12"), GUARD)
+        await blind.update(Leader("pg-main", 8, "pg2", "192.0.2.12"), GUARD)
     await seeing.close()
     await blind.close()
 
@@ -90,7 +90,7 @@ class Route53Keeper(Keeper):
         made = self.client.create_hosted_zone(Name=ZONE, CallerReference=secrets.token_hex(4))
         self.zone_id = made["HostedZone"]["Id"].rpartition("/")[2]
 
-    def signpost(self, *, secret: str | None = None, **more: Any) -> Signpost:
+    def signpost(self, *, secret: str | None = None, **more: Any) -> LeaderEndpoint:
         wrong = {"profile": f"nobody-{secret}"} if secret is not None else {}
         options = Route53Options(provider="route53", zone=ZONE, zone_id=self.zone_id, endpoint_url=self.url, **COMMON, **wrong, **more)
         return dns_route53.Route53(options)

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from actions.base import ActionError
 from actions.dns.route53 import Route53, Route53Options
-from actions.signpost import AskedToWait, Leader
+from actions.endpoint import AskedToWait, Leader
 from tests.servers.name_servers import ZONE
 
 LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11")
@@ -40,7 +40,7 @@ async def throttling() -> AsyncIterator[str]:
 async def test_a_rate_limit_is_passed_on(throttling: str) -> None:
     one = Route53(Route53Options(provider="route53", name="db", zone=ZONE, zone_id="Z1", endpoint_url=throttling))
     with pytest.raises(AskedToWait, match="rate limiting"):
-        await one.look(LEADER)
+        await one.read_state(LEADER)
     await one.close()
 
 
@@ -50,5 +50,5 @@ async def test_an_agent_that_is_nobody_there(monkeypatch: pytest.MonkeyPatch, tm
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "none"))
     one = Route53(Route53Options(provider="route53", name="db", zone=ZONE, zone_id="Z1", endpoint_url="http://127.0.0.1:1"))
     with pytest.raises(ActionError, match="NoCredentialsError"):
-        await one.look(LEADER)
+        await one.read_state(LEADER)
     await one.close()

@@ -7,19 +7,19 @@ import pytest
 from actions.base import ActionError
 from actions.dns.options import ZonedOptions
 from actions.dns.zone import (
-    Answer,
     Change,
     Contested,
-    DnsSignpost,
+    DnsEndpoint,
     Found,
     Place,
     Records,
     RecordType,
+    ServerRecords,
     epoch_in,
     normal,
     secret_of,
 )
-from actions.signpost import Leader, Overtaken
+from actions.endpoint import Leader, Overtaken
 from tests.guards import GUARD
 
 LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11")
@@ -28,7 +28,7 @@ RW = Place("rw.example.test", RecordType.A)
 MARK = Place("_quorate.db.example.test", RecordType.TXT)
 
 
-class Kept(DnsSignpost[ZonedOptions]):
+class Kept(DnsEndpoint[ZonedOptions]):
     """A zone in memory, with a second server that has heard of nothing. `meanwhile`: what another hand writes right before a change."""
 
     def __init__(self, found: Found, **more: object) -> None:
@@ -41,9 +41,9 @@ class Kept(DnsSignpost[ZonedOptions]):
     async def read(self, places: tuple[Place, ...]) -> Found:
         return {place: records for place, records in self.found.items() if place in places}
 
-    async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[Answer, ...]:
-        first = Answer("ns1", await self.read(places))
-        return (first,) if self.behind is None else (first, Answer("ns2", self.behind))
+    async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[ServerRecords, ...]:
+        first = ServerRecords("ns1", await self.read(places))
+        return (first,) if self.behind is None else (first, ServerRecords("ns2", self.behind))
 
     async def write(self, changes: tuple[Change, ...]) -> None:
         self.found |= self.meanwhile
@@ -62,7 +62,7 @@ def records(*values: str, ttl: int = 5) -> Records:
 
 async def test_only_what_differs_is_changed_and_always_the_epoch_is_compared() -> None:
     kept = Kept({DB: records("192.0.2.11"), RW: records("192.0.2.12"), MARK: records("7 pg1")})
-    await kept.turn(LEADER, GUARD)
+    await kept.update(LEADER, GUARD)
     assert {change.place for change in kept.changes} == {RW, MARK}
     assert kept.found[RW] == records("192.0.2.11")
 
@@ -81,16 +81,16 @@ async def test_only_what_differs_is_changed_and_always_the_epoch_is_compared() -
     ],
 )
 async def test_it_says_what_is_wrong_where(found: Found, said: str) -> None:
-    direction = await Kept(found).look(LEADER)
+    direction = await Kept(found).read_state(LEADER)
     assert not direction.here
     assert said in direction.sentence
 
 
 async def test_one_server_that_has_not_heard_of_it_is_enough() -> None:
     kept = Kept({DB: records("192.0.2.11"), RW: records("192.0.2.11"), MARK: records("7 pg1")})
-    assert (await kept.look(LEADER)).here
+    assert (await kept.read_state(LEADER)).here
     kept.behind = {}
-    direction = await kept.look(LEADER)
+    direction = await kept.read_state(LEADER)
     assert (direction.here, direction.epoch) == (False, 7)
     assert "at ns2" in direction.sentence
 
@@ -99,20 +99,20 @@ async def test_another_hand_at_the_same_moment() -> None:
     kept = Kept({MARK: records("6 pg2")})
     kept.meanwhile = {MARK: records("8 pg3")}
     with pytest.raises(Overtaken, match=r"_quorate\.db\.example\.test .* epoch 8, which is newer than epoch 7.*delete that record"):
-        await kept.turn(LEADER, GUARD)
+        await kept.update(LEADER, GUARD)
     kept = Kept({MARK: records("6 pg2")})
     kept.meanwhile = {DB: records("192.0.2.99")}
     with pytest.raises(ActionError, match="another client"):
-        await kept.turn(LEADER, GUARD)
+        await kept.update(LEADER, GUARD)
 
 
 async def test_a_leader_that_is_a_name_has_no_address() -> None:
     named = Leader("pg-main", 7, "pg1", "db1.example.test")
     with pytest.raises(ActionError, match="the address of pg1 is a host name"):
-        await Kept({}).look(named)
+        await Kept({}).read_state(named)
     given = Kept({}, addresses={"pg1": ["192.0.2.11", "2001:DB8::11"]})
-    await given.turn(named, GUARD)
-    assert (await given.look(named)).here
+    await given.update(named, GUARD)
+    assert (await given.read_state(named)).here
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from actions.postgres import replication as postgres_replication
 from actions.postgres.instance import Upstream, format_lsn
 from actions.postgres.replication import FinalPosition, Follow, UpstreamFacts, why_not_a_descendant
 from actions.postgres.session import PostgresSession
-from actions.postgres.settings import Standing
+from actions.postgres.settings import RecoveryStatus
 from tests.unit.actions.examples import instance
 
 N2 = Upstream("n2", "192.0.2.12", 5432)
@@ -45,11 +45,11 @@ async def test_half_a_record_of_before_does_not_count_once_a_receiver_has_begun(
     async def position(*_: object) -> FinalPosition:
         return FinalPosition(1, 0x5100)
 
-    async def standing(_: object) -> Standing:
-        return Standing(in_recovery=True, received_lsn=0x5100, replayed_lsn=0x5000)
+    async def standing(_: object) -> RecoveryStatus:
+        return RecoveryStatus(in_recovery=True, received_lsn=0x5100, replayed_lsn=0x5000)
 
     monkeypatch.setattr(postgres_replication, "final_position", position)
-    monkeypatch.setattr(postgres_replication, "read_standing", standing)
+    monkeypatch.setattr(postgres_replication, "read_recovery_status", standing)
     follow = Follow(instance(), PostgresSession(instance()), N2)
     assert await follow._position() == FinalPosition(1, 0x5100), "judged in full at first"
     follow._timeline = 2

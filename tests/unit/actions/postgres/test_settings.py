@@ -8,7 +8,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.postgres.session import PostgresSession
-from actions.postgres.settings import CHECKPOINTER_IDLE, Standing, change_settings, checkpointer_has_taken, read_standing
+from actions.postgres.settings import CHECKPOINTER_IDLE, RecoveryStatus, change_settings, checkpointer_has_taken, read_recovery_status
 from tests.polling import eventually
 from tests.unit.actions.examples import instance
 
@@ -33,13 +33,13 @@ class Answers:
 
 
 def test_the_greater_of_received_and_replayed_is_the_position() -> None:
-    assert Standing(in_recovery=True, received_lsn=5, replayed_lsn=7).position_lsn == 7
-    assert Standing(in_recovery=True, received_lsn=9, replayed_lsn=7).position_lsn == 9
+    assert RecoveryStatus(in_recovery=True, received_lsn=5, replayed_lsn=7).position_lsn == 7
+    assert RecoveryStatus(in_recovery=True, received_lsn=9, replayed_lsn=7).position_lsn == 9
 
 
 async def test_what_a_standby_does_not_know_yet_is_zero() -> None:
     answers = Answers(pg_is_in_recovery=(True, None, "0/10"))
-    assert await read_standing(answers.as_session()) == Standing(in_recovery=True, received_lsn=0, replayed_lsn=16)
+    assert await read_recovery_status(answers.as_session()) == RecoveryStatus(in_recovery=True, received_lsn=0, replayed_lsn=16)
 
 
 async def test_a_setting_that_does_not_come_through_is_named(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from actions.base import ActionError, ActionTimeout
 from actions.proxies.consul_client import ConsulClient, ConsulRefused, Entry, key
-from actions.proxies.options import ConsulPlace
+from actions.proxies.options import ConsulConfig
 from tests.servers.misbehaving import answering, hung, refused
 
 
@@ -35,7 +35,7 @@ async def consul(status: int, text: str, seen: list[web.Request] | None = None) 
 
 
 def client(url: str, **more: object) -> ConsulClient:
-    return ConsulClient(ConsulPlace.model_validate({"url": url, "timeout": "60s", **more}))
+    return ConsulClient(ConsulConfig.model_validate({"url": url, "timeout": "60s", **more}))
 
 
 async def test_it_reads_consistently_and_shows_its_token(tmp_path: Path) -> None:

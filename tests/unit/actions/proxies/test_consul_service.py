@@ -5,9 +5,9 @@ from collections.abc import Mapping
 
 import pytest
 
-from actions.proxies.consul_service import ConsulServiceOptions, ConsulServiceSignpost, Instance, _instance
+from actions.endpoint import Leader
+from actions.proxies.consul_service import ConsulServiceEndpoint, ConsulServiceOptions, Instance, _instance
 from actions.proxies.parts import Mark
-from actions.signpost import Leader
 from tests.contract.proxy_scenes import DNS_PORT, ConsulScene
 from tests.servers.consul_dns import instances
 from tests.servers.named_backend import name_behind
@@ -23,8 +23,8 @@ RAW = {
 }
 
 
-def signpost(**more: object) -> ConsulServiceSignpost:
-    return ConsulServiceSignpost(ConsulServiceOptions.model_validate({"name": "db", **more}))
+def signpost(**more: object) -> ConsulServiceEndpoint:
+    return ConsulServiceEndpoint(ConsulServiceOptions.model_validate({"name": "db", **more}))
 
 
 def test_what_stands_in_the_catalogue_is_read() -> None:
@@ -55,7 +55,7 @@ def test_it_is_written_over_the_reading_it_rests_on() -> None:
 class ConsulServiceScene(ConsulScene):
     """Clients ask Consul's DNS."""
 
-    turned_by = ConsulServiceSignpost
+    turned_by = ConsulServiceEndpoint
 
     def options(self) -> Mapping[str, object]:
         return {**super().options(), "name": "pg-main"}

@@ -7,8 +7,8 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from actions.base import ActionError
-from actions.proxies.haproxy import HAProxyOptions, HAProxySignpost, Server, parse_servers
-from actions.signpost import Leader
+from actions.endpoint import Leader
+from actions.proxies.haproxy import HAProxyEndpoint, HAProxyOptions, Server, parse_servers
 from tests.contract.proxy_scenes import NODES, Scene
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
@@ -20,8 +20,8 @@ LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432)
 COLUMNS = "# be_name srv_name srv_op_state srv_admin_state srv_uweight srv_iweight"
 
 
-def signpost(socket: str, **more: object) -> HAProxySignpost:
-    return HAProxySignpost(HAProxyOptions.model_validate({"sockets": [socket], "backend": "app", "timeout": "1s", **more}))
+def signpost(socket: str, **more: object) -> HAProxyEndpoint:
+    return HAProxyEndpoint(HAProxyOptions.model_validate({"sockets": [socket], "backend": "app", "timeout": "1s", **more}))
 
 
 def commands(servers: Mapping[str, tuple[int, int]], **more: object) -> list[str]:
@@ -72,11 +72,11 @@ def test_a_leader_without_a_server_is_an_error() -> None:
 async def test_something_else_at_the_socket_is_one_sentence() -> None:
     async with answering(b"\xff\x00 who is there?\r\n") as port:
         with pytest.raises(ActionError, match=f"^HAProxy at 127.0.0.1:{port} did not return the state of backend app: . who is there"):
-            await signpost(f"127.0.0.1:{port}").look(LEADER)
+            await signpost(f"127.0.0.1:{port}").read_state(LEADER)
     with refused() as port, pytest.raises(ActionError, match="is unreachable: Connection refused"):
-        await signpost(f"127.0.0.1:{port}").turn(LEADER, GUARD)
+        await signpost(f"127.0.0.1:{port}").update(LEADER, GUARD)
     with pytest.raises(ActionError, match=r"HAProxy at /nowhere\.sock is unreachable: No such file or directory"):
-        await asyncio.wait_for(signpost("/nowhere.sock").look(LEADER), 5)
+        await asyncio.wait_for(signpost("/nowhere.sock").read_state(LEADER), 5)
 
 
 # ------------------------------------------------------------------ its part of tests/contract
@@ -85,7 +85,7 @@ async def test_something_else_at_the_socket_is_one_sentence() -> None:
 class HAProxyScene(Scene):
     """Two HAProxy, one asked over its socket's path and one over TCP."""
 
-    turned_by = HAProxySignpost
+    turned_by = HAProxyEndpoint
     compares = False
 
     def __init__(self, stack: ExitStack) -> None:

@@ -9,8 +9,8 @@ import pytest
 from pydantic import ValidationError
 
 from actions.base import ActionError
-from actions.proxies.nginx import NginxOptions, NginxSignpost, _reached
-from actions.signpost import Leader, Overtaken
+from actions.endpoint import Leader, Overtaken
+from actions.proxies.nginx import NginxEndpoint, NginxOptions, _reached
 from agent.demo.throwaway_postgres import free_port
 from tests.contract.proxy_scenes import NODES, Scene
 from tests.guards import GUARD
@@ -24,11 +24,11 @@ LEADER = Leader("pg-main", 7, "pg1", "2001:db8::11", 5432)
 RAW = {"upstream": "pg-main", "path": "/etc/nginx/quorate/pg-main.conf", "listen": ("127.0.0.1:8098", "127.0.0.1:8099")}
 
 
-def signpost(**more: object) -> NginxSignpost:
-    return NginxSignpost(NginxOptions.model_validate({**RAW, **more}))
+def signpost(**more: object) -> NginxEndpoint:
+    return NginxEndpoint(NginxOptions.model_validate({**RAW, **more}))
 
 
-def of(nginx: NginxServer, **more: object) -> NginxSignpost:
+def of(nginx: NginxServer, **more: object) -> NginxEndpoint:
     """The signpost that turns this one."""
     own = {"path": str(nginx.file), "listen": nginx.told_at, "reload": (*nginx.command, "-s", "reload")}
     return signpost(**{"upstream": UPSTREAM, "timeout": "20s", **own, **more})
@@ -76,7 +76,7 @@ async def test_a_port_that_somebody_else_has_is_told_before_anything_is_written(
     async with answering(b"HTTP/1.0 404 Not Found\r\n\r\nwho asks?") as port:
         one = signpost(path=str(file), block="http", listen=(f"127.0.0.1:{free_port()}", f"127.0.0.1:{port}"))
         with pytest.raises(ActionError, match=f"another server responds on 127.0.0.1:{port}: who asks"):
-            await one.turn(LEADER, GUARD)
+            await one.update(LEADER, GUARD)
     assert not file.exists()
 
 
@@ -88,9 +88,9 @@ async def test_one_that_does_not_run_begins_with_the_new_leader(tmp_path: Path) 
         reload=("/bin/sh", "-c", "echo nginx.pid is not there; exit 1"),
     )
     with pytest.raises(ActionError, match=r"reload command exited with code 1: nginx.pid is not there$"):
-        await one.turn(LEADER, GUARD)
+        await one.update(LEADER, GUARD)
     assert "server [2001:db8::11]:5432;" in file.read_text(encoding="utf-8")
-    assert "nginx is not running, or its stream block does not include" in (await one.look(LEADER)).sentence
+    assert "nginx is not running, or its stream block does not include" in (await one.read_state(LEADER)).sentence
 
 
 # ------------------------------------------------------------------ on a real one
@@ -108,26 +108,26 @@ async def test_what_nginx_refuses_is_told_and_does_not_stay(nginx: NginxServer) 
     first, second = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
     broken = {"settings": {"no_such_directive": "1"}}
     with pytest.raises(ActionError, match=r"\[emerg\] .* unknown directive .*; nginx keeps its previous configuration"):
-        await of(nginx, **broken).turn(first, GUARD)
+        await of(nginx, **broken).update(first, GUARD)
     assert nginx.file.read_text(encoding="utf-8") == NOBODY
-    await of(nginx).turn(first, GUARD)
+    await of(nginx).update(first, GUARD)
     kept = nginx.file.read_text(encoding="utf-8")
     with pytest.raises(ActionError, match="unknown directive"):
-        await of(nginx, **broken).turn(second, GUARD)
+        await of(nginx, **broken).update(second, GUARD)
     assert nginx.file.read_text(encoding="utf-8") == kept
-    assert (await of(nginx).look(first)).here
-    assert not (await of(nginx).look(second)).here
+    assert (await of(nginx).read_state(first)).here
+    assert not (await of(nginx).read_state(second)).here
 
 
 @pytest.mark.slow
 async def test_once_it_is_turned_no_client_reaches_the_old_leader(nginx: NginxServer) -> None:
     """Workers of before take clients for a tenth of a second after the new ones."""
     with named_backend("pg1") as first, named_backend("pg2") as second:
-        await of(nginx).turn(Leader("pg-main", 1, "pg1", "127.0.0.1", first), GUARD)
+        await of(nginx).update(Leader("pg-main", 1, "pg1", "127.0.0.1", first), GUARD)
         await eventually_async(lambda: name_behind("127.0.0.1", nginx.port) == "pg1", what="the workers that began with nobody are gone")
         for epoch in range(2, 12):
             node, port = ("pg1", first) if epoch % 2 else ("pg2", second)
-            await of(nginx).turn(Leader("pg-main", epoch, node, "127.0.0.1", port), GUARD)
+            await of(nginx).update(Leader("pg-main", epoch, node, "127.0.0.1", port), GUARD)
             assert [await asyncio.to_thread(name_behind, "127.0.0.1", nginx.port) for _ in range(20)] == [node] * 20
 
 
@@ -136,30 +136,30 @@ async def test_a_reload_that_did_not_happen_is_not_believed(nginx: NginxServer) 
     first, second = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
     idle = of(nginx, reload=("/bin/true",), timeout="200ms")
     with pytest.raises(ActionError, match=r"did not load .* within 0.2 s .*; nothing is listening on .* does not include the file"):
-        await idle.turn(first, GUARD)
-    await of(nginx).turn(first, GUARD)
+        await idle.update(first, GUARD)
+    await of(nginx).update(first, GUARD)
     with pytest.raises(ActionError, match=r"did not load .* within 0.2 s .*; nginx app routes clients to pg1"):
-        await idle.turn(second, GUARD)
-    direction = await idle.look(second)
+        await idle.update(second, GUARD)
+    direction = await idle.read_state(second)
     assert (direction.here, direction.epoch, direction.sentence) == (False, 2, "nginx app routes clients to pg1")
-    await of(nginx).turn(second, GUARD)
-    assert (await idle.look(second)).here
+    await of(nginx).update(second, GUARD)
+    assert (await idle.read_state(second)).here
 
 
 @pytest.mark.slow
 async def test_two_upstreams_cannot_share_their_ports(nginx: NginxServer, tmp_path: Path) -> None:
-    await of(nginx).turn(LEADER, GUARD)
+    await of(nginx).update(LEADER, GUARD)
     with pytest.raises(ActionError, match=r"another server responds on .*: quorate app: "):
-        await of(nginx, upstream="other", path=str(tmp_path / "other.conf")).look(LEADER)
+        await of(nginx, upstream="other", path=str(tmp_path / "other.conf")).read_state(LEADER)
 
 
 @pytest.mark.slow
 async def test_an_older_leader_gives_way_to_what_runs_even_without_the_file(nginx: NginxServer) -> None:
     older, newer = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
-    await of(nginx).turn(newer, GUARD)
+    await of(nginx).update(newer, GUARD)
     nginx.file.write_text(NOBODY, encoding="utf-8")
     with pytest.raises(Overtaken, match="pg2 in epoch 2, which is newer than epoch 1"):
-        await of(nginx).turn(older, GUARD)
+        await of(nginx).update(older, GUARD)
     assert nginx.file.read_text(encoding="utf-8") == NOBODY
 
 
@@ -169,7 +169,7 @@ async def test_an_older_leader_gives_way_to_what_runs_even_without_the_file(ngin
 class NginxStreamScene(Scene):
     """nginx has the upstream in its stream block."""
 
-    turned_by = NginxSignpost
+    turned_by = NginxEndpoint
     block = "stream"
 
     def __init__(self, stack: ExitStack) -> None:

@@ -10,13 +10,13 @@ from pydantic import BaseModel, ValidationError
 
 from actions.proxies.consul_service import ConsulServiceOptions
 from actions.proxies.haproxy import HAProxyOptions
-from actions.proxies.options import SignpostOptions
+from actions.proxies.options import EndpointOptions
 from actions.proxies.pgbouncer import PgBouncerOptions
 from actions.proxies.traefik import TraefikConsulOptions, TraefikFileOptions
 from agent.configuration.schema import sentences
 
 ROOT = Path(__file__).parents[4]
-GOOD: dict[type[SignpostOptions], dict[str, object]] = {
+GOOD: dict[type[EndpointOptions], dict[str, object]] = {
     HAProxyOptions: {"sockets": ["/run/haproxy/admin.sock", "[2001:db8::1]:9999"], "backend": "pg-main"},
     ConsulServiceOptions: {"name": "pg-main", "url": "https://[2001:db8::1]:8501/", "token_file": "/etc/quorate/consul.token"},
     TraefikConsulOptions: {"service": "db"},
@@ -78,7 +78,7 @@ def test_durations_have_a_unit(text: str, seconds: float) -> None:
         (PgBouncerOptions, {"patience": "6s"}, "less than or equal to 5"),
     ],
 )
-def test_a_wrong_value_says_what_was_expected(kind: type[SignpostOptions], wrong: dict[str, object], words: str) -> None:
+def test_a_wrong_value_says_what_was_expected(kind: type[EndpointOptions], wrong: dict[str, object], words: str) -> None:
     with pytest.raises(ValidationError, match=words):
         kind.model_validate({**GOOD[kind], **wrong})
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTimeout, ActionTooLate
+from actions.endpoint import EndpointState, Leader, Overtaken
 from actions.proxies.parts import (
     Mark,
     MarkedFile,
@@ -21,7 +22,6 @@ from actions.proxies.parts import (
     split_socket,
     turn_all,
 )
-from actions.signpost import Direction, Leader, Overtaken
 from tests.guards import GUARD
 
 LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432)
@@ -90,7 +90,7 @@ async def test_a_file_is_replaced_whole_and_keeps_its_mode(tmp_path: Path) -> No
     link = tmp_path / "link.yaml"
     link.symlink_to(path)
     file = MarkedFile(link, "#", 1.0)
-    await file.turn(LEADER, "a: 1\n", GUARD)
+    await file.update(LEADER, "a: 1\n", GUARD)
     text, mark = await file.read()
     assert (text.splitlines()[1:], mark) == (["a: 1"], Mark.of(LEADER))
     assert path.stat().st_mode & 0o777 == 0o640
@@ -102,13 +102,13 @@ async def test_somebody_elses_file_is_left_alone(tmp_path: Path) -> None:
     path = tmp_path / "traefik.yaml"
     path.write_text("http: {}\n", encoding="utf-8")
     with pytest.raises(ActionError, match="not written by quorate"):
-        await MarkedFile(path, "#", 1.0).turn(LEADER, "a: 1\n", GUARD)
+        await MarkedFile(path, "#", 1.0).update(LEADER, "a: 1\n", GUARD)
     assert path.read_text(encoding="utf-8") == "http: {}\n"
 
 
 async def test_a_file_that_cannot_be_written_says_why(tmp_path: Path) -> None:
     with pytest.raises(ActionError, match=r"cannot write .*leader\.yaml: No such file or directory"):
-        await MarkedFile(tmp_path / "missing" / "leader.yaml", "#", 1.0).turn(LEADER, "", GUARD)
+        await MarkedFile(tmp_path / "missing" / "leader.yaml", "#", 1.0).update(LEADER, "", GUARD)
 
 
 async def test_a_disk_that_hangs_costs_one_thread(tmp_path: Path) -> None:
@@ -126,25 +126,25 @@ async def test_a_disk_that_hangs_costs_one_thread(tmp_path: Path) -> None:
 # ------------------------------------------------------------------ several as one
 
 
-async def direction(*, here: bool, sentence: str, epoch: int | None = None) -> Direction:
-    return Direction(here, epoch, sentence)
+async def direction(*, here: bool, sentence: str, epoch: int | None = None) -> EndpointState:
+    return EndpointState(here, epoch, sentence)
 
 
-async def fails(error: Exception) -> Direction:
+async def fails(error: Exception) -> EndpointState:
     raise error
 
 
 async def test_several_are_here_when_all_are() -> None:
     both = await look_at_all([direction(here=True, sentence="a", epoch=3), direction(here=True, sentence="b", epoch=4)])
-    assert both == Direction(here=True, epoch=4, sentence="a")
-    assert await look_at_all([direction(here=True, sentence="a"), direction(here=False, sentence="b")]) == Direction(
+    assert both == EndpointState(here=True, epoch=4, sentence="a")
+    assert await look_at_all([direction(here=True, sentence="a"), direction(here=False, sentence="b")]) == EndpointState(
         here=False, sentence="b"
     )
 
 
 async def test_one_that_cannot_be_asked_is_not_here_and_does_not_hide_the_rest() -> None:
     found = await look_at_all([direction(here=True, sentence="a"), fails(ActionError("b is away"))])
-    assert found == Direction(here=False, sentence="b is away")
+    assert found == EndpointState(here=False, sentence="b is away")
     with pytest.raises(ActionError, match="a is away; b is away"):
         await look_at_all([fails(ActionError("a is away")), fails(ActionError("b is away"))])
 

@@ -3,8 +3,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
-from actions.proxies.pgbouncer import Bearings, PgBouncerOptions, PgBouncerSignpost, _addresses
-from actions.signpost import Leader
+from actions.endpoint import Leader
+from actions.proxies.pgbouncer import DatabaseTargets, PgBouncerEndpoint, PgBouncerOptions, _addresses
 from tests.contract.proxy_scenes import NODES, Scene
 from tests.plugins.left_out import require_part
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer, port_behind
@@ -19,7 +19,7 @@ def options(**more: object) -> PgBouncerOptions:
 
 
 def test_the_include_names_the_leader_for_each_database() -> None:
-    signpost = PgBouncerSignpost(options(settings={"app": "dbname=main pool_size=5"}, port=5433))
+    signpost = PgBouncerEndpoint(options(settings={"app": "dbname=main pool_size=5"}, port=5433))
     assert signpost._body(LEADER).splitlines() == [
         "[databases]",
         "app = host=192.0.2.11 port=5433 dbname=main pool_size=5",
@@ -28,12 +28,17 @@ def test_the_include_names_the_leader_for_each_database() -> None:
 
 
 def test_all_that_is_not_right_is_said() -> None:
-    assert Bearings({}, (), ()).here
-    assert Bearings({}, (), (), all_paused=None).here, "an old one does not tell"
-    assert Bearings({}, (), (), all_paused=True).sentence == "has all databases paused"
-    for off in (Bearings({"app": "nowhere"}, (), ()), Bearings({}, ("app",), ()), Bearings({}, (), ("app",)), Bearings({}, (), (), True)):  # noqa: FBT003
+    assert DatabaseTargets({}, (), ()).here
+    assert DatabaseTargets({}, (), (), all_paused=None).here, "an old one does not tell"
+    assert DatabaseTargets({}, (), (), all_paused=True).sentence == "has all databases paused"
+    for off in (
+        DatabaseTargets({"app": "nowhere"}, (), ()),
+        DatabaseTargets({}, ("app",), ()),
+        DatabaseTargets({}, (), ("app",)),
+        DatabaseTargets({}, (), (), all_paused=True),
+    ):
         assert not off.here
-    everything = Bearings({"app": "192.0.2.12:5432"}, ("log",), ("app",))
+    everything = DatabaseTargets({"app": "192.0.2.12:5432"}, ("log",), ("app",))
     assert everything.sentence == "routes app to 192.0.2.12:5432, has log paused, still has clients of app on the old leader"
 
 
@@ -54,7 +59,7 @@ REFUSED_MOST = 3
 class PgBouncerScene(Scene):
     """PgBouncer with a configuration for each leader, before two Postgres."""
 
-    turned_by = PgBouncerSignpost
+    turned_by = PgBouncerEndpoint
     compares = False
     including = False
 

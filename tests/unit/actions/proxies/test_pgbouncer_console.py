@@ -7,7 +7,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.postgres.session import Connection
-from actions.proxies.pgbouncer import PgBouncerSignpost
+from actions.proxies.pgbouncer import PgBouncerEndpoint
 from actions.proxies.pgbouncer_console import Console
 from tests.servers.misbehaving import answering, hung, refused
 from tests.unit.actions.proxies.test_pgbouncer import LEADER, options
@@ -31,10 +31,10 @@ async def test_a_newer_one_says_whether_everybody_waits(said: str, all_paused: b
 async def test_no_pgbouncer_there_is_one_sentence() -> None:
     async with hung() as port:
         with pytest.raises(ActionError, match=f"^PgBouncer at 127.0.0.1:{port} did not respond within 0.5 s$"):
-            await PgBouncerSignpost(options(consoles=[f"127.0.0.1:{port}"])).look(LEADER)
+            await PgBouncerEndpoint(options(consoles=[f"127.0.0.1:{port}"])).read_state(LEADER)
     async with answering(b"who is there?") as port:
         with pytest.raises(ActionError, match=r"cannot connect to .* as quorate") as caught:
-            await PgBouncerSignpost(options(consoles=[f"127.0.0.1:{port}"])).look(LEADER)
+            await PgBouncerEndpoint(options(consoles=[f"127.0.0.1:{port}"])).read_state(LEADER)
         assert "\n" not in str(caught.value)
     with refused() as port, pytest.raises(ActionError, match="Connection refused"):
-        await PgBouncerSignpost(options(consoles=[f"127.0.0.1:{port}"])).look(LEADER)
+        await PgBouncerEndpoint(options(consoles=[f"127.0.0.1:{port}"])).read_state(LEADER)

@@ -10,8 +10,8 @@ from tempfile import TemporaryDirectory
 import pytest
 import yaml
 
-from actions.proxies.traefik import TraefikConsulOptions, TraefikConsulSignpost, TraefikFileOptions, TraefikFileSignpost
-from actions.signpost import Leader
+from actions.endpoint import Leader
+from actions.proxies.traefik import TraefikConsulEndpoint, TraefikConsulOptions, TraefikFileEndpoint, TraefikFileOptions
 from tests.contract.proxy_scenes import NODES, ConsulScene, Scene
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
@@ -24,7 +24,7 @@ SERVERS = "traefik/tcp/services/db/loadbalancer/servers"
 
 def missing(keys: dict[str, str], **more: object) -> list[tuple[str, str]]:
     """Verb and key of what is written where these keys are."""
-    signpost = TraefikConsulSignpost(TraefikConsulOptions.model_validate({"service": "db", **more}))
+    signpost = TraefikConsulEndpoint(TraefikConsulOptions.model_validate({"service": "db", **more}))
     return [(each["KV"]["Verb"], each["KV"]["Key"]) for each in signpost._missing(keys, LEADER)]
 
 
@@ -56,8 +56,8 @@ def test_what_is_the_operators_stays() -> None:
 )
 async def test_the_file_is_yaml_as_traefik_reads_it(tmp_path: Path, protocol: str, section: str, server: dict[str, str]) -> None:
     raw = {"service": "db", "path": str(tmp_path / "db.yaml"), "protocol": protocol, "port": 80, "load_balancer": {"strategy": "wrr"}}
-    signpost = TraefikFileSignpost(TraefikFileOptions.model_validate(raw))
-    await signpost.turn(LEADER, GUARD)
+    signpost = TraefikFileEndpoint(TraefikFileOptions.model_validate(raw))
+    await signpost.update(LEADER, GUARD)
     text = (tmp_path / "db.yaml").read_text(encoding="utf-8")
     assert json.loads(text.partition("\n")[0].removeprefix("# quorate: "))["epoch"] == 7
     assert yaml.safe_load(text) == {section: {"services": {"db": {"loadBalancer": {"strategy": "wrr", "servers": [server]}}}}}
@@ -69,7 +69,7 @@ async def test_the_file_is_yaml_as_traefik_reads_it(tmp_path: Path, protocol: st
 class TraefikConsulScene(ConsulScene):
     """Traefik reads a TCP route in Consul."""
 
-    turned_by = TraefikConsulSignpost
+    turned_by = TraefikConsulEndpoint
 
     def __init__(self, stack: ExitStack) -> None:
         super().__init__(stack)
@@ -101,7 +101,7 @@ class TraefikConsulScene(ConsulScene):
 class TraefikFileScene(Scene):
     """Traefik reads an HTTP route in files."""
 
-    turned_by = TraefikFileSignpost
+    turned_by = TraefikFileEndpoint
 
     def __init__(self, stack: ExitStack) -> None:
         super().__init__(stack)

@@ -10,7 +10,7 @@ from actions.base import ActionError
 from actions.redis.files import Line
 from actions.redis.instance import Address
 from actions.redis.replication import ask_timeline, publish, published
-from actions.redis.session import Answer, RedisSession
+from actions.redis.session import RedisReply, RedisSession
 
 
 class Title:
@@ -19,7 +19,7 @@ class Title:
     said = "{title} {listen-addr} {server-mode}"
     role = "master"
 
-    async def do(self, *words: str) -> Answer:
+    async def do(self, *words: str) -> RedisReply:
         if words[1] == "SET":
             self.said = words[3]
             return "OK"

@@ -6,7 +6,7 @@ from ipaddress import ip_interface
 import pytest
 
 from actions.base import ActionError
-from actions.vip.netlink import Standing, conversation
+from actions.vip.netlink import InterfaceAddress, conversation
 from tests.unit.actions.netns import ip, wired
 
 OWN4, OWN6 = ip_interface("192.0.2.1/24"), ip_interface("2001:db8::1/64")
@@ -27,7 +27,7 @@ async def test_links_and_addresses_are_read() -> None:
     assert links["lo"].mac is None
     assert {links["near"].mac, links["far"].mac} == set(links["near"].own_macs)
     near = links["near"].index
-    assert {Standing(near, OWN4, None), Standing(near, OWN6, None)} <= set(standings)
+    assert {InterfaceAddress(near, OWN4, None), InterfaceAddress(near, OWN6, None)} <= set(standings)
 
 
 async def test_a_lifetime_is_counted_down_and_what_is_gone_may_be_removed_again() -> None:

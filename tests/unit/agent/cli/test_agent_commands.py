@@ -26,7 +26,7 @@ def test_an_agent_with_a_bad_file_is_one_line(tmp_path: Path) -> None:
     program = [sys.executable, "-m", "agent", "agent", "--config", str(tmp_path / "nowhere.yaml")]
     done = subprocess.run(program, capture_output=True, text=True, timeout=240, check=False)
     assert (done.returncode, done.stdout) == (78, "")
-    assert done.stderr == f"{tmp_path}/nowhere.yaml: cannot be read: No such file or directory\n"
+    assert done.stderr == f"cannot read {tmp_path}/nowhere.yaml: No such file or directory\n"
 
 
 def test_the_demo_is_handed_its_options(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:

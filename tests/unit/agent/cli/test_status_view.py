@@ -7,7 +7,7 @@ from rich.console import Console
 from agent.cli.status_view import history, render
 from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.decision.group import FenceLayer
-from agent.decision.view import SignpostView
+from agent.decision.view import EndpointView
 from agent.reporting.status import (
     CloudspacePlace,
     GroupStatus,
@@ -135,7 +135,7 @@ def test_a_group_that_sentinel_fails_over_shows_each_sentinel_in_place_of_lease_
 
 
 def test_what_sends_clients_to_the_leader_is_shown_and_what_is_wrong_with_it() -> None:
-    signposts = (SignpostView("dns db", 3, here=True), SignpostView("dns rw", 3, here=False, sentence="rw is 192.0.2.12"))
+    signposts = (EndpointView("dns db", 3, here=True), EndpointView("dns rw", 3, here=False, sentence="rw is 192.0.2.12"))
     members = tuple(replace(m, signposts=signposts if m.name == "pg1" else ()) for m in document().groups[0].members)
     shown = text(changed(members=members))
     assert "  ! pg1: dns rw: rw is 192.0.2.12" in shown

@@ -11,23 +11,25 @@ from actions.dns.consul import ConsulOptions
 from actions.loading import Folder, known_kinds
 from actions.proxies.haproxy import HAProxyOptions, Others
 from agent.configuration.follower_kinds import OptionsOf
-from agent.configuration.model import Follower
+from agent.configuration.model import FollowsLeaderEntry
 from agent.configuration.wording import known_keys
 
 HAPROXY = {"sockets": ["/run/haproxy/admin.sock"], "backend": "pg-main", "others": "drain"}
 
 
 def test_each_kind_has_its_key_after_those_that_are_no_proxies() -> None:
-    assert tuple(Follower.model_fields) == ("vip", "hook", "dns", *known_kinds(Folder.PROXIES))
+    assert tuple(FollowsLeaderEntry.model_fields) == ("vip", "hook", "dns", *known_kinds(Folder.PROXIES))
 
 
-@pytest.mark.parametrize("read", [Follower.model_validate, lambda raw: Follower.model_validate_json(json.dumps(raw), strict=True)])
-def test_an_entry_is_read_by_its_own_kind(read: type[Follower]) -> None:
+@pytest.mark.parametrize(
+    "read", [FollowsLeaderEntry.model_validate, lambda raw: FollowsLeaderEntry.model_validate_json(json.dumps(raw), strict=True)]
+)
+def test_an_entry_is_read_by_its_own_kind(read: type[FollowsLeaderEntry]) -> None:
     proxy = getattr(read({"haproxy": HAPROXY}), "haproxy")  # noqa: B009 - the key is found, not written in the model
     assert isinstance(proxy, HAProxyOptions)
     assert (proxy.sockets, proxy.others) == (("/run/haproxy/admin.sock",), Others.DRAIN)
     assert isinstance(read({"dns": {"provider": "consul", "name": "db"}}).dns, ConsulOptions)
-    assert Follower.model_validate({"haproxy": proxy}) == read({"haproxy": HAPROXY})
+    assert FollowsLeaderEntry.model_validate({"haproxy": proxy}) == read({"haproxy": HAPROXY})
     assert read({"haproxy": HAPROXY}).model_dump(mode="json", exclude_none=True)["haproxy"]["timeout"] == "2s"
 
 
@@ -44,20 +46,20 @@ def test_an_entry_is_read_by_its_own_kind(read: type[Follower]) -> None:
 )
 def test_what_is_wrong_has_its_place(raw: dict[str, object], kind: str, place: tuple[str | int, ...]) -> None:
     with pytest.raises(ValidationError) as caught:
-        Follower.model_validate(raw)
+        FollowsLeaderEntry.model_validate(raw)
     assert (kind, place) in [(error["type"], error["loc"]) for error in caught.value.errors()]
 
 
 def test_the_keys_that_may_stand_there_are_known() -> None:
-    assert set(known_keys(Follower, ("haproxy",))) == set(HAProxyOptions.model_fields)
-    assert {"tsig_file", "zone_id"} <= set(known_keys(Follower, ("dns",)))
+    assert set(known_keys(FollowsLeaderEntry, ("haproxy",))) == set(HAProxyOptions.model_fields)
+    assert {"tsig_file", "zone_id"} <= set(known_keys(FollowsLeaderEntry, ("dns",)))
     assert OptionsOf(Folder.PROXIES, "haproxy").models() == (HAProxyOptions,)
 
 
 def test_only_the_kinds_that_a_file_names_are_loaded() -> None:
     script = (
-        "import sys; from agent.configuration.model import Follower\n"
-        f"Follower.model_validate({{'haproxy': {HAPROXY!r}}})\n"
+        "import sys; from agent.configuration.model import FollowsLeaderEntry\n"
+        f"FollowsLeaderEntry.model_validate({{'haproxy': {HAPROXY!r}}})\n"
         "from actions.loading import Folder, known_kinds\n"
         "print([module for folder in Folder for module in known_kinds(folder).values() if module in sys.modules])"
     )

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from agent.configuration.engine_section import instance_of
 from agent.configuration.loader import MAX_FILE_BYTES, load, parse
-from agent.configuration.model import Configuration, Follower
+from agent.configuration.model import Configuration, FollowsLeaderEntry
 from agent.configuration.shown import shown
 from agent.toolkit.errors import ConfigurationError
 from checks.loading import known_kinds
@@ -29,7 +29,7 @@ def test_the_bad_examples_are_there() -> None:
 def test_a_bad_example_gives_exactly_its_lines(file: Path) -> None:
     with pytest.raises(ConfigurationError) as refused:
         parse(file.read_text(encoding="utf-8"), file.name, {"WORD": SECRET})
-    *followers, last = Follower.model_fields
+    *followers, last = FollowsLeaderEntry.model_fields
     expected = file.with_suffix(".expected").read_text(encoding="utf-8").replace("{KINDS}", ", ".join(known_kinds()))
     expected = expected.replace("{FOLLOWERS}", f"{', '.join(followers)} and {last}")
     assert "\n".join(refused.value.problems) + "\n" == expected

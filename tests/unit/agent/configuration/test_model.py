@@ -21,7 +21,7 @@ from agent.configuration.model import (
     Configuration,
     Defaults,
     EngineSection,
-    Follower,
+    FollowsLeaderEntry,
     Group,
     Node,
 )
@@ -36,7 +36,7 @@ SECTIONS = [value for value in vars(model).values() if inspect.isclass(value) an
 @pytest.mark.parametrize("section", SECTIONS, ids=lambda section: str(section.__name__))
 def test_every_section_and_key_has_its_sentence(section: type[Section]) -> None:
     assert section.__doc__
-    elsewhere = set(known_followers(Folder.PROXIES)) if section is Follower else set()  # beside their classes
+    elsewhere = set(known_followers(Folder.PROXIES)) if section is FollowsLeaderEntry else set()  # beside their classes
     assert section.model_fields.keys() - elsewhere <= sentences(section).keys()
 
 

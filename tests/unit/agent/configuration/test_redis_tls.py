@@ -9,7 +9,7 @@ import trustme
 from agent.configuration.instances import Redis, RedisTls
 from agent.configuration.redis_tls import redis_context
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.followed_files import FollowedContext
+from agent.toolkit.reloading_files import ReloadingTlsContext
 
 PLAIN = Redis(data_dir=Path("/d"), config_file=Path("/c"))
 
@@ -21,7 +21,7 @@ def test_the_authority_counts_and_not_the_name(tmp_path: Path) -> None:
     own = authority.issue_cert("agent.example.test").private_key_and_cert_chain_pem
     own.write_to_path(tmp_path / "own.pem")
     context = redis_context(PLAIN.model_copy(update={"tls": RedisTls(ca=tmp_path / "ca.pem", cert=tmp_path / "own.pem")}))
-    assert isinstance(context, FollowedContext)
+    assert isinstance(context, ReloadingTlsContext)
     assert (context.latest().check_hostname, context.latest().verify_mode) == (False, ssl.CERT_REQUIRED)
 
 

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.decision import failsafe as rules
-from agent.decision.failsafe import Answer, KeptPromise, Promise, Question, Standing
+from agent.decision.failsafe import KeptPromise, Promise, PromiseReply, Question, VoterState
 from agent.decision.lease import Attempt, Debt, LeaseRecord, LeaseState, Receipt, Tenure, Terms, settle, with_attempt
 from agent.decision.quorum import votes_needed
 from agent.toolkit.instant import Instant
@@ -19,7 +19,7 @@ WAIT_S = TERMS.takeover_wait_s
 QUESTION = Question("pg", 7, "n1", "pg1", WAIT_S)
 RECORD = LeaseRecord("pg", "pg1", "life-1", 7, 40, "r40", TERMS, LeaseState.HELD, ("pg1", "pg2", "pg3"), 2)
 TENURE = Tenure(RECORD, 900, "s", dated=NOW.after(-3))
-FREE = Standing(
+FREE = VoterState(
     node="pg2",
     leads=False,
     highest_epoch=7,
@@ -281,7 +281,7 @@ def test_the_disk_keeps_no_moment() -> None:
 
 @pytest.mark.parametrize("change", [{"member": "pg3"}, {"group": "other"}, {"epoch": 8}, {"nonce": "n0"}])
 def test_only_the_answer_to_the_question_fits(change: dict[str, object]) -> None:
-    answer = Answer("pg2", "pg", 7, "n1", promised=True)
+    answer = PromiseReply("pg2", "pg", 7, "n1", promised=True)
     assert answer.fits(QUESTION, "pg2")
     assert not replace(answer, **change).fits(QUESTION, "pg2")  # type: ignore[arg-type]
 

@@ -8,11 +8,11 @@ from hypothesis import strategies as st
 
 from agent.decision.gates import (
     Component,
+    ComponentHealth,
     GateDecision,
     GateSpec,
     GateState,
     Needs,
-    Standing,
     combine,
     components_of,
     decide_gate,
@@ -24,9 +24,9 @@ from agent.toolkit.instant import NANOSECONDS, Instant
 NOW = Instant(1000 * NANOSECONDS, 1000 * NANOSECONDS)
 HOLD_S = 60.0
 EAST, WEST, POOL = Component("east", ("n1",)), Component("west", ("n1",)), Component("east/pool", ("n1",))
-WELL, DOWN, DARK = Standing(is_well=True, for_s=500), Standing(is_well=False, for_s=7), Standing(None, 3)
+WELL, DOWN, DARK = ComponentHealth(is_well=True, for_s=500), ComponentHealth(is_well=False, for_s=7), ComponentHealth(None, 3)
 
-standings = st.builds(Standing, st.sampled_from([True, False, None]), st.integers(0, 1000).map(float))
+standings = st.builds(ComponentHealth, st.sampled_from([True, False, None]), st.integers(0, 1000).map(float))
 leaves = st.builds(Component, st.sampled_from(["a", "b", "c", "d"]), st.just(("n1", "n2", "n3")))
 trees = st.recursive(
     leaves,
@@ -36,15 +36,15 @@ trees = st.recursive(
 words = st.fixed_dictionaries({name: st.dictionaries(st.sampled_from(["n1", "n2", "n3"]), standings) for name in "abcd"})
 
 
-def well_for(seconds: float) -> Standing:
-    return Standing(is_well=True, for_s=seconds)
+def well_for(seconds: float) -> ComponentHealth:
+    return ComponentHealth(is_well=True, for_s=seconds)
 
 
 def gate(*of: Component | Needs, at_least: int | None = None) -> GateSpec:
     return GateSpec("ha", Needs(at_least or len(of), of), HOLD_S)
 
 
-def said(**by_check: Standing) -> dict[str, dict[str, Standing]]:
+def said(**by_check: ComponentHealth) -> dict[str, dict[str, ComponentHealth]]:
     return {name.replace("_", "/"): {"n1": standing} for name, standing in by_check.items()}
 
 
@@ -52,7 +52,7 @@ def said(**by_check: Standing) -> dict[str, dict[str, Standing]]:
 
 
 @given(st.lists(standings, min_size=1, max_size=6), st.data())
-def test_so_many_are_well_or_can_be_or_cannot(of: list[Standing], data: st.DataObject) -> None:
+def test_so_many_are_well_or_can_be_or_cannot(of: list[ComponentHealth], data: st.DataObject) -> None:
     """Of whoever cannot tell each may be well or not: the answer is certain only if it is the same in every such world."""
     at_least = data.draw(st.integers(1, len(of)))
     sure, hidden = sum(each.is_well is True for each in of), sum(each.is_well is None for each in of)
@@ -61,7 +61,7 @@ def test_so_many_are_well_or_can_be_or_cannot(of: list[Standing], data: st.DataO
 
 
 @given(st.lists(standings, min_size=1, max_size=5), st.data())
-def test_it_was_so_for_as_long_as_it_says(of: list[Standing], data: st.DataObject) -> None:
+def test_it_was_so_for_as_long_as_it_says(of: list[ComponentHealth], data: st.DataObject) -> None:
     at_least = data.draw(st.integers(1, len(of)))
     whole = combine(at_least, of)
     if whole.is_well:
@@ -86,7 +86,7 @@ def test_more_than_half_of_the_nodes_have_to_agree(nodes: int, needed: int) -> N
 
 @given(trees, words, st.floats(0, 2000), st.booleans())
 def test_a_gate_is_open_only_when_its_needs_were_well_for_the_hold(
-    tree: Component | Needs, by_check: dict[str, dict[str, Standing]], hold_s: float, remembers: bool
+    tree: Component | Needs, by_check: dict[str, dict[str, ComponentHealth]], hold_s: float, remembers: bool
 ) -> None:
     spec = GateSpec("ha", Needs(1, (tree,)), hold_s)
     before = decide_gate(spec, by_check, None, NOW.after(-5)) if remembers else None
@@ -104,7 +104,7 @@ def test_a_gate_is_open_only_when_its_needs_were_well_for_the_hold(
 
 
 @given(trees, words, st.sampled_from("abcd"))
-def test_what_is_unknown_never_opens_a_gate(tree: Component | Needs, by_check: dict[str, dict[str, Standing]], name: str) -> None:
+def test_what_is_unknown_never_opens_a_gate(tree: Component | Needs, by_check: dict[str, dict[str, ComponentHealth]], name: str) -> None:
     """Whatever is open with a check that cannot tell is open with the same check down, too."""
     spec = GateSpec("ha", Needs(1, (tree,)), 1.0)
     dark, down = (by_check | {name: dict.fromkeys(("n1", "n2", "n3"), standing)} for standing in (DARK, DOWN))
@@ -124,7 +124,9 @@ def test_what_is_unknown_never_opens_a_gate(tree: Component | Needs, by_check: d
         (gate(EAST, Needs(1, (POOL, WEST))), said(east=DOWN, east_pool=DOWN, west=WELL), GateState.CLOSED, ("east",)),
     ],
 )
-def test_what_blocks_is_named(spec: GateSpec, words: dict[str, dict[str, Standing]], state: GateState, blocking: tuple[str, ...]) -> None:
+def test_what_blocks_is_named(
+    spec: GateSpec, words: dict[str, dict[str, ComponentHealth]], state: GateState, blocking: tuple[str, ...]
+) -> None:
     decision = decide_gate(spec, words, None, NOW)
     assert (decision.state, decision.blocking) == (state, blocking)
 

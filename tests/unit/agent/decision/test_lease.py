@@ -18,9 +18,9 @@ from agent.decision.lease import (
     Debt,
     LeaseRecord,
     LeaseState,
+    ObservedLease,
     Position,
     Promotion,
-    Sight,
     Tenure,
     Terms,
     UnreadableRecord,
@@ -310,7 +310,7 @@ FIRST = look(None, PLAIN, 100, ZERO)
 
 def test_the_first_sight_counts_from_itself() -> None:
     wait_s = PLAIN.terms.takeover_wait_s
-    assert look(None, PLAIN, 100, ZERO) == Sight(3, 7, 100, ZERO, wait_s, wait_s, PLAIN.nonce)
+    assert look(None, PLAIN, 100, ZERO) == ObservedLease(3, 7, 100, ZERO, wait_s, wait_s, PLAIN.nonce)
 
 
 def test_an_unchanged_record_keeps_its_sight() -> None:

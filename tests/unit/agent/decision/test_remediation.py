@@ -6,29 +6,41 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.decision.remediation import THERE, Budget, Evidence, Limits, Mode, PastRun, RemediationSpec, Run, Situation, Verdict, judge
+from agent.decision.remediation import (
+    THERE,
+    Budget,
+    Evidence,
+    Limits,
+    Mode,
+    PastRun,
+    RemediationInput,
+    RemediationSpec,
+    Run,
+    Verdict,
+    judge,
+)
 from agent.toolkit.instant import NANOSECONDS, Instant
 
 NOW = Instant(10**6 * NANOSECONDS, 10**6 * NANOSECONDS)
 SPEC = RemediationSpec("shop-hangs", (), 2, {"shop": 2}, ("spare",), Mode.ACT, settle_s=60, cooldown_s=900, budget=Budget(3, 86400))
 SEEN = Evidence(is_active=True, unhealthy={"shop": frozenset({"pg1", "pg2"})}, healthy=frozenset({"spare"}))
 RUN = Run("edge1", NOW.after(-5))
-CASE = Situation(SPEC, Limits(), RUN, SEEN, NOW)
+CASE = RemediationInput(SPEC, Limits(), RUN, SEEN, NOW)
 
 
 def past(ago_s: float, *, helped: bool | None = True, node: str = "edge1", name: str = "shop-hangs") -> PastRun:
     return PastRun(name, node, NOW.after(-ago_s), helped)
 
 
-def seen(**changes: object) -> Situation:
+def seen(**changes: object) -> RemediationInput:
     return replace(CASE, seen=replace(SEEN, **changes))  # type: ignore[arg-type]
 
 
-def spec(**changes: object) -> Situation:
+def spec(**changes: object) -> RemediationInput:
     return replace(CASE, spec=replace(SPEC, **changes))  # type: ignore[arg-type]
 
 
-def ran(**changes: object) -> Situation:
+def ran(**changes: object) -> RemediationInput:
     return replace(CASE, run=replace(RUN, **changes))  # type: ignore[arg-type]
 
 
@@ -64,7 +76,7 @@ def test_when_everything_holds_it_begins() -> None:
         (ran(next_step=2, step_ended=NOW.after(-61)), Verdict.GIVE_UP, "no step"),
     ],
 )
-def test_one_thing_that_is_not_so_decides(case: Situation, verdict: Verdict, words: str) -> None:
+def test_one_thing_that_is_not_so_decides(case: RemediationInput, verdict: Verdict, words: str) -> None:
     said = judge(case)
     assert said[0] is verdict
     assert words in said[1]
@@ -110,7 +122,7 @@ def test_nothing_begins_in_doubt(
         under_way=under_way,
         past=tuple(past(ago_s) for ago_s in runs),
     )
-    verdict, sentence = judge(Situation(replace(SPEC, mode=mode), Limits(), RUN, evidence, NOW))
+    verdict, sentence = judge(RemediationInput(replace(SPEC, mode=mode), Limits(), RUN, evidence, NOW))
     assert sentence
     if verdict is Verdict.BEGIN:
         assert (active, len(nodes) >= 2, spare, others <= 1, under_way, mode) == (True, True, True, True, 0, Mode.ACT)

@@ -12,7 +12,7 @@ from agent.configuration.loader import parse
 from agent.decision.command import HookRole
 from agent.engines.parts import follow_sentinel
 from agent.followers.hooks import HookSpec
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import ConfigurationError
@@ -34,10 +34,10 @@ def states(tmp_path: Path) -> Iterator[StateFolder]:
 def test_a_witness_only_looks(states: StateFolder) -> None:
     configuration, clock = parse(FILE, "f", {}), ShiftedClock()
     audit = EventLog(clock, structlog.get_logger())
-    member = follow_sentinel(configuration, "cache", "r1", clock, audit, Remembered(states, "cache"), HOOKS, (StandInFollower(),))
-    witness = follow_sentinel(configuration, "cache", "eye", clock, audit, Remembered(states, "cache"), HOOKS, ())
-    assert (member.follower._hooks, member.follower.routes is None) == (HOOKS, False)
-    assert (witness.follower._hooks, witness.follower.routes) == ((), None)
+    member = follow_sentinel(configuration, "cache", "r1", clock, audit, PersistentGroupState(states, "cache"), HOOKS, (StandInFollower(),))
+    witness = follow_sentinel(configuration, "cache", "eye", clock, audit, PersistentGroupState(states, "cache"), HOOKS, ())
+    assert (member.follower._hooks, member.follower.vips is None) == (HOOKS, False)
+    assert (witness.follower._hooks, witness.follower.vips) == ((), None)
 
 
 def test_whoever_has_no_such_group_does_not_pay_for_its_client() -> None:
@@ -53,4 +53,4 @@ def test_a_missing_package_is_named(states: StateFolder, monkeypatch: pytest.Mon
     clock = ShiftedClock()
     audit = EventLog(clock, structlog.get_logger())
     with without("agent.engines.sentinel.loop"), pytest.raises(ConfigurationError, match=r"pip install 'quorate\[redis\]'"):
-        follow_sentinel(parse(FILE, "f", {}), "cache", "r1", clock, audit, Remembered(states, "cache"), (), ())
+        follow_sentinel(parse(FILE, "f", {}), "cache", "r1", clock, audit, PersistentGroupState(states, "cache"), (), ())

@@ -5,13 +5,13 @@ import sys
 import pytest
 
 from agent.configuration.model import Group
-from agent.followers.vips_of_groups import routes_of
+from agent.followers.vips_of_groups import build_vips
 from agent.toolkit.errors import ConfigurationError
 
 
 def names(*vips: dict[str, object]) -> list[tuple[str, str]]:
     """The kind and the name of each thing that follows the leader."""
-    return [(type(route).__name__, route.name) for route in routes_of("pg-main", group(*vips), "pg1")]
+    return [(type(route).__name__, route.name) for route in build_vips("pg-main", group(*vips), "pg1")]
 
 
 def group(*vips: dict[str, object]) -> Group:

@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass, field
 
 from actions.base import ActionError, Guard, Lifetime
-from actions.signpost import Direction, Leader
+from actions.endpoint import EndpointState, Leader
 
 
 @dataclass
@@ -62,7 +62,7 @@ LEADER = Leader("pg-main", 0, "pg1", "192.0.2.11", 5432)
 
 
 @dataclass
-class StandInSignpost:
+class StandInEndpoint:
     """Somebody who keeps a name. `turned`: the epoch it was turned for. `errors`: what each call raises. `deaf`: looks too early."""
 
     name: str = "dns db"
@@ -82,7 +82,7 @@ class StandInSignpost:
         if call in self.errors:
             raise self.errors[call]
 
-    async def look(self, leader: Leader) -> Direction:
+    async def read_state(self, leader: Leader) -> EndpointState:
         self.looks += 1
         if self.looks <= self.slow_looks:
             await asyncio.Event().wait()
@@ -90,9 +90,9 @@ class StandInSignpost:
         late = self.turns > 0 and self.deaf > 0
         self.deaf -= late
         here = self.turned == leader.epoch and not late
-        return Direction(here, self.turned, "" if here else "it points to pg9")
+        return EndpointState(here, self.turned, "" if here else "it points to pg9")
 
-    async def turn(self, leader: Leader, guard: Guard) -> None:
+    async def update(self, leader: Leader, guard: Guard) -> None:
         self.turns += 1
         await self._do("turn")
         guard.permit()

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from actions.base import ActionError, ActionLeft
+from actions.base import ActionAbandoned, ActionError
 from agent.coordination.values import MemberValue, decode, encode
 from agent.decision.command import CastVote, Command, Finished, FollowLeader, RejoinMode, RejoinService, SetSyncNames, StartService
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.view import ServiceState, ServiceView
-from agent.group.knowledge import Knowledge
 from agent.group.last_error import KEPT_S, MAX_LENGTH, after_command
+from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.instant import Instant
 from tests.unit.agent.stage import SPEC
 
@@ -24,7 +24,7 @@ class Member:
     """Each step returns the last error as another node reads it from the heartbeat."""
 
     def __init__(self) -> None:
-        self.knowledge = Knowledge("pg1", "life-1", SPEC, HighWaterMark())
+        self.knowledge = GroupRuntimeState("pg1", "life-1", SPEC, HighWaterMark())
         self.now = Instant(10**11, 10**11)
 
     def published(self) -> str:
@@ -79,7 +79,7 @@ def test_a_failure_beside_a_working_service_ends_when_it_is_not_repeated() -> No
 
 def test_routine_failures_are_not_errors() -> None:
     member = Member()
-    assert member.end(FOLLOW, ActionLeft("pg2 no longer leads")) == ""
+    assert member.end(FOLLOW, ActionAbandoned("pg2 no longer leads")) == ""
     assert member.end(CastVote(1, down=True, over_index=0, evidence=""), ActionError("another vote came first")) == ""
 
 

@@ -12,7 +12,7 @@ from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import Tenure
 from agent.group import crash_points
 from agent.group.crash_points import CrashPoint
-from agent.group.tools import GroupTools
+from agent.group.tools import ExecutorContext
 from tests.unit.agent.stage import SPEC, ShiftedClock, Stage, first_record
 
 PROMOTE = PromoteService(1, None, ())
@@ -112,7 +112,7 @@ async def test_a_step_is_in_the_journal_before_an_agent_dies_at_it(stage: Stage,
 
 
 async def test_nobody_asked_for_fresh_facts_yet(stage: Stage) -> None:
-    plain = GroupTools(
+    plain = ExecutorContext(
         ShiftedClock(),
         stage.wires,
         stage.knowledge,

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agent.coordination.bulletin import ToldCloudspace, ToldPool
+from agent.coordination.health_report import ReportedCloudspace, ReportedPool
 from agent.monitoring.cloudspaces import cloudspace_of
 from checks.base import Facts
 from checks.cloudspace.facts import CloudspaceFacts, Cluster, Node, Pool
@@ -32,13 +32,13 @@ TERMS = {"min_nodes": "0", "max_nodes": "25", "server class": "gp.vs1.large-dfw"
 
 
 def test_any_facts_of_this_shape_tell_of_a_cloudspace() -> None:
-    pools = (ToldPool("main", TERMS), ToldPool("spare"))
-    assert cloudspace_of(RUNNERS, is_new=True) == ToldCloudspace("runners", "dfw-1", 4, pools)
-    assert cloudspace_of(RUNNERS, is_new=False) == ToldCloudspace("runners", "dfw-1", None, pools), "it may have no node any more"
+    pools = (ReportedPool("main", TERMS), ReportedPool("spare"))
+    assert cloudspace_of(RUNNERS, is_new=True) == ReportedCloudspace("runners", "dfw-1", 4, pools)
+    assert cloudspace_of(RUNNERS, is_new=False) == ReportedCloudspace("runners", "dfw-1", None, pools), "it may have no node any more"
 
 
 def test_what_facts_do_not_have_is_unknown() -> None:
-    assert cloudspace_of(PlainCluster("a", "b", (PlainPool("p"),)), is_new=True) == ToldCloudspace("a", "b", None, (ToldPool("p"),))
+    assert cloudspace_of(PlainCluster("a", "b", (PlainPool("p"),)), is_new=True) == ReportedCloudspace("a", "b", None, (ReportedPool("p"),))
 
 
 def test_other_facts_tell_of_none() -> None:

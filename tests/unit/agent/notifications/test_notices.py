@@ -4,16 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decision.event_kind import Lasting
+from agent.decision.event_kind import ConditionKind
 from agent.notifications.notices import MOST_NOTICES, Notice, Stage, body_of, for_chat, joined, message_of, text_of, title_of
 from agent.reporting.status import Level
 
 WALL_S = 1_800_000_000.0
 DOWN = Notice(
-    *(Lasting.NO_WRITES.value, "main", Stage.BEGAN, Level.BAD, "main has taken no writes for 42 s", WALL_S - 42),
+    *(ConditionKind.NO_WRITES.value, "main", Stage.BEGAN, Level.BAD, "main has taken no writes for 42 s", WALL_S - 42),
     *("pg1: its service is down", "have quorate act again", "quorate resume main"),
 )
-WEB = Notice(Lasting.CHECK.value, "web", Stage.BEGAN, Level.FAIR, "web is unhealthy", WALL_S - 60, "nobody answers")
+WEB = Notice(ConditionKind.CHECK.value, "web", Stage.BEGAN, Level.FAIR, "web is unhealthy", WALL_S - 60, "nobody answers")
 AGAIN = replace(DOWN, stage=Stage.OVER, level=Level.GOOD, sentence="main takes writes again", why="", todo="", command="", wall_s=WALL_S)
 
 

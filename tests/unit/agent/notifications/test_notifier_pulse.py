@@ -7,7 +7,7 @@ from pydantic import SecretStr
 
 from agent.configuration.notifications import Webhook
 from agent.notifications.notifier import Pulse, pulse_body
-from agent.notifications.ways import WebhookWay
+from agent.notifications.transports import WebhookTransport
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level, Verdict
 from tests.polling import eventually_async
@@ -33,7 +33,7 @@ def test_it_says_who_lives_and_the_worst_that_it_sees() -> None:
 async def test_it_goes_on_whatever_the_other_side_says() -> None:
     async with receiving() as watch:
         watch.status = 500
-        pulse = Pulse("pulse", WebhookWay(Webhook(url=SecretStr(watch.url)), "pg1"), 0.05, ShiftedClock(), Metrics(), document)
+        pulse = Pulse("pulse", WebhookTransport(Webhook(url=SecretStr(watch.url)), "pg1"), 0.05, ShiftedClock(), Metrics(), document)
         beating = asyncio.create_task(pulse.run())
         await eventually_async(lambda: len(watch.bodies) > 2)
         refused = f"webhook at 127.0.0.1:{watch.port}: HTTP 500: ok"

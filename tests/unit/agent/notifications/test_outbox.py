@@ -9,10 +9,10 @@ import pytest
 from pydantic import SecretStr
 
 from agent.configuration.notifications import Webhook
+from agent.notifications.dedup import Limit
 from agent.notifications.notices import Message, Notice, Stage, message_of
 from agent.notifications.outbox import KEPT_S, Outbox
-from agent.notifications.telling import Limit
-from agent.notifications.ways import Said, WebhookWay
+from agent.notifications.transports import DeliveryResult, WebhookTransport
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level
 from tests.polling import eventually_async
@@ -39,7 +39,7 @@ async def sending(
     folder: Path, clock: ShiftedClock, people: Receiver, limit: Limit = MANY, is_others: Callable[[str], bool] = lambda _: False
 ) -> AsyncIterator[Outbox]:
     """An outbox that runs. `metrics` are at hand as its attribute for whoever asks."""
-    way = WebhookWay(Webhook(url=SecretStr(people.url)), "pg1")
+    way = WebhookTransport(Webhook(url=SecretStr(people.url)), "pg1")
     outbox = Outbox("ops", way, limit, clock, Metrics(), folder, is_others)
     running = asyncio.create_task(outbox.run())
     try:
@@ -110,10 +110,13 @@ class TwoPeople:
     def __init__(self) -> None:
         self.asked: list[frozenset[str]] = []
 
-    async def send(self, message: Message, wall_s: float, done: frozenset[str] = frozenset()) -> tuple[Said, ...]:
+    async def send(self, message: Message, wall_s: float, done: frozenset[str] = frozenset()) -> tuple[DeliveryResult, ...]:
         assert message.notices[0].wall_s <= wall_s
         self.asked.append(done)
-        both = (Said("json", is_taken=True, sentence="", mark="here"), Said("json", len(self.asked) > 1, "is away", "away"))
+        both = (
+            DeliveryResult("json", is_taken=True, sentence="", mark="here"),
+            DeliveryResult("json", len(self.asked) > 1, "is away", "away"),
+        )
         return tuple(each for each in both if each.mark not in done)
 
 

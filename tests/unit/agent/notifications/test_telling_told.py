@@ -2,8 +2,8 @@ from __future__ import annotations
 
 from agent.coordination.coordinator import Snapshot
 from agent.decision.transaction import Entry
+from agent.notifications.dedup import FOLDER, MOST_MARKS, MOST_UNSENT, NOTHING, Known, VersionedLog, told_in, writing
 from agent.notifications.notices import message_of
-from agent.notifications.telling import FOLDER, MOST_MARKS, MOST_UNSENT, NOTHING, KeptTold, Known, told_in, writing
 
 KNOWN = {"check.changed/web": Known("pg1", 5.0)}
 
@@ -24,7 +24,7 @@ def test_it_is_read_as_it_was_written_and_nonsense_is_nothing() -> None:
     assert (operation.key, operation.index) == (f"{FOLDER}ops", 7)
     assert operation.value is not None
     entries = {operation.key: Entry(operation.value, 8), f"{FOLDER}mail": Entry(b"nonsense", 9)}
-    assert told_in(Snapshot(9, entries)) == {"ops": KeptTold(told, 8), "mail": KeptTold(NOTHING, 9)}
+    assert told_in(Snapshot(9, entries)) == {"ops": VersionedLog(told, 8), "mail": VersionedLog(NOTHING, 9)}
 
 
 def test_it_does_not_grow() -> None:

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision.event_kind import EventKind, Lasting
+from agent.decision.event_kind import ConditionKind, EventKind
 from agent.decision.view import ServiceState
 from agent.notifications.notices import Stage
-from agent.notifications.troubles import Standing, happened, is_wanted, of_channel, standings_of
+from agent.notifications.troubles import AlertCondition, happened, is_wanted, of_channel, standings_of
 from agent.reporting.events import Event, Scalar
 from agent.reporting.status import GroupStatus, Level, OtherCheck, OtherNode, StatusDocument, WritesStatus
 from agent.reporting.verdict import judged
@@ -14,7 +14,7 @@ from tests.unit.agent.reporting.samples import WALL_S, check_status, document, g
 PLACES = {"pg-alive": frozenset({"pg1", "pg2", "pg3"})}
 
 
-def one(event: Lasting, seen: StatusDocument) -> Standing:
+def one(event: ConditionKind, seen: StatusDocument) -> AlertCondition:
     return next(each for each in standings_of(seen, PLACES) if each.event is event)
 
 
@@ -25,23 +25,23 @@ def group(taken: bool | None, **changed: object) -> StatusDocument:
 
 
 def test_a_group_without_writes_is_told_as_status_begins() -> None:
-    seen = one(Lasting.NO_WRITES, group(taken=False, heirs=("pg2",)))
+    seen = one(ConditionKind.NO_WRITES, group(taken=False, heirs=("pg2",)))
     assert (seen.is_ill, seen.level) == (True, Level.BAD)
     began = seen.notice(Stage.BEGAN, WALL_S, 42.0)
     assert all(part in began.line for part in ("pg-main", "42 s", "pg1: its service is down", "pg2"))
     assert began.wall_s == WALL_S - 42
-    assert one(Lasting.AT_RISK, group(taken=False)).is_ill is None, "that is told already"
-    assert one(Lasting.NO_WRITES, group(taken=None)).is_ill is None
-    over = one(Lasting.NO_WRITES, group(taken=True)).notice(Stage.OVER, WALL_S, 42.0)
+    assert one(ConditionKind.AT_RISK, group(taken=False)).is_ill is None, "that is told already"
+    assert one(ConditionKind.NO_WRITES, group(taken=None)).is_ill is None
+    over = one(ConditionKind.NO_WRITES, group(taken=True)).notice(Stage.OVER, WALL_S, 42.0)
     assert "again on pg1 after 42 s" in over.line
 
 
 def test_what_needs_a_look_by_day_says_what_it_is() -> None:
     members = tuple(replace(each, healthy=False, problem="it stands still") for each in document().groups[0].members if each.name == "pg2")
     assert members[0].state is ServiceState.STANDBY
-    seen = one(Lasting.AT_RISK, group(taken=True, members=members))
+    seen = one(ConditionKind.AT_RISK, group(taken=True, members=members))
     assert (seen.is_ill, "DEGRADED" in seen.sentence, seen.why) == (True, True, "pg2: it stands still")
-    assert one(Lasting.AT_RISK, group(taken=True, members=())).is_ill is False
+    assert one(ConditionKind.AT_RISK, group(taken=True, members=())).is_ill is False
 
 
 def test_a_check_is_one_trouble_however_many_nodes_find_it() -> None:
@@ -51,25 +51,25 @@ def test_a_check_is_one_trouble_however_many_nodes_find_it() -> None:
         OtherNode("pg3", 1.0),
         OtherNode("pg4", 1.0, checks=(OtherCheck("pg-alive", "unhealthy", 9.0, "of another file"),)),
     )
-    seen = one(Lasting.CHECK, replace(document(), checks=(ill,), others=others))
+    seen = one(ConditionKind.CHECK, replace(document(), checks=(ill,), others=others))
     assert (seen.is_ill, seen.sentence, seen.why) == (True, "pg-alive is unhealthy as seen by pg1 and pg2", "pg-alive says so")
-    assert one(Lasting.CHECK, replace(document(), checks=(well,), others=others)).sentence == "pg-alive is unhealthy as seen by pg2"
+    assert one(ConditionKind.CHECK, replace(document(), checks=(well,), others=others)).sentence == "pg-alive is unhealthy as seen by pg2"
     silent = (replace(others[0], heard_s=60.0), OtherNode("pg3"))
-    assert one(Lasting.CHECK, replace(document(), checks=(well,), others=silent)).is_ill is False
-    assert one(Lasting.CHECK, replace(document(), checks=(), others=silent)).is_ill is None, "nobody can tell"
+    assert one(ConditionKind.CHECK, replace(document(), checks=(well,), others=silent)).is_ill is False
+    assert one(ConditionKind.CHECK, replace(document(), checks=(), others=silent)).is_ill is None, "nobody can tell"
 
 
 def test_a_gate_that_only_waits_for_its_time_is_no_trouble() -> None:
     closed = gate_closed()
-    assert one(Lasting.GATE, replace(document(), gates=(closed,))).is_ill
-    assert one(Lasting.GATE, replace(document(), gates=(replace(closed, opens_in_s=60.0),))).is_ill is None
-    assert one(Lasting.GATE, replace(document(), gates=(replace(closed, state="open"),))).is_ill is False
+    assert one(ConditionKind.GATE, replace(document(), gates=(closed,))).is_ill
+    assert one(ConditionKind.GATE, replace(document(), gates=(replace(closed, opens_in_s=60.0),))).is_ill is None
+    assert one(ConditionKind.GATE, replace(document(), gates=(replace(closed, state="open"),))).is_ill is False
 
 
 def test_what_lasts_says_so_with_its_time_once() -> None:
     channel = of_channel("pg1", "ops", "it answered 500")
     assert channel.notice(Stage.LASTS, WALL_S, 7300).line.endswith("ops (reminder, unresolved for 2 h): it answered 500")
-    writes = one(Lasting.NO_WRITES, group(taken=False))
+    writes = one(ConditionKind.NO_WRITES, group(taken=False))
     assert writes.notice(Stage.LASTS, WALL_S, 42).sentence.endswith("42 s (reminder)")
 
 

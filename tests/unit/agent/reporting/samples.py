@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
-from agent.decision.lease import LeaseRecord, LeaseState, Position, Sight, Tenure, Terms
+from agent.decision.lease import LeaseRecord, LeaseState, ObservedLease, Position, Tenure, Terms
 from agent.decision.transaction import Entry
 from agent.decision.view import CoordinationView, FenceView, LeaseView, MemberView, ServiceState, ServiceView, View
 from agent.reporting.gate_status import RERUN
@@ -94,7 +94,7 @@ def member(name: str, state: ServiceState, lsn: int, upstream: str | None = None
 
 
 def lease(held: LeaseRecord) -> LeaseView:
-    sight = Sight(held.epoch, held.sequence, 7, NOW.after(-0.3), 5.6, 5.6)
+    sight = ObservedLease(held.epoch, held.sequence, 7, NOW.after(-0.3), 5.6, 5.6)
     return LeaseView(exists=True, record=held, entry=Entry(b"{}", 7, "s1"), sight=sight)
 
 

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.coordination.bulletin import ToldCheck, ToldCloudspace, ToldPool
-from agent.decision.gates import Component, GateSpec, Needs, Standing, decide_gate
+from agent.coordination.health_report import ReportedCheck, ReportedCloudspace, ReportedPool
+from agent.decision.gates import Component, ComponentHealth, GateSpec, Needs, decide_gate
 from agent.reporting.gate_status import gate_status, ha_status
 from agent.reporting.status import CloudspacePlace, GateStatus, NeedStatus, lasting
 from checks.base import Status
@@ -11,13 +11,15 @@ from tests.unit.agent.reporting.samples import NOW, WALL_S
 
 NODES = ("n1", "n2", "n3")
 GATE = GateSpec("ha", Needs(2, (Component("east", ("n1",)), Component("west/main", NODES))), 60.0)
-WELL, DOWN = ToldCheck(Status.HEALTHY, 90, "it is ready"), ToldCheck(Status.UNHEALTHY, 30, "nobody answers")
+WELL, DOWN = ReportedCheck(Status.HEALTHY, 90, "it is ready"), ReportedCheck(Status.UNHEALTHY, 30, "nobody answers")
 JUDGED = {Status.HEALTHY: True, Status.UNHEALTHY: False}
 
 
-def status(**west: ToldCheck) -> GateStatus:
+def status(**west: ReportedCheck) -> GateStatus:
     checks = {"east": {"n1": WELL}, "west/main": west}
-    said = {need: {node: Standing(JUDGED.get(check.status), check.for_s) for node, check in of.items()} for need, of in checks.items()}
+    said = {
+        need: {node: ComponentHealth(JUDGED.get(check.status), check.for_s) for node, check in of.items()} for need, of in checks.items()
+    }
     return gate_status(GATE, decide_gate(GATE, said, None, NOW), checks, NOW, WALL_S)
 
 
@@ -44,7 +46,7 @@ def test_who_is_silent_is_named() -> None:
 
 
 def test_the_hold_is_told() -> None:
-    young = ToldCheck(Status.HEALTHY, 18, "")
+    young = ReportedCheck(Status.HEALTHY, 18, "")
     holds = status(n1=WELL, n2=young)
     assert (holds.state, holds.opens_in_s) == ("closed", 42)
     assert "opens in 42 s" in holds.sentence
@@ -60,23 +62,23 @@ def test_a_time_as_people_say_it(seconds: float, said: str) -> None:
 # ---------------------------------------------------------------------------------------------------- ha
 
 TERMS = {"min_nodes": "4", "max_nodes": "25", "server class": "large", "bid": "0.04"}
-EAST = ToldCloudspace("runners", "dfw-1", 7, (ToldPool("spare"), ToldPool("main", TERMS)))
+EAST = ReportedCloudspace("runners", "dfw-1", 7, (ReportedPool("spare"), ReportedPool("main", TERMS)))
 
 
 @pytest.mark.parametrize(
     ("secondary", "nodes", "differences"),
     [
-        (ToldCloudspace("r2", "ord-1", 5, (ToldPool("second", TERMS),)), 5, ()),
+        (ReportedCloudspace("r2", "ord-1", 5, (ReportedPool("second", TERMS),)), 5, ()),
         (
-            ToldCloudspace("r2", "ord-1", 9, (ToldPool("second", {"min_nodes": "3", "max_nodes": "25", "bid": "0.06"}),)),
+            ReportedCloudspace("r2", "ord-1", 9, (ReportedPool("second", {"min_nodes": "3", "max_nodes": "25", "bid": "0.06"}),)),
             7,
             ("min_nodes is 4 in runners and 3 in r2", "bid is 0.04 in runners and 0.06 in r2"),
         ),
-        (ToldCloudspace("r2", "ord-1", None, ()), None, ()),
+        (ReportedCloudspace("r2", "ord-1", None, ()), None, ()),
         (None, None, ()),
     ],
 )
-def test_two_cloudspaces_beside_each_other(secondary: ToldCloudspace | None, nodes: int | None, differences: tuple[str, ...]) -> None:
+def test_two_cloudspaces_beside_each_other(secondary: ReportedCloudspace | None, nodes: int | None, differences: tuple[str, ...]) -> None:
     ha = ha_status(EAST, secondary, ("main", "second"), enabled=True, gate_passed=True)
     assert (ha.effective_nodes_per_cloudspace, ha.differences) == (nodes, differences)
     assert ha.primary == CloudspacePlace("runners", "dfw-1", "main")

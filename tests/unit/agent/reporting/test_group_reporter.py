@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from actions.base import ActionError, ActionTimeout, ActionTooLate
-from actions.signpost import Happening, SignpostNews
+from actions.endpoint import EndpointEvent, EndpointEventKind
 from agent.coordination.history import HistoryEntry, HistoryReason, read_history
 from agent.decision.command import (
     CastVote,
@@ -410,11 +410,11 @@ async def test_what_follows_the_leader_is_told_whoever_changed_it(told: Told) ->
 
 def test_what_becomes_of_a_signpost_is_an_event_of_its_own() -> None:
     audit = EventLog(StillClock(), Quiet())
-    for happening in Happening:
-        tell_signpost(audit, "pg-main", SignpostNews(happening, "dns db", 7, "dns db: words"))
+    for happening in EndpointEventKind:
+        tell_signpost(audit, "pg-main", EndpointEvent(happening, "dns db", 7, "dns db: words"))
     events = audit.recent()
     assert [event.kind.value for event in events] == [
-        *(f"signpost.{each.value}" for each in Happening if each is not Happening.CIRCUIT),
+        *(f"signpost.{each.value}" for each in EndpointEventKind if each is not EndpointEventKind.CIRCUIT),
         "circuit.changed",
     ]
     assert {(event.group, event.epoch, event.sentence, event.fields["signpost"]) for event in events} == {

@@ -14,7 +14,7 @@ from agent.coordination.history import HistoryReason
 from agent.decision.command import PromoteService
 from agent.decision.group import FenceLayer
 from agent.decision.situation import SentinelSituation, Situation
-from agent.decision.view import CircuitState, SignpostView, VipState
+from agent.decision.view import CircuitState, EndpointView, VipState
 from agent.reporting.metrics import (
     TABLE,
     ActionOutcome,
@@ -120,9 +120,9 @@ def test_what_follows_the_leader_is_read_of_this_very_node(metrics: Metrics) -> 
 
 def test_signposts_are_told_by_who_turns_them(metrics: Metrics) -> None:
     turned = (
-        SignpostView("dns a", 3, here=True),
-        SignpostView("dns b", 3, here=None, circuit=CircuitState.OPEN, sentence="it is away"),
-        SignpostView("dns c"),
+        EndpointView("dns a", 3, here=True),
+        EndpointView("dns b", 3, here=None, circuit=CircuitState.OPEN, sentence="it is away"),
+        EndpointView("dns c"),
     )
     well = document()
     members = tuple(replace(m, signposts=turned) for m in well.groups[0].members)
@@ -250,7 +250,7 @@ def test_every_alert_has_a_runbook_heading_and_a_test() -> None:
 
 
 def test_the_runbook_speaks_of_situations_that_exist_only() -> None:
-    told = (ALERTS / "README.md").read_text().partition("## Situations")[2]
+    told = (ALERTS / "README.md").read_text().partition("## States")[2]
     assert set(re.findall(r"^### (\w+)$", told, re.MULTILINE)) == {situation.value for situation in (*Situation, *SentinelSituation)}
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.setup import assembly
-from agent.setup.assembly import Wishes, overlay
+from agent.setup.assembly import InitOptions, overlay
 from agent.setup.draft import Draft
 from agent.toolkit.errors import ConfigurationError, UsageError
 
@@ -21,18 +21,18 @@ def patroni(tmp_path: Path) -> Path:
     return file
 
 
-def whole(wishes: Wishes, folder: Path) -> Draft:
+def whole(wishes: InitOptions, folder: Path) -> Draft:
     draft, _ = assembly.found(wishes)
     assembly.complete(draft, wishes, folder)
     return draft
 
 
 def test_members_witnesses_consul_and_an_address_are_added(patroni: Path, tmp_path: Path) -> None:
-    wishes = Wishes("pg1", sources=(patroni,), members=("pg2=192.0.2.12",), witnesses=("w1=192.0.2.13", "w2=192.0.2.14"))
+    wishes = InitOptions("pg1", sources=(patroni,), members=("pg2=192.0.2.12",), witnesses=("w1=192.0.2.13", "w2=192.0.2.14"))
     group = whole(wishes, tmp_path).groups()["shop"]
     assert [*group["members"]] == ["pg1", "pg2"]
     assert group["witnesses"] == ["w1", "w2"]
-    wishes = Wishes("pg1", sources=(patroni,), consul=("http://192.0.2.9:8500",), vip="192.0.2.100/24")
+    wishes = InitOptions("pg1", sources=(patroni,), consul=("http://192.0.2.9:8500",), vip="192.0.2.100/24")
     draft = whole(wishes, tmp_path)
     assert draft.keys["coordination"] == {"consul": {"url": "http://192.0.2.9:8500"}}
     assert draft.groups()["shop"]["follows_leader"] == [{"vip": {"address": "192.0.2.100/24"}}]
@@ -40,31 +40,31 @@ def test_members_witnesses_consul_and_an_address_are_added(patroni: Path, tmp_pa
 
 def test_a_group_of_one_is_told_that_nobody_can_take_over(patroni: Path, tmp_path: Path) -> None:
     """A patroni.yml names its own host alone, and the file that it becomes is right all the same."""
-    ((group, remark),) = whole(Wishes("pg1", sources=(patroni,)), tmp_path).remarks
+    ((group, remark),) = whole(InitOptions("pg1", sources=(patroni,)), tmp_path).remarks
     assert (group, remark.what) == ("shop", "members")
     assert remark.sentence.startswith("pg1 is the only member")
     assert "--member" in remark.sentence
-    assert not whole(Wishes("pg1", sources=(patroni,), members=("pg2=192.0.2.12",)), tmp_path).remarks
+    assert not whole(InitOptions("pg1", sources=(patroni,), members=("pg2=192.0.2.12",)), tmp_path).remarks
 
 
 def test_answers_hold_whatever_a_file_says(patroni: Path, tmp_path: Path) -> None:
     answers = tmp_path / "answers.yaml"
     answers.write_text("groups: {shop: {lease: {ttl: 3s, renew: 1s}, postgres: {data_dir: /other}}}\n")
-    group = whole(Wishes("pg1", sources=(patroni,), answers=answers), tmp_path).groups()["shop"]
+    group = whole(InitOptions("pg1", sources=(patroni,), answers=answers), tmp_path).groups()["shop"]
     assert group["lease"] == {"ttl": "3s", "renew": "1s"}
     assert group["postgres"]["data_dir"] == "/other"
 
 
 def test_what_is_no_pair_is_one_line(patroni: Path, tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="--member pg2: expected NAME=ADDRESS"):
-        whole(Wishes("pg1", sources=(patroni,), members=("pg2",)), tmp_path)
+        whole(InitOptions("pg1", sources=(patroni,), members=("pg2",)), tmp_path)
 
 
 def test_answers_that_are_no_yaml_name_their_line(tmp_path: Path) -> None:
     answers = tmp_path / "answers.yaml"
     answers.write_text("groups: [")
     with pytest.raises(ConfigurationError, match=r"answers\.yaml:1: "):
-        whole(Wishes("pg1", answers=answers), tmp_path)
+        whole(InitOptions("pg1", answers=answers), tmp_path)
 
 
 def test_an_answer_that_cannot_be_read_is_not_written(tmp_path: Path) -> None:
@@ -75,11 +75,11 @@ def test_an_answer_that_cannot_be_read_is_not_written(tmp_path: Path) -> None:
     with pytest.raises(
         ConfigurationError, match=r"answers\.yaml:2: groups\.shop\.max_lag: the environment variable NOWHERE_SET is not set"
     ):
-        whole(Wishes("pg1", answers=answers), tmp_path)
+        whole(InitOptions("pg1", answers=answers), tmp_path)
 
 
 def test_who_votes_already_is_named_once(patroni: Path, tmp_path: Path) -> None:
-    wishes = Wishes("pg1", sources=(patroni,), witnesses=("w1=192.0.2.13", "w1=192.0.2.13"))
+    wishes = InitOptions("pg1", sources=(patroni,), witnesses=("w1=192.0.2.13", "w1=192.0.2.13"))
     assert whole(wishes, tmp_path).groups()["shop"]["witnesses"] == ["w1"]
 
 

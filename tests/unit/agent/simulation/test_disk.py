@@ -9,7 +9,7 @@ from agent.decision.high_water_mark import HighWaterMark
 from agent.group.disk.journal import JournalOutcome
 from agent.group.disk.state_folder import GroupState, Writer
 from agent.simulation.disk import JournalOfLife, StateFolderOfLife
-from agent.simulation.life import Life
+from agent.simulation.life import AgentProcess
 from agent.simulation.plan import GROUP
 from agent.toolkit.files import StorageError
 from tests.unit.agent.simulation.worlds import world_of
@@ -17,12 +17,12 @@ from tests.unit.agent.simulation.worlds import world_of
 WRITER = Writer("boot", "h1", "life")
 
 
-def a_life() -> Life:
+def a_life() -> AgentProcess:
     world = world_of()
-    return Life(world.hosts["h1"], 1)
+    return AgentProcess(world.hosts["h1"], 1)
 
 
-def saved(life: Life, state: GroupState, *, durable: bool) -> bool:
+def saved(life: AgentProcess, state: GroupState, *, durable: bool) -> bool:
     """Save it on the life's loop, as long as that takes."""
     task = life.loop.create_task(StateFolderOfLife(life, WRITER).save(GROUP, state, durable))
     life.turn()
@@ -30,7 +30,7 @@ def saved(life: Life, state: GroupState, *, durable: bool) -> bool:
     return bool(task.result())
 
 
-def loaded(life: Life) -> GroupState:
+def loaded(life: AgentProcess) -> GroupState:
     return StateFolderOfLife(life, WRITER).load(GROUP)
 
 

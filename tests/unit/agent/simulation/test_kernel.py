@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from actions.base import ActionTooLate
-from actions.port import DoorState, PortExpired
+from actions.port import PortExpired, PortFilterState
 from tests.unit.agent.simulation.worlds import world_of
 
 
@@ -13,12 +13,12 @@ def test_the_door_shuts_when_its_lease_ends() -> None:
     port.close()
     assert not port.lets_clients_in
     port.open_for(2000)
-    assert port.read().state is DoorState.LEASED
+    assert port.read().state is PortFilterState.LEASED
     world.run_until(1.9)
     assert port.lets_clients_in
     world.run_until(2.1)
     assert not port.lets_clients_in
-    assert port.read().state is DoorState.CLOSED
+    assert port.read().state is PortFilterState.CLOSED
 
 
 def test_what_has_ended_is_never_renewed() -> None:
@@ -36,9 +36,9 @@ def test_too_little_is_not_worth_an_opening() -> None:
     with pytest.raises(ActionTooLate):
         port.open_for(0)
     port.open_standing()
-    assert port.read().state is DoorState.STANDING
+    assert port.read().state is PortFilterState.STANDING
     port.undo()
-    assert port.read().state is DoorState.MISSING
+    assert port.read().state is PortFilterState.MISSING
     assert port.lets_clients_in, "no filter keeps nobody out"
 
 

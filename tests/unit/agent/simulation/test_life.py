@@ -5,13 +5,13 @@ import asyncio
 import pytest
 
 from agent.simulation.host import Host
-from agent.simulation.life import Life
+from agent.simulation.life import AgentProcess
 from tests.unit.agent.simulation.worlds import led_world, world_of
 
 
-def a_life() -> Life:
+def a_life() -> AgentProcess:
     host = world_of().hosts["h1"]
-    life = Life(host, 1)
+    life = AgentProcess(host, 1)
     host.life = life
     return life
 
@@ -60,7 +60,7 @@ def test_a_bug_of_the_agent_is_not_swallowed() -> None:
         life.deliver(bug)
 
 
-async def asked(life: Life, node: str) -> bool | None:
+async def asked(life: AgentProcess, node: str) -> bool | None:
     return (await life.ask(node, 0.5))[0]
 
 

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from agent.simulation.network import LATEST_S, Weather
+from agent.simulation.network import LATEST_S, NetworkConditions
 from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import world_of
 
@@ -53,11 +53,11 @@ def test_what_meets_a_cut_is_lost_or_comes_long_after() -> None:
 
 def test_losses_and_copies_are_shares() -> None:
     world = world_of()
-    world.network.weather = Weather(loss=0.5, copies=0.0, slow=0.0)
+    world.network.weather = NetworkConditions(loss=0.5, copies=0.0, slow=0.0)
     lossy = sent(world, 400)
     world.run_until(30.0)
     assert 250 < len(lossy) < 390  # of the half that was lost most is sent again
-    world.network.weather = Weather(loss=0.0, copies=0.5, slow=0.0)
+    world.network.weather = NetworkConditions(loss=0.0, copies=0.5, slow=0.0)
     doubled = sent(world, 400)
     world.run_until(60.0)
     assert 540 < len(doubled) < 660

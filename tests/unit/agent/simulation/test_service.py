@@ -10,22 +10,22 @@ from actions.base import ActionError
 from agent.decision.command import RejoinMode
 from agent.decision.view import ServiceState
 from agent.simulation.host import Host
-from agent.simulation.life import Life
+from agent.simulation.life import AgentProcess
 from agent.simulation.service import SimulatedService
 from agent.simulation.world import World
 from tests.guards import GUARD
 from tests.unit.agent.simulation.worlds import led_world
 
 
-def hands_of(host: Host) -> tuple[Life, SimulatedService]:
+def hands_of(host: Host) -> tuple[AgentProcess, SimulatedService]:
     """Another life's hands, which nobody else uses."""
-    life = Life(host, 99)
+    life = AgentProcess(host, 99)
     host.kill_agent(restart_s=None)
     host.life = life
     return life, SimulatedService(life)
 
 
-def done(life: Life, work: Coroutine[object, object, object], within_s: float = 6.0) -> object:
+def done(life: AgentProcess, work: Coroutine[object, object, object], within_s: float = 6.0) -> object:
     task = asyncio.Task(work, loop=life.loop)
     life.turn()
     life.world.run_until(life.world.now_s + within_s)

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from agent.simulation import run
-from agent.simulation.network import Weather
+from agent.simulation.network import NetworkConditions
 from agent.simulation.plan import FaultEvent, Plan
 from agent.simulation.shrink import shrink
 from agent.simulation.watchdog import HostWatchdog
@@ -51,14 +51,19 @@ def test_what_came_after_the_break_goes_first() -> None:
 
 def test_lengths_are_shortened_and_the_world_is_calmed() -> None:
     plan = plan_of(
-        *many_faults()[:1], weather=Weather(0.1, 0.1, 0.1), slow_fences=True, slow_promotions=True, consul_apart=True, action_failures=0.4
+        *many_faults()[:1],
+        weather=NetworkConditions(0.1, 0.1, 0.1),
+        slow_fences=True,
+        slow_promotions=True,
+        consul_apart=True,
+        action_failures=0.4,
     )
     plan = replace(plan, rates=dict.fromkeys(plan.rates, (1.01, 0.99)))
     shrunk = shrink(
         plan, ending("single-writer"), breaks_if(lambda plan: has("a")(plan) and plan.faults[0].length_s > 2 and plan.slow_fences)
     ).plan
     assert 2 < shrunk.faults[0].length_s < 4
-    assert shrunk.weather == Weather(0.0, 0.0, 0.0)
+    assert shrunk.weather == NetworkConditions(0.0, 0.0, 0.0)
     assert shrunk.slow_fences
     assert [shrunk.slow_promotions, shrunk.consul_apart, shrunk.has_vip, shrunk.action_failures] == [False, False, False, 0.0]
     assert set(shrunk.rates.values()) == {(1.0, 1.0)}

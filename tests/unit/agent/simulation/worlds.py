@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decision.lease import Terms
-from agent.simulation.network import Weather
+from agent.simulation.network import NetworkConditions
 from agent.simulation.plan import CALM_S, FaultEvent, Plan, base_spec
 from agent.simulation.world import World
 
@@ -14,7 +14,7 @@ RIGHT = dict.fromkeys(("h1", "h2", "h3", "c1", "c2", "c3"), (1.0, 1.0))
 
 def plan_of(*faults: FaultEvent, seed: int = 1, faults_s: float = 12.0, **changes: object) -> Plan:
     """Three members, right clocks, a network that loses nothing, and these faults."""
-    plan = Plan(seed, base_spec(), RIGHT, Weather(loss=0.0, copies=0.0, slow=0.0), faults, faults_s=faults_s)
+    plan = Plan(seed, base_spec(), RIGHT, NetworkConditions(loss=0.0, copies=0.0, slow=0.0), faults, faults_s=faults_s)
     return replace(plan, **changes)  # type: ignore[arg-type]
 
 

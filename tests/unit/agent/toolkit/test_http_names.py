@@ -10,7 +10,7 @@ import pytest
 from actions.base import ActionError
 from actions.docker_engine import DockerEngine
 from actions.proxies.consul_client import ConsulClient
-from actions.proxies.options import ConsulPlace
+from actions.proxies.options import ConsulConfig
 from agent.toolkit.http_names import Names
 from tests.polling import eventually_async
 
@@ -18,7 +18,7 @@ from tests.polling import eventually_async
 @pytest.mark.parametrize(
     "ask",
     [
-        lambda: ConsulClient(ConsulPlace.model_validate({"url": "http://consul.example.test:8500"})).read("status/leader"),
+        lambda: ConsulClient(ConsulConfig.model_validate({"url": "http://consul.example.test:8500"})).read("status/leader"),
         lambda: DockerEngine("tcp://docker.example.test:2375", 5.0).look("db"),
     ],
     ids=["consul", "docker"],

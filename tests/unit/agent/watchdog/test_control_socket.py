@@ -20,11 +20,11 @@ from agent.watchdog.control_socket import MOST_CLIENTS, ControlSocket
 from agent.watchdog.protocol import (
     LARGEST_REQUEST,
     Adopt,
-    Answer,
     Done,
     Fenced,
     FenceNow,
     Refused,
+    Reply,
     Report,
     Request,
     Status,
@@ -48,7 +48,7 @@ class House:
         self.door = ControlSocket(listener, self.handle)
         stack.callback(self.door.close)
 
-    def handle(self, client: socket.socket, request: Request) -> Answer | None:
+    def handle(self, client: socket.socket, request: Request) -> Reply | None:
         self.heard.append((client, request))
         return None if isinstance(request, FenceNow) else Done()
 
@@ -62,7 +62,7 @@ class House:
         for _ in range(turns):
             self.door.wait_and_serve(0)
 
-    def ask(self, client: socket.socket, data: bytes) -> Answer:
+    def ask(self, client: socket.socket, data: bytes) -> Reply:
         client.send(data)
         self.serve()
         return decode_answer(client.recv(100_000))

@@ -19,7 +19,6 @@ from agent.watchdog.process import members_of, title_of
 from agent.watchdog.protocol import (
     MOST_GROUPS,
     Acknowledged,
-    Answer,
     Done,
     Fenced,
     GroupReport,
@@ -27,6 +26,7 @@ from agent.watchdog.protocol import (
     Refused,
     Register,
     Release,
+    Reply,
     Suspend,
 )
 from tests.polling import PATIENCE_S, eventually
@@ -98,7 +98,7 @@ def time_stops_at(last: Moment) -> Iterator[None]:
         yield
 
 
-def hand_over(watch: Guard, ahead_s: float, epoch: int = 1, group: str = "g") -> Answer:
+def hand_over(watch: Guard, ahead_s: float, epoch: int = 1, group: str = "g") -> Reply:
     """It arrives in the moment in which it is sent, however busy the machine is."""
     now = host.moment()
     ahead = int(ahead_s * NANOSECONDS)

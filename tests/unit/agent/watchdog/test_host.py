@@ -13,7 +13,7 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.machine import boot_id as agents_boot_id
 from agent.watchdog import host
 from agent.watchdog.deadline import Moment
-from agent.watchdog.host import Supervisor, Voice
+from agent.watchdog.host import StderrLog, Supervisor
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def test_a_line_is_written(stderr: int, tmp_path: Path) -> None:
     handle = os.open(tmp_path / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     os.dup2(handle, stderr)
     os.close(handle)
-    Voice(None).say("fenced \udcff" + "x" * 5000)
+    StderrLog(None).say("fenced \udcff" + "x" * 5000)
     text = (tmp_path / "log").read_text()
     assert "watchdog[" in text
     assert text.endswith("x\n")
@@ -49,14 +49,14 @@ def test_a_pipe_that_nobody_reads_does_not_block(stderr: int) -> None:
     os.dup2(write, stderr)
     os.close(write)
     for _ in range(2000):
-        Voice(None).say("x" * 400)
+        StderrLog(None).say("x" * 400)
     os.close(read)
-    Voice(None).say("the reader is gone, too")
+    StderrLog(None).say("the reader is gone, too")
 
 
 def test_a_closed_standard_error_is_no_fault(stderr: int) -> None:
     os.close(stderr)
-    Voice(None).say("nobody hears this")
+    StderrLog(None).say("nobody hears this")
 
 
 def test_its_own_log_is_emptied_when_it_grows_and_no_other_file_is(stderr: int, tmp_path: Path) -> None:
@@ -67,7 +67,7 @@ def test_its_own_log_is_emptied_when_it_grows_and_no_other_file_is(stderr: int, 
         os.dup2(handle, stderr)
         os.close(handle)
         found = path.stat()
-        Voice((found.st_dev, found.st_ino) if own else None).say("one more")
+        StderrLog((found.st_dev, found.st_ino) if own else None).say("one more")
         assert (path.stat().st_size < 200) is bool(own)
 
 

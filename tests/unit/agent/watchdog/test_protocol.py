@@ -13,7 +13,6 @@ from agent.watchdog import protocol
 from agent.watchdog.protocol import (
     Acknowledged,
     Adopt,
-    Answer,
     Done,
     Fenced,
     FenceNow,
@@ -25,6 +24,7 @@ from agent.watchdog.protocol import (
     Refused,
     Register,
     Release,
+    Reply,
     Report,
     Request,
     Status,
@@ -48,7 +48,7 @@ REQUESTS: list[Request] = [
     UseDevice("/dev/watchdog", 4),
     UseDevice("", 0),
 ]
-ANSWERS: list[Answer] = [
+ANSWERS: list[Reply] = [
     Greeting(1, 2, 3, "b", 4, "yes", "yes", "no"),
     Greeting(1, 2, 3, "b", 4, "yes", "yes", "no", "yes, /dev/watchdog"),
     Done(),
@@ -68,7 +68,7 @@ def test_a_request_comes_over_whole(message: Request) -> None:
 
 
 @pytest.mark.parametrize("message", ANSWERS)
-def test_an_answer_comes_over_whole(message: Answer) -> None:
+def test_an_answer_comes_over_whole(message: Reply) -> None:
     assert decode_answer(encode(message)) == message
 
 

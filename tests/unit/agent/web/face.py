@@ -13,7 +13,7 @@ import structlog
 from agent.configuration.model import ApiTls
 from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.coordination.intents import StoredIntent
-from agent.decision.alert_calls import Calls
+from agent.decision.alert_calls import MatchedAlerts
 from agent.decision.alert_message import AlertMessage
 from agent.decision.command import IntentOutcome
 from agent.decision.memory import Memory
@@ -106,10 +106,10 @@ class Face:
         self.intents[f"{group}/{identity}"] = StoredIntent(kind, node, 3, who, why, 0.0, outcome, sentence)
         return identity
 
-    async def hear_alerts(self, message: AlertMessage) -> Calls:
+    async def hear_alerts(self, message: AlertMessage) -> MatchedAlerts:
         await self._trouble()
         self.heard += [alert.name for alert in message.alerts]
-        return Calls({("shop-hangs", "edge1"): "ShopDown"}, ("DiskFull names no node",))
+        return MatchedAlerts({("shop-hangs", "edge1"): "ShopDown"}, ("DiskFull names no node",))
 
     async def remediation_runs(self) -> tuple[RemediationStatus, ...]:
         await self._trouble()

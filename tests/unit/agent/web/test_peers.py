@@ -10,7 +10,7 @@ import pytest
 
 from agent.coordination.peers.keys import PeerKeys
 from agent.coordination.peers.signing import MAC, NONCE, PEER, STAMP, Answered, Asked, PeerVerifier, signed_with
-from agent.decision.failsafe import Answer, Question
+from agent.decision.failsafe import PromiseReply, Question
 from agent.reporting.metrics import Metrics
 from agent.toolkit.codec import dumps, loads
 from agent.web.access import Access
@@ -28,9 +28,9 @@ QUESTION = Question("pg", 7, "round", "pg1", 2.0)
 class Desk:
     asked: list[Question] = field(default_factory=list)
 
-    async def answer(self, question: Question) -> Answer:
+    async def answer(self, question: Question) -> PromiseReply:
         self.asked.append(question)
-        return Answer("pg2", question.group, question.epoch, question.nonce, promised=True)
+        return PromiseReply("pg2", question.group, question.epoch, question.nonce, promised=True)
 
 
 @dataclass
@@ -66,7 +66,7 @@ async def test_the_first_question_gets_a_stamp_and_the_second_an_answer(peer: Pe
     assert (await peer.ask(dumps(QUESTION)))[0] == 409
     assert peer.desk.asked == []
     status, body, asked, headers = await peer.ask(dumps(QUESTION))
-    assert (status, loads(Answer, body)) == (200, Answer("pg2", "pg", 7, "round", promised=True))
+    assert (status, loads(PromiseReply, body)) == (200, PromiseReply("pg2", "pg", 7, "round", promised=True))
     answered = Answered(200, "pg1", "pg2", headers[STAMP], asked.nonce, body)
     assert headers[PEER] == "pg2"
     assert signed_with(answered, headers[MAC], KEYS) is not None

@@ -6,7 +6,7 @@ import pytest
 
 from checks.base import RunLog
 from checks.cloudspace.cluster import ClusterClient, Question, Seen
-from checks.cloudspace.credentials import Entrance
+from checks.cloudspace.credentials import ClusterAuth
 from checks.cloudspace.kubeconfig import Access, InlineTrust
 from checks.network import ProbeFailed, Progress
 from tests.servers.http_answers import answering_http
@@ -15,7 +15,7 @@ from tests.servers.http_answers import answering_http
 async def look(status: int, text: str = "") -> Seen:
     async with answering_http(status, text) as url:
         access = Access(url, InlineTrust())
-        client = ClusterClient("alpha-east", Entrance("its API", lambda: access))
+        client = ClusterClient("alpha-east", ClusterAuth("its API", lambda: access))
         return await client.look(Progress(RunLog()), Question(("pool",)))
 
 

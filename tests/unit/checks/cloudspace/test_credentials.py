@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from checks.base import RunLog
-from checks.cloudspace.credentials import Entrance
+from checks.cloudspace.credentials import ClusterAuth
 from checks.cloudspace.kubeconfig import Access, CredentialCommand, InlineTrust
 from checks.network import ProbeFailed, Progress
 
@@ -21,13 +21,13 @@ print(sys.argv[2])
 """
 
 
-def entrance(runs: Path, said: object) -> Entrance:
+def entrance(runs: Path, said: object) -> ClusterAuth:
     command = CredentialCommand((sys.executable, "-c", COUNTS, str(runs), json.dumps(said)), API, {}, {"server": "here"})
     access = Access("http://127.0.0.1:1", InlineTrust(), command=command)
-    return Entrance("its API", lambda: access)
+    return ClusterAuth("its API", lambda: access)
 
 
-async def token_at(way: Entrance, now_wall_s: float | None) -> str | None:
+async def token_at(way: ClusterAuth, now_wall_s: float | None) -> str | None:
     async with way.open(Progress(RunLog()), now_wall_s) as (_, key):
         return key.token and key.token.get_secret_value()
 

@@ -10,7 +10,7 @@ import pytest
 from pydantic import SecretStr
 
 from checks.network import ProbeFailed, Reason
-from checks.redis.asking import KeptConnection, Server, ask, is_writable
+from checks.redis.asking import PooledConnection, Server, ask, is_writable
 from checks.redis.client import Login, network_target
 from tests.servers.lost_names import NameService
 from tests.servers.streams import serving
@@ -114,7 +114,7 @@ async def test_a_kept_connection_is_used_again_and_opened_anew_when_it_has_ended
 
     async with serving(serve) as port:
         target = network_target("127.0.0.1", port, tls=False, db=0)
-        connection = KeptConnection(lambda: Server(target, Login()))
+        connection = PooledConnection(lambda: Server(target, Login()))
         assert [await connection.ask(5.0, "INFO") for _ in range(3)] == ["1", "1", "1"]
         assert await asyncio.gather(connection.ask(5.0, "INFO"), connection.ask(5.0, "INFO")) == ["1", "2"], "one question at a time"
         for writer in opened:

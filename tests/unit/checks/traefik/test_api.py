@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 from pydantic import TypeAdapter
 
-from checks.http_client import Answer
+from checks.http_client import HttpResponse
 from checks.network import ProbeFailed, Reason, some
 from checks.traefik.api import of_named, of_servers, parse
 from checks.traefik.facts import Router, Service, State
@@ -22,9 +22,9 @@ NUMBERS = TypeAdapter(tuple[int, ...])
 )
 def test_what_is_no_answer_says_why(code: int, reason: Reason, words: str) -> None:
     with pytest.raises(ProbeFailed, match=words) as caught:
-        parse(NUMBERS, Answer(code, b"[1]", {}, 0.0), "it")
+        parse(NUMBERS, HttpResponse(code, b"[1]", {}, 0.0), "it")
     assert caught.value.failure.reason is reason
-    assert parse(NUMBERS, Answer(200, b"[1]", {}, 0.0), "it") == (1,)
+    assert parse(NUMBERS, HttpResponse(200, b"[1]", {}, 0.0), "it") == (1,)
 
 
 def test_what_is_well_is_not_told() -> None:

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from checks.base import RunLog, Status
-from checks.http_client import Answer, HttpClient
+from checks.http_client import HttpClient, HttpResponse
 from checks.network import Progress
 from checks.tls_trust import Trust
 from checks.traefik.clients import OWN_ANSWERS, RequestOptions, ask, judge
@@ -13,7 +13,7 @@ URL = "http://web.test/health"
 
 
 def judged(code: int, body: bytes, **options: object) -> str:
-    finding = judge(RequestOptions.model_validate({"url": URL, **options}), Answer(code, body, {}, 0.0))
+    finding = judge(RequestOptions.model_validate({"url": URL, **options}), HttpResponse(code, body, {}, 0.0))
     assert finding is None or finding[0] is Status.UNHEALTHY
     return "" if finding is None else finding[1].removeprefix(f"{URL} ")
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from agent.coordination.consul.access import Access, ConsulPlace
+from agent.coordination.consul.access import Access, ConsulConfig
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import read_secret
 
@@ -23,14 +23,14 @@ def write(file: Path, text: str) -> Path:
 
 
 def test_a_token_that_is_written_down() -> None:
-    assert Access(ConsulPlace(HTTP), read_secret).token() is None
-    assert Access(ConsulPlace(HTTP, token="abc"), read_secret).token() == "abc"
-    assert "abc" not in repr(ConsulPlace(HTTP, token="abc"))
+    assert Access(ConsulConfig(HTTP), read_secret).token() is None
+    assert Access(ConsulConfig(HTTP, token="abc"), read_secret).token() == "abc"
+    assert "abc" not in repr(ConsulConfig(HTTP, token="abc"))
 
 
 def test_a_token_file_is_read_again_when_it_changes(tmp_path: Path) -> None:
     file = write(tmp_path / "token", "first\n")
-    access = Access(ConsulPlace(HTTP, token_file=file), read_secret)
+    access = Access(ConsulConfig(HTTP, token_file=file), read_secret)
     assert access.token() == "first"
     write(file, "second\n")
     assert access.token() == "second"
@@ -38,7 +38,7 @@ def test_a_token_file_is_read_again_when_it_changes(tmp_path: Path) -> None:
 
 def test_half_a_renewal_changes_nothing(tmp_path: Path) -> None:
     file = write(tmp_path / "token", "first\n")
-    access = Access(ConsulPlace(HTTP, token_file=file), read_secret)
+    access = Access(ConsulConfig(HTTP, token_file=file), read_secret)
     file.unlink()
     assert access.token() == "first"
     write(file, "")
@@ -49,20 +49,20 @@ def test_half_a_renewal_changes_nothing(tmp_path: Path) -> None:
 
 def test_a_token_file_that_is_not_there_at_the_start_is_a_mistake(tmp_path: Path) -> None:
     with pytest.raises(ConfigurationError, match=f"cannot read {tmp_path}/token"):
-        Access(ConsulPlace(HTTP, token_file=tmp_path / "token"), read_secret)
+        Access(ConsulConfig(HTTP, token_file=tmp_path / "token"), read_secret)
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> ConsulPlace:
+def place(tmp_path: Path) -> ConsulConfig:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     shown = authority.issue_cert("quorate")
     shown.cert_chain_pems[0].write_to_path(tmp_path / "cert.pem")
     shown.private_key_pem.write_to_path(tmp_path / "key.pem")
-    return ConsulPlace(HTTPS, ca_file=tmp_path / "ca.pem", cert=tmp_path / "cert.pem", key=tmp_path / "key.pem")
+    return ConsulConfig(HTTPS, ca_file=tmp_path / "ca.pem", cert=tmp_path / "cert.pem", key=tmp_path / "key.pem")
 
 
-def test_certificates_are_read_again_when_they_change(place: ConsulPlace, tmp_path: Path) -> None:
+def test_certificates_are_read_again_when_they_change(place: ConsulConfig, tmp_path: Path) -> None:
     access = Access(place, read_secret)
     first = access.tls()
     assert isinstance(first, ssl.SSLContext)
@@ -73,11 +73,11 @@ def test_certificates_are_read_again_when_they_change(place: ConsulPlace, tmp_pa
 
 
 def test_without_https_no_certificate_is_read(tmp_path: Path) -> None:
-    assert Access(ConsulPlace(HTTP, ca_file=tmp_path / "none"), read_secret).tls() is True
-    assert isinstance(Access(ConsulPlace(HTTPS), read_secret).tls(), ssl.SSLContext)
+    assert Access(ConsulConfig(HTTP, ca_file=tmp_path / "none"), read_secret).tls() is True
+    assert isinstance(Access(ConsulConfig(HTTPS), read_secret).tls(), ssl.SSLContext)
 
 
-def test_certificates_that_cannot_be_used_are_one_line_that_names_the_file(place: ConsulPlace, tmp_path: Path) -> None:
+def test_certificates_that_cannot_be_used_are_one_line_that_names_the_file(place: ConsulConfig, tmp_path: Path) -> None:
     assert place.key is not None
     other = trustme.CA().issue_cert("other").private_key_pem.bytes().decode()
     for file, text in ((tmp_path / "ca.pem", "nonsense"), (tmp_path / "key.pem", "nonsense"), (tmp_path / "key.pem", other)):
@@ -101,7 +101,7 @@ AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
 """
 
 
-def test_a_key_with_a_passphrase_is_a_mistake_and_asks_nobody(place: ConsulPlace, tmp_path: Path) -> None:
+def test_a_key_with_a_passphrase_is_a_mistake_and_asks_nobody(place: ConsulConfig, tmp_path: Path) -> None:
     write(tmp_path / "key.pem", ENCRYPTED)
     with pytest.raises(ConfigurationError, match="protected by a passphrase"):
         Access(place, read_secret)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.coordination.consul import client as consul_client
-from agent.coordination.consul.access import Access, ConsulPlace
+from agent.coordination.consul.access import Access, ConsulConfig
 from agent.coordination.consul.client import Addresses, ConsulClient, LastingResolver
 from agent.coordination.consul.requests import get_key, list_folder, transaction
 from agent.coordination.coordinator import Committed, Refused
@@ -42,7 +42,7 @@ async def client_of() -> AsyncIterator[MakeClient]:
 
     def make(*servers: RudeServer | str, token: str | None = None) -> ConsulClient:
         urls = tuple(server if isinstance(server, str) else server.url for server in servers)
-        made.append(ConsulClient(urls, Access(ConsulPlace(urls, token=token), no_file), SystemClock()))
+        made.append(ConsulClient(urls, Access(ConsulConfig(urls, token=token), no_file), SystemClock()))
         return made[-1]
 
     yield make

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from agent.coordination.consul.access import Access, ConsulPlace
+from agent.coordination.consul.access import Access, ConsulConfig
 from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.coordination.coordinator import Committed
 from agent.decision.transaction import Operation, Verb
@@ -39,7 +39,7 @@ async def connect() -> AsyncIterator[Connect]:
     made: list[ConsulCoordinator] = []
 
     def make(*urls: str, **more: object) -> ConsulCoordinator:
-        place = ConsulPlace(urls, **more)  # type: ignore[arg-type]
+        place = ConsulConfig(urls, **more)  # type: ignore[arg-type]
         made.append(ConsulCoordinator(place, Access(place, Path.read_text), SystemClock()))
         return made[-1]
 

@@ -9,7 +9,7 @@ import pytest
 
 from agent.coordination.consul.requests import (
     NO_ANSWER_OF_CONSUL,
-    Answer,
+    ConsulResponse,
     KnownSession,
     Repeat,
     cleans_up,
@@ -30,8 +30,8 @@ from agent.toolkit.errors import CoordinationRefused
 INDEX = {"X-Consul-Index": "12"}
 
 
-def answer(body: object, status: int = 200) -> Answer:
-    return Answer(status, INDEX, body if isinstance(body, str) else json.dumps(body))
+def answer(body: object, status: int = 200) -> ConsulResponse:
+    return ConsulResponse(status, INDEX, body if isinstance(body, str) else json.dumps(body))
 
 
 def test_a_folder() -> None:
@@ -81,7 +81,7 @@ def test_a_transaction() -> None:
 def test_an_answer_that_is_none(body: str, status: int) -> None:
     request = transaction("q", (Operation(Verb.SET, "k", value=b""),), 1)
     with pytest.raises(NO_ANSWER_OF_CONSUL):
-        request.read(Answer(status, {}, body))
+        request.read(ConsulResponse(status, {}, body))
 
 
 def test_sessions() -> None:

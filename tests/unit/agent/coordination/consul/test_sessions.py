@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.coordination.consul import sessions as consul_session
-from agent.coordination.consul.access import Access, ConsulPlace
+from agent.coordination.consul.access import Access, ConsulConfig
 from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.coordination.consul.requests import create_session, session_exists
@@ -47,7 +47,7 @@ async def connect() -> AsyncIterator[Connect]:
     made: list[tuple[ConsulClient, Sessions]] = []
 
     async def make(url: str, nonce: str = "n1") -> tuple[ConsulClient, Sessions]:
-        client = ConsulClient((url,), Access(ConsulPlace((url,)), Path.read_text), SystemClock())
+        client = ConsulClient((url,), Access(ConsulConfig((url,)), Path.read_text), SystemClock())
         made.append((client, Sessions(client, nonce)))
         return made[-1]
 
@@ -112,7 +112,7 @@ async def test_sessions_of_another_prefix_are_somebody_elses(cluster: ConsulClus
     """Two installations with the same names on machines cloned from one image: each would end the other's session, for ever."""
 
     def coordinator(prefix: str) -> ConsulCoordinator:
-        place = ConsulPlace((cluster.urls[0],), prefix)
+        place = ConsulConfig((cluster.urls[0],), prefix)
         return ConsulCoordinator(place, Access(place, Path.read_text), SystemClock())
 
     with monkeypatch.context() as elsewhere:

@@ -15,9 +15,9 @@ from aiohttp import web
 
 from agent.configuration.model import ApiTls
 from agent.coordination.peers.client import PeerClient, tls_to_peers
-from agent.coordination.peers.keys import FollowedKeys, KnownKeys, PeerKeys
+from agent.coordination.peers.keys import KnownKeys, PeerKeyFile, PeerKeys
 from agent.coordination.peers.signing import STAMP_S, PeerVerifier
-from agent.decision.failsafe import Answer, Question
+from agent.decision.failsafe import PromiseReply, Question
 from agent.reporting.metrics import Metrics
 from agent.toolkit.codec import dumps
 from agent.toolkit.errors import ConfigurationError, PeerError
@@ -29,7 +29,7 @@ from tests.unit.agent.web.face import Face
 
 KEYS = PeerKeys((b"k" * 32, b"o" * 32))
 QUESTION = Question("pg", 7, "round", "pg1", 2.0)
-PROMISED = Answer("pg2", "pg", 7, "round", promised=True)
+PROMISED = PromiseReply("pg2", "pg", 7, "round", promised=True)
 
 
 @dataclass
@@ -37,7 +37,7 @@ class Desk:
     asked: list[Question] = field(default_factory=list)
     wait: asyncio.Event | None = None
 
-    async def answer(self, question: Question) -> Answer:
+    async def answer(self, question: Question) -> PromiseReply:
         self.asked.append(question)
         if self.wait is not None:
             await self.wait.wait()
@@ -132,7 +132,7 @@ async def test_a_key_may_be_changed_on_one_host_after_the_other(tmp_path: Path, 
         (tmp_path / name).chmod(0o600)
         return tmp_path / name
 
-    asked, asking = (FollowedKeys(write(name, "k"), ShiftedClock()) for name in ("asked.key", "asking.key"))
+    asked, asking = (PeerKeyFile(write(name, "k"), ShiftedClock()) for name in ("asked.key", "asking.key"))
     async with agent(Desk(), asked) as address, client(address, asking) as line:
         for name in (first, *{"asked.key", "asking.key"} - {first}):
             assert await line.ask_promise("pg2", QUESTION, 5.0) == PROMISED

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.coordination.peers.keys import FORMER_S, FollowedKeys, load_peer_keys
+from agent.coordination.peers.keys import FORMER_S, PeerKeyFile, load_peer_keys
 from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.stage import ShiftedClock
 
@@ -59,7 +59,7 @@ def test_a_file_that_is_not_there(tmp_path: Path) -> None:
 def test_a_changed_file_counts_at_once_and_the_old_key_for_a_while(file: Path) -> None:
     clock = ShiftedClock()
     file.write_text(A)
-    keys = FollowedKeys(file, clock)
+    keys = PeerKeyFile(file, clock)
     assert keys.keys == (A.encode(),)
     file.write_text(B)
     assert (keys.signing, keys.keys) == (B.encode(), (B.encode(), A.encode()))

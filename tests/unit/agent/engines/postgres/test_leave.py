@@ -5,7 +5,7 @@ import pytest
 from actions.base import ActionError
 from agent.configuration.loader import load
 from agent.engines.postgres.leave import hand_back
-from tests.unit.agent.engines.postgres.test_judge import FILE
+from tests.unit.agent.engines.postgres.test_preflight import FILE
 
 
 async def test_a_server_that_does_not_run_is_not_handed_back(tmp_path: Path) -> None:

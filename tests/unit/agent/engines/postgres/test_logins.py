@@ -2,14 +2,14 @@ from psycopg.conninfo import conninfo_to_dict
 
 from actions.instance import Login
 from actions.postgres.instance import Upstream
-from agent.engines.postgres.logins import door, follower_doors, refusal
+from agent.engines.postgres.logins import login_target, refusal, standby_logins
 from tests.servers.misbehaving import hung
 from tests.unit.actions.examples import instance
 
 
 def test_a_follower_needs_replication_and_its_rewind_role_at_each_other_member() -> None:
     own = instance(replication=Login("replicator", "hunter2"), rewind=Login("rewinder"))
-    doors = list(follower_doors(own, {"n2": Upstream("n2", "192.0.2.12", 5433), "n3": Upstream("n3", "192.0.2.13", 5433)}))
+    doors = list(standby_logins(own, {"n2": Upstream("n2", "192.0.2.12", 5433), "n3": Upstream("n3", "192.0.2.13", 5433)}))
     assert [(one.member, one.user, one.purpose) for one in doors] == [
         *(("n2", "replicator", "replication"), ("n2", "rewinder", "pg_rewind")),
         *(("n3", "replicator", "replication"), ("n3", "rewinder", "pg_rewind")),
@@ -19,6 +19,6 @@ def test_a_follower_needs_replication_and_its_rewind_role_at_each_other_member()
 
 
 async def test_who_is_not_there_or_says_nothing_refuses_nobody() -> None:
-    assert await refusal(door("n2", Login("r"), "replication", "host=127.0.0.1 port=1 user=r")) == ""
+    assert await refusal(login_target("n2", Login("r"), "replication", "host=127.0.0.1 port=1 user=r")) == ""
     async with hung() as port:
-        assert await refusal(door("n2", Login("r"), "replication", f"host=127.0.0.1 port={port} user=r")) == ""
+        assert await refusal(login_target("n2", Login("r"), "replication", f"host=127.0.0.1 port={port} user=r")) == ""

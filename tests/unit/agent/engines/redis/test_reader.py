@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from actions.redis.dates import Date
+from actions.redis.aof_position import AofPosition
 from actions.redis.files import Line
 from agent.decision.lease import Position
 from agent.decision.view import Branch, ServiceState
-from agent.engines.redis.dates import Dates
+from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.reader import RedisReader
 from checks.network import Failure, ProbeFailed, Reason
 from checks.redis.client import Refused
@@ -64,7 +64,7 @@ class Server:
     learnt: list[str] = field(default_factory=list)
     refusal: str = ""
     noted: list[tuple[int, int, int]] = field(default_factory=list)
-    date: Date | None = None
+    date: AofPosition | None = None
     reader: RedisReader = field(init=False)
 
     def __post_init__(self) -> None:
@@ -74,7 +74,7 @@ class Server:
         self.reader._life = lambda: self.life
         self.reader._oldest_s = lambda: self.oldest_s
         self.reader._is_sealed = lambda: True
-        self.reader._dates = Dates(lambda *place: self.noted.append(place), lambda: self.date, ShiftedClock())
+        self.reader._dates = AofTracker(lambda *place: self.noted.append(place), lambda: self.date, ShiftedClock())
         self.reader._rights = SimpleNamespace(refusal=self._refusal)
 
     async def _info(self, timeout_s: float) -> str:
@@ -156,7 +156,7 @@ async def test_what_it_loads_from_its_append_only_file_is_as_old_as_the_note_say
     seen = await server.reader.read(1.0)
     assert (seen.position, seen.is_reloaded) == (Position(3, 500), False)
     await eventually_async(lambda: server.noted == [(3, 500, 0)], 5, "it is noted")
-    server.answer, server.life, server.date = appends.replace("replid:aa", "replid:zz"), (8, 80), Date(1, 100, 3, 490)
+    server.answer, server.life, server.date = appends.replace("replid:aa", "replid:zz"), (8, 80), AofPosition(1, 100, 3, 490)
     seen = await server.reader.read(1.0)
     assert (seen.position, seen.is_reloaded) == (Position(3, 490), True)
     server.life, server.date = (9, 90), None

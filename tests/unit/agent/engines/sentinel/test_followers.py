@@ -15,7 +15,7 @@ from agent.engines.sentinel.followers import MAX_FAILED_HOOKS, Place, SentinelFo
 from agent.engines.sentinel.rules import Choice, Verdict
 from agent.followers.hooks import HookSpec
 from agent.followers.vips import Vips
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder
 from tests.polling import eventually_async
 from tests.unit.agent.group.standing import StandInFollower
@@ -48,7 +48,7 @@ class Following:
     def __init__(self, folder: Path, *, broken: bool = False) -> None:
         self.clock = ShiftedClock()
         self.states = StateFolder.open(folder / "state", WRITER)
-        self.remembered = Remembered(self.states, "cache")
+        self.remembered = PersistentGroupState(self.states, "cache")
         self.file = folder / "said"
         self.file.touch()
         words = "/bin/false" if broken else "/bin/sh", *(() if broken else ("-c", f'echo "$QUORATE_ROLE $QUORATE_EPOCH" >> {self.file}'))
@@ -64,7 +64,7 @@ class Following:
             lambda _, done, problem: self.ended.append(problem or done),
         )
         self.route, self.posts = StandInFollower(), Posts()
-        self.it.routes, self.it.signposts = Vips((self.route,), self.clock, lambda _: None), self.posts
+        self.it.vips, self.it.signposts = Vips((self.route,), self.clock, lambda _: None), self.posts
 
     async def hears(self, leader: str | None, epoch: int = 1) -> float:
         """The sentinels agree on this node now; one pass, and how long to the next."""

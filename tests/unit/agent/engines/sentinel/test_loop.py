@@ -16,7 +16,7 @@ from agent.decision.situation import SentinelSituation
 from agent.decision.view import IntentKind, VipView
 from agent.engines.sentinel.loop import RESTLESS_S, SWITCHOVER_S, SentinelLoop, members_of
 from agent.engines.sentinel.rules import Hearing
-from agent.group.disk.remembered import Remembered
+from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationRefused
@@ -45,7 +45,7 @@ class Played:
     def __init__(self, states: StateFolder) -> None:
         self.clock = ShiftedClock()
         self.audit = EventLog(self.clock, structlog.get_logger())
-        self.loop = SentinelLoop(parse(FILE, "f", {}), "cache", "r1", self.clock, self.audit, Remembered(states, "cache"), ())
+        self.loop = SentinelLoop(parse(FILE, "f", {}), "cache", "r1", self.clock, self.audit, PersistentGroupState(states, "cache"), ())
 
     def say(self, *masters: str | None, epoch: int = 1) -> None:
         """What each of them names; None: it is silent."""
@@ -104,9 +104,9 @@ def test_it_says_how_long_everything_took_to_follow(played: Played) -> None:
 
 
 def test_each_change_of_a_route_is_an_event(played: Played) -> None:
-    played.loop.routes_changed((VipView("vip x", present=True),))
-    played.loop.routes_changed((VipView("vip x", present=True),))
-    played.loop.routes_changed((VipView("vip x", present=True, rival="m", sentence="answers elsewhere"),))
+    played.loop.vips_changed((VipView("vip x", present=True),))
+    played.loop.vips_changed((VipView("vip x", present=True),))
+    played.loop.vips_changed((VipView("vip x", present=True, rival="m", sentence="answers elsewhere"),))
     assert played.told(EventKind.ROUTE_CHANGED) == ["vip x: unknown -> present", "vip x: present -> conflict: answers elsewhere"]
 
 

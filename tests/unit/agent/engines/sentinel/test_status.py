@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from agent.decision.view import ServiceState, VipView
 from agent.engines.sentinel.rules import Hearing, RedisView, SentinelView, judge
-from agent.engines.sentinel.status import Sight, explanation_of, serves_of, status_of, writes_of
+from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, status_of, writes_of
 from agent.reporting.status import GroupStatus, Role, StatusDocument, from_json, to_json
 from agent.reporting.writes import step
 from agent.toolkit.instant import NANOSECONDS, Instant
@@ -17,12 +17,12 @@ VIEW = SentinelView("s1:1", Hearing.ANSWERS, NOW, NOW, master="a:1", epoch=3, in
 GONE = SentinelView("s2:1", Hearing.REFUSES, NOW, NOW, "it refuses connections", master="a:1")
 
 
-def sight(*views: SentinelView, node: str = "r1", left_s: float | None = 4.0, routes: tuple[VipView, ...] = ()) -> Sight:
+def sight(*views: SentinelView, node: str = "r1", left_s: float | None = 4.0, routes: tuple[VipView, ...] = ()) -> SentinelSnapshot:
     views = views or (VIEW,)
-    return Sight("cache", node, MEMBERS, ("eye",), views, judge(views, MEMBERS, None, NOW), routes, left_s)
+    return SentinelSnapshot("cache", node, MEMBERS, ("eye",), views, judge(views, MEMBERS, None, NOW), routes, left_s)
 
 
-def told(seen: Sight, now: Instant = NOW) -> GroupStatus:
+def told(seen: SentinelSnapshot, now: Instant = NOW) -> GroupStatus:
     return status_of(seen, step(None, writes_of(seen, now)), now)
 
 

@@ -13,7 +13,7 @@ import pytest
 from actions.base import ActionError, ActionTooLate, Guard
 from agent.configuration.instances import Service as Section
 from agent.decision.view import ServiceState, ServiceView
-from agent.engines.contract import Judged
+from agent.engines.contract import SupportsHealthChecks
 from agent.engines.service.adapter import ServiceAdapter
 from agent.engines.service.place import place_of
 from agent.engines.service.rules import NOWHERE
@@ -125,7 +125,7 @@ async def test_a_mark_of_another_boot_is_none(tmp_path: Path, made: list[Service
 
 async def test_it_says_what_its_checks_say(tmp_path: Path, made: list[ServiceAdapter]) -> None:
     service = service_of(tmp_path, made, "everywhere", health=["edge"], program=None, directory=None)
-    assert isinstance(service, Judged)
+    assert isinstance(service, SupportsHealthChecks)
     await service.start(GUARD)
     service.hear("edge", Status.UNHEALTHY, "returned HTTP 502")
     assert (await read(service)).unwell == "edge: returned HTTP 502"

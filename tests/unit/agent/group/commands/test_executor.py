@@ -255,7 +255,7 @@ def vip(ran: Ran) -> StandInFollower:
     knowledge.tenure = Tenure(replace(first_record(), epoch=4), 3, "s1", dated=now)
     knowledge.fences = replace(knowledge.fences, armed_epoch=4, armed_deadline=now.after(60))
     one = StandInFollower()
-    ran.stage.tools.routes = Vips((one,), ran.stage.clock, lambda _: None)
+    ran.stage.tools.vips = Vips((one,), ran.stage.clock, lambda _: None)
     return one
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from agent.decision.command import AskPromises
-from agent.decision.failsafe import Answer, Question
+from agent.decision.failsafe import PromiseReply, Question
 from agent.decision.lease import Attempt, LeaseState, Tenure, with_attempt
 from agent.group.commands.failsafe import ask_promises
 from agent.toolkit.errors import CoordinationRefused, PeerError
@@ -24,7 +24,7 @@ class StandInPeers:
     asked: list[tuple[str, Question]] = field(default_factory=list)
     changes: dict[str, object] = field(default_factory=dict)
 
-    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> Answer:
+    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:
         assert 0 < timeout_s < SPEC.terms.ttl_s
         self.asked.append((node, question))
         said = self.says.get(node, "")
@@ -33,7 +33,7 @@ class StandInPeers:
             said = ""
         if said is None:
             raise PeerError("no answer")
-        answer = Answer(node, question.group, question.epoch, question.nonce, promised=not said, reason=said)
+        answer = PromiseReply(node, question.group, question.epoch, question.nonce, promised=not said, reason=said)
         return replace(answer, **self.changes)  # type: ignore[arg-type]
 
 

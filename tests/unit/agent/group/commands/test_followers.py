@@ -7,20 +7,20 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTooLate
-from actions.signpost import Happening
+from actions.endpoint import EndpointEventKind
 from agent.decision.command import DropVips, Finished, HookRole, PointSignposts, ProbeVips, RaiseVips, RunHooks
 from agent.decision.group import Candidacy, Durability
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import Attempt, Tenure
-from agent.decision.view import ServiceState, SignpostView, Told, VipState
+from agent.decision.view import EndpointView, LastHookRun, ServiceState, VipState
+from agent.followers.endpoints import LeaderEndpoints
 from agent.followers.hooks import HookSpec
-from agent.followers.signposts import Signposts
 from agent.followers.vips import Vips
 from agent.group.commands import followers as route_runner
 from agent.group.commands.executor import Executor
 from agent.group.commands.lease import hand_over
 from tests.polling import eventually_async
-from tests.unit.agent.group.standing import LEADER, StandInFollower, StandInSignpost
+from tests.unit.agent.group.standing import LEADER, StandInEndpoint, StandInFollower
 from tests.unit.agent.looped import looped
 from tests.unit.agent.stage import SPEC, Stage, first_record
 
@@ -39,7 +39,7 @@ def vip(stage: Stage) -> StandInFollower:
     def note(routes: tuple[object, ...]) -> None:
         stage.knowledge.routes = routes  # type: ignore[assignment]
 
-    stage.tools.routes = Vips((one,), stage.clock, note)
+    stage.tools.vips = Vips((one,), stage.clock, note)
     return one
 
 
@@ -53,8 +53,8 @@ async def test_it_is_raised_for_what_is_left_of_the_acknowledged_deadline(stage:
     assert "probed" in await route_runner.probe_vips(stage.tools, ProbeVips(1))
     said = await route_runner.raise_vips(stage.tools, RaiseVips(1))
     assert said.startswith("did not assign vip 192.0.2.100 ")
-    assert stage.tools.routes is not None
-    await stage.tools.routes.close()
+    assert stage.tools.vips is not None
+    await stage.tools.vips.close()
 
 
 @pytest.mark.parametrize("what", ["no lease", "another epoch", "a newer epoch", "late"])
@@ -130,7 +130,7 @@ async def test_nobody_else_s_lease_gives_it_a_lifetime(stage: Stage, vip: StandI
 async def test_elected_it_is_asked_about_then_raised_and_dropped_before_the_give_up() -> None:
     async with looped(ALONE) as one:
         follower = StandInFollower()
-        one.stage.tools.routes = Vips((follower,), one.stage.clock, one.loop.routes_changed)
+        one.stage.tools.vips = Vips((follower,), one.stage.clock, one.loop.vips_changed)
         await one.loop.start()
         await one.until("RaiseRoutes")
         assert follower.calls[:2] == ["ask", "raise"]
@@ -149,29 +149,29 @@ async def test_elected_it_is_asked_about_then_raised_and_dropped_before_the_give
 
 async def test_elected_its_signposts_are_turned_and_told_and_left_alone_when_it_leads_no_more() -> None:
     async with looped(ALONE) as one:
-        name, news, knowledge = StandInSignpost(), [], one.stage.knowledge
-        one.stage.tools.signposts = Signposts((name,), LEADER, one.stage.clock, knowledge.take_signposts, news.append)
+        name, news, knowledge = StandInEndpoint(), [], one.stage.knowledge
+        one.stage.tools.signposts = LeaderEndpoints((name,), LEADER, one.stage.clock, knowledge.take_signposts, news.append)
         await one.loop.start()
         await one.until("PointSignposts")
         await eventually_async(lambda: name.turned == 1)
-        await eventually_async(lambda: one.loop.fresh_view().members["pg1"].signposts == (SignpostView("dns db", 1, here=True),))
+        await eventually_async(lambda: one.loop.fresh_view().members["pg1"].signposts == (EndpointView("dns db", 1, here=True),))
 
         async def told() -> bool:
             beat = await one.heartbeat()
-            return beat is not None and beat.signposts == (SignpostView("dns db", 1, here=True),)
+            return beat is not None and beat.signposts == (EndpointView("dns db", 1, here=True),)
 
         await eventually_async(told, what="the others hear of it")
         one.stage.service.seen = replace(one.stage.service.seen, state=ServiceState.DOWN)
         await one.loop.refresh_service()
         await one.until("RestSignposts")
-        assert knowledge.signposts == (SignpostView("dns db"),)
-        assert [each.happening for each in news] == [Happening.TURNED]
+        assert knowledge.signposts == (EndpointView("dns db"),)
+        assert [each.happening for each in news] == [EndpointEventKind.TURNED]
         await one.stage.tools.signposts.close()
 
 
 async def test_without_the_lease_no_signpost_is_turned(stage: Stage) -> None:
-    name = StandInSignpost()
-    stage.tools.signposts = Signposts((name,), LEADER, stage.clock, stage.knowledge.take_signposts, lambda _: None)
+    name = StandInEndpoint()
+    stage.tools.signposts = LeaderEndpoints((name,), LEADER, stage.clock, stage.knowledge.take_signposts, lambda _: None)
     await route_runner.point_signposts(stage.tools, PointSignposts(1))
     await eventually_async(lambda: "no longer holds the lease of epoch 1" in stage.knowledge.signposts[0].sentence)
     assert name.turned is None
@@ -197,8 +197,8 @@ async def test_hooks_are_run_and_remembered(stage: Stage, tmp_path: Path) -> Non
     )
     assert await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.ELECTED)) == "ran the on_elected hooks; ok; ok"
     assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"a": "elected1", "c": "elected1"}
-    assert stage.knowledge.told == stage.tools.remembered.state.told == Told(1, HookRole.ELECTED)
-    assert stage.folder.load("pg-main").told == Told(1, HookRole.ELECTED)
+    assert stage.knowledge.told == stage.tools.remembered.state.told == LastHookRun(1, HookRole.ELECTED)
+    assert stage.folder.load("pg-main").told == LastHookRun(1, HookRole.ELECTED)
     stage.knowledge.tenure = None
     assert await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.DEFEATED)) == "ran the on_defeated hooks; ok"
 

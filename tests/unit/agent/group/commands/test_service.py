@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from actions.base import ActionError, ActionStranded, ActionTooLate, Guard
+from actions.base import ActionError, ActionTooLate, Guard, ReinitRequired
 from agent.decision.command import (
     Command,
     FenceService,
@@ -25,11 +25,11 @@ from agent.decision.view import ServiceState, ServiceView
 from agent.group.commands import service as service_runner
 from agent.group.disk import journal as journal_module
 from agent.group.disk.state_folder import OwnPromotion
-from agent.group.tools import GroupTools
+from agent.group.tools import ExecutorContext
 from agent.toolkit.files import StorageError
 from tests.unit.agent.stage import SPEC, Stage, first_record
 
-Run = Callable[[GroupTools, Command], Awaitable[str]]
+Run = Callable[[ExecutorContext, Command], Awaitable[str]]
 PROMOTE = PromoteService(1, ("pg2",), (Promotion(0, "pg2", 4, 3, 90),))
 
 
@@ -223,8 +223,8 @@ async def test_a_receiver_that_did_not_stop_gives_no_final_position(leading: Sta
 
 
 async def test_a_member_that_was_told_that_its_wal_is_gone_knows_it_until_it_receives_again(leading: Stage) -> None:
-    leading.service.errors["follow pg2"] = ActionStranded("pg2 no longer has the WAL after 0/5000")
-    with pytest.raises(ActionStranded):
+    leading.service.errors["follow pg2"] = ReinitRequired("pg2 no longer has the WAL after 0/5000")
+    with pytest.raises(ReinitRequired):
         await service_runner.follow(leading.tools, FollowLeader(1, "pg2"))
     knowledge = leading.knowledge
     knowledge.take_service(ServiceView(ServiceState.STANDBY), leading.clock.now())

@@ -13,7 +13,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.netfilter import Netfilter, delete_table
-from actions.port import Door, DoorState, Port
+from actions.port import Port, PortFilter, PortFilterState
 from agent.configuration.group_spec import group_spec_of
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration, Consul, Coordination
@@ -41,7 +41,7 @@ class Stand:
     cuts: list[int] = field(default_factory=list)
 
     @property
-    def door(self) -> Door:
+    def door(self) -> PortFilter:
         return self.port.read()
 
     def in_s(self, seconds: float) -> Instant:
@@ -78,10 +78,10 @@ async def strict() -> AsyncIterator[Stand]:
 async def test_it_begins_closed_and_adopts_what_an_earlier_life_left(stand: Stand) -> None:
     assert stand.told == (False, None, "")
     await stand.lease.begin()
-    assert (stand.door, stand.told) == (Door(DoorState.CLOSED), (True, None, ""))
+    assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
     stand.port.open_standing()
     await stand.lease.begin()
-    assert stand.door == Door(DoorState.STANDING)
+    assert stand.door == PortFilter(PortFilterState.STANDING)
 
 
 async def test_it_is_leased_for_an_epoch_never_longer_than_the_deadline(stand: Stand) -> None:
@@ -104,13 +104,13 @@ async def test_the_nearer_clock_counts(stand: Stand) -> None:
 
 async def test_a_standing_door_becomes_a_leased_one_and_back(stand: Stand) -> None:
     await stand.lease.stand()
-    assert (stand.door, stand.told) == (Door(DoorState.STANDING), (True, None, ""))
+    assert (stand.door, stand.told) == (PortFilter(PortFilterState.STANDING), (True, None, ""))
     await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door.state, stand.lease.epoch) == (DoorState.LEASED, 7)
+    assert (stand.door.state, stand.lease.epoch) == (PortFilterState.LEASED, 7)
     await stand.lease.stand()
-    assert (stand.door, stand.lease.epoch) == (Door(DoorState.STANDING), None)
+    assert (stand.door, stand.lease.epoch) == (PortFilter(PortFilterState.STANDING), None)
     await stand.lease.close()
-    assert (stand.door, stand.told) == (Door(DoorState.CLOSED), (True, None, ""))
+    assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
     assert stand.cuts == []
 
 
@@ -118,28 +118,28 @@ async def test_a_wish_that_is_over_when_its_turn_comes_is_dropped(stand: Stand) 
     await stand.lease.arm(7, stand.in_s(30.0))
     await stand.lease.stand(lambda: False)
     await stand.lease.close(lambda: False)
-    assert (stand.door.state, stand.lease.epoch) == (DoorState.LEASED, 7)
+    assert (stand.door.state, stand.lease.epoch) == (PortFilterState.LEASED, 7)
 
 
 @pytest.mark.parametrize("left_s", [-1.0, 0.0, 0.01])
 async def test_a_deadline_that_is_over_closes(stand: Stand, left_s: float) -> None:
     await stand.lease.stand()
     await stand.lease.arm(7, stand.in_s(left_s))
-    assert (stand.door, stand.told) == (Door(DoorState.CLOSED), (True, None, ""))
+    assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
 
 
 async def test_what_the_kernel_cut_is_counted_and_opened_anew_only_under_a_live_deadline(stand: Stand) -> None:
     await stand.lease.arm(7, stand.in_s(0.5))
-    await eventually_async(lambda: stand.door.state is DoorState.CLOSED, 5, "it expires by itself")
+    await eventually_async(lambda: stand.door.state is PortFilterState.CLOSED, 5, "it expires by itself")
     assert stand.cuts == []
     await stand.lease.arm(7, stand.in_s(-0.1))
-    assert (stand.door, stand.lease.epoch) == (Door(DoorState.CLOSED), None)
+    assert (stand.door, stand.lease.epoch) == (PortFilter(PortFilterState.CLOSED), None)
     await stand.lease.arm(7, stand.in_s(0.5))
-    await eventually_async(lambda: stand.door.state is DoorState.CLOSED, 5, "it expires by itself")
+    await eventually_async(lambda: stand.door.state is PortFilterState.CLOSED, 5, "it expires by itself")
     await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door.state, stand.lease.epoch, stand.cuts) == (DoorState.LEASED, 7, [1])
+    assert (stand.door.state, stand.lease.epoch, stand.cuts) == (PortFilterState.LEASED, 7, [1])
     await stand.lease.arm(8, stand.in_s(0.5))
-    await eventually_async(lambda: stand.door.state is DoorState.CLOSED, 5, "it expires by itself")
+    await eventually_async(lambda: stand.door.state is PortFilterState.CLOSED, 5, "it expires by itself")
     await stand.lease.close()
     assert stand.cuts == [1, 1]
     await stand.lease.close()
@@ -152,12 +152,12 @@ async def test_a_flushed_filter_comes_back_with_the_next_renewal_and_was_no_cut(
     line.change((delete_table("quorate_main"),))
     line.close()
     await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door.state, stand.told, stand.cuts) == (DoorState.LEASED, (True, 7, ""), [])
+    assert (stand.door.state, stand.told, stand.cuts) == (PortFilterState.LEASED, (True, 7, ""), [])
 
 
 async def test_a_flushed_filter_under_a_deadline_that_is_over_comes_back_closed(stand: Stand) -> None:
     await stand.lease.arm(7, stand.in_s(-0.1))
-    assert (stand.door, stand.told) == (Door(DoorState.CLOSED), (True, None, ""))
+    assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
 
 
 async def test_while_it_is_renewed_the_lease_of_before_counts(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -185,7 +185,7 @@ async def test_a_freeze_between_clock_and_door_leaves_nothing_open(stand: Stand,
 
     monkeypatch.setattr(Port, "open_for", frozen)
     await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door, stand.told) == (Door(DoorState.CLOSED), (True, None, ""))
+    assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
 
 
 async def test_a_short_stall_is_armed_again(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -199,7 +199,7 @@ async def test_a_short_stall_is_armed_again(stand: Stand, monkeypatch: pytest.Mo
     monkeypatch.setattr(Port, "renew", stalled)
     deadline = stand.in_s(30.0)
     await stand.lease.arm(7, deadline)
-    assert (stand.door.state, stand.lease.epoch) == (DoorState.LEASED, 7)
+    assert (stand.door.state, stand.lease.epoch) == (PortFilterState.LEASED, 7)
     assert (stand.door.left_ms or 0) <= 28_000
 
 
@@ -212,16 +212,16 @@ async def test_a_door_that_does_not_obey_is_taken_away(stand: Stand, monkeypatch
     with monkeypatch.context() as patch:
         patch.setattr(Port, "renew", breaks)
         await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door, stand.told) == (Door(DoorState.MISSING), (False, None, "the packet filter refused: no memory"))
+    assert (stand.door, stand.told) == (PortFilter(PortFilterState.MISSING), (False, None, "the packet filter refused: no memory"))
     await stand.lease.arm(7, stand.in_s(30.0))
-    assert (stand.door.state, stand.told) == (DoorState.LEASED, (True, 7, ""))
+    assert (stand.door.state, stand.told) == (PortFilterState.LEASED, (True, 7, ""))
 
 
 async def test_a_door_that_must_stand_stays_where_it_is(strict: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
     await strict.lease.arm(7, strict.in_s(30.0))
     monkeypatch.setattr(Port, "renew", breaks)
     await strict.lease.arm(7, strict.in_s(30.0))
-    assert (strict.door.state, strict.told) == (DoorState.LEASED, (False, None, "the packet filter refused: no memory"))
+    assert (strict.door.state, strict.told) == (PortFilterState.LEASED, (False, None, "the packet filter refused: no memory"))
 
 
 async def test_a_door_that_cannot_even_be_taken_away_is_told(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -302,14 +302,14 @@ def test_a_door_that_nobody_wants_any_more_is_taken_away() -> None:
         assert ruleset().count("ip saddr 192.0.2.1 ip daddr != 192.0.2.100 accept") == 1
         door.close()
         take_away(configuration, spec, "pg1")
-        assert door.read() == Door(DoorState.CLOSED)
+        assert door.read() == PortFilter(PortFilterState.CLOSED)
         os.seteuid(65534)
         try:
             assert take_away(configuration, spec, "pg2") == "quorate_main", "who may not is told what is left"
         finally:
             os.seteuid(0)
         assert take_away(configuration, spec, "pg2") == ""
-        assert door.read() == Door(DoorState.MISSING)
+        assert door.read() == PortFilter(PortFilterState.MISSING)
 
 
 # ---------------------------------------------------------------------------------------------------- who arms it: lease_writer.hand_over

@@ -9,7 +9,7 @@ import pytest
 
 from actions.base import ActionError
 from agent.configuration.model import DockerFence, HttpFence, RemoteFence
-from agent.group.fences.remote_fence import RemoteMeans
+from agent.group.fences.remote_fence import RemoteFencer
 
 ADDRESSES = {"pg1": "127.0.0.1", "pg2": "192.0.2.12"}
 
@@ -17,14 +17,14 @@ ADDRESSES = {"pg1": "127.0.0.1", "pg2": "192.0.2.12"}
 async def test_a_program_is_told_whom_to_end(tmp_path: Path) -> None:
     said = tmp_path / "said"
     script = f"import sys; open({str(said)!r}, 'w').write(' '.join(sys.argv[1:]))"
-    means = RemoteMeans(RemoteFence(exec=(sys.executable, "-c", script, "{node}", "{address}", "{epoch}"), timeout=240.0), ADDRESSES)
+    means = RemoteFencer(RemoteFence(exec=(sys.executable, "-c", script, "{node}", "{address}", "{epoch}"), timeout=240.0), ADDRESSES)
     assert "succeeded" in await means.fence("pg2", 6)
     assert said.read_text() == "pg2 192.0.2.12 6"
 
 
 async def test_a_container_is_that_of_the_node() -> None:
     docker = DockerFence(engine="unix:///nowhere/{node}.sock", containers={"pg1": "db-1"})
-    means = RemoteMeans(RemoteFence(docker=docker), ADDRESSES)
+    means = RemoteFencer(RemoteFence(docker=docker), ADDRESSES)
     with pytest.raises(ActionError, match="Docker is unreachable"):
         await means.fence("pg1", 6)
     with pytest.raises(ActionError, match="no container for pg2"):
@@ -32,13 +32,13 @@ async def test_a_container_is_that_of_the_node() -> None:
 
 
 async def test_a_request_goes_to_the_nodes_own_address() -> None:
-    means = RemoteMeans(RemoteFence(http=HttpFence(url="http://{address}:1/{node}")), ADDRESSES)
+    means = RemoteFencer(RemoteFence(http=HttpFence(url="http://{address}:1/{node}")), ADDRESSES)
     with pytest.raises(ActionError, match="the remote fence is unreachable"):
         await means.fence("pg1", 6)
 
 
 async def test_who_is_not_known_is_not_ended() -> None:
     with pytest.raises(ActionError, match="pg9 is not in the configuration"):
-        await RemoteMeans(RemoteFence(exec=("/bin/true",)), ADDRESSES).fence("pg9", 6)
+        await RemoteFencer(RemoteFence(exec=("/bin/true",)), ADDRESSES).fence("pg9", 6)
     with pytest.raises(ActionError, match="no fencing method"):
-        await RemoteMeans(RemoteFence(), ADDRESSES).fence("pg1", 6)
+        await RemoteFencer(RemoteFence(), ADDRESSES).fence("pg1", 6)

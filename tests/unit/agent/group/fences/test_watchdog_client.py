@@ -22,7 +22,7 @@ from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant
 from agent.toolkit.machine import boot_id
 from agent.watchdog import protocol
-from agent.watchdog.protocol import Acknowledged, Answer, Done, Greeting, HandOver, Refused, decode_request, encode
+from agent.watchdog.protocol import Acknowledged, Done, Greeting, HandOver, Refused, Reply, decode_request, encode
 from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.asked_watchdog import TIMEOUT_S, fence_now, reports_of
 
@@ -291,7 +291,7 @@ async def test_a_log_that_grew_is_put_aside(state: Path) -> None:
 # ------------------------------------------------------------------ one that cannot be relied on
 
 GREETING = Greeting(protocol.VERSION, 1, 2, boot_id(), watchdog_client._time_namespace(), "yes", "yes", "yes")
-Script = Callable[[protocol.Request], Answer | bytes | None]
+Script = Callable[[protocol.Request], Reply | bytes | None]
 
 
 @contextlib.asynccontextmanager
@@ -326,7 +326,7 @@ async def pretender(state: Path, script: Script) -> AsyncIterator[WatchdogClient
         os.close(handle)
 
 
-def after_greeting(answer: Answer | bytes | None) -> Script:
+def after_greeting(answer: Reply | bytes | None) -> Script:
     return lambda request: GREETING if isinstance(request, protocol.Hello) else answer
 
 
@@ -342,7 +342,7 @@ def after_greeting(answer: Answer | bytes | None) -> Script:
         (b"", "is unknown"),
     ],
 )
-async def test_one_that_cannot_be_relied_on_is_refused(state: Path, greeting: Answer | bytes, sentence: str) -> None:
+async def test_one_that_cannot_be_relied_on_is_refused(state: Path, greeting: Reply | bytes, sentence: str) -> None:
     async with pretender(state, lambda _: greeting) as client:
         died: list[int] = []
         client.on_death = lambda: died.append(1)
@@ -352,7 +352,7 @@ async def test_one_that_cannot_be_relied_on_is_refused(state: Path, greeting: An
         assert died == []
 
 
-def wrong_acknowledgement(request: protocol.Request) -> Answer:
+def wrong_acknowledgement(request: protocol.Request) -> Reply:
     assert isinstance(request, protocol.Hello | HandOver)
     return (
         GREETING if isinstance(request, protocol.Hello) else Acknowledged(request.epoch, request.boot_ns, request.raw_ns + 1, request.nonce)
@@ -434,7 +434,7 @@ async def test_a_device_that_it_cannot_use_is_reported_and_it_guards_all_the_sam
 
 
 async def test_an_older_watchdog_that_knows_no_devices_is_no_reason_to_be_without_one(state: Path) -> None:
-    def older(request: protocol.Request) -> Answer:
+    def older(request: protocol.Request) -> Reply:
         return Refused("malformed", "no such verb") if isinstance(request, protocol.UseDevice) else GREETING
 
     async with pretender(state, older) as client:

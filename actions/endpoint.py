@@ -1,0 +1,126 @@
+"""The contract for external client routing: a DNS record, Consul service or proxy route that sends clients to the leader.
+
+A route is neither a fence nor a guarantee: a client that follows a stale one reaches a host that does not accept writes. It therefore never
+delays a failover, and an unreachable provider affects nothing else. Routing is level-triggered: the leader polls it and corrects whatever
+points elsewhere.
+
+To add a type, add one module to `proxies/`, or to `dns/` for a DNS provider, with its options and a class with these methods and an
+example. It is found by its `kind`. Validating a configuration imports the types that it names, so these modules must not import a client
+library at the top level; put that in a separate module or inside a function.
+"""
+
+from __future__ import annotations
+
+import abc
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any, ClassVar, Generic, TypeVar
+
+from pydantic import BaseModel
+
+from actions.base import ActionError, Guard
+
+
+@dataclass(frozen=True, slots=True)
+class Leader:
+    """The leader that clients are to be routed to."""
+
+    group: str
+    epoch: int
+    node: str
+    address: str
+    """IP address or host name by which clients reach the node's service."""
+    port: int | None = None
+    """The service's port; None: it has none of its own."""
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointState:
+    """The current target of a route. `here` is True only if ALL of it (every authoritative server and record) points to the leader."""
+
+    here: bool
+    epoch: int | None = None
+    """The epoch of whoever turned it last, where that can be read."""
+    sentence: str = ""
+    """For people: where it points, and what is half done."""
+
+
+class Overtaken(Exception):
+    """A newer epoch has updated the route, so this leader must not change it. The text is a one-line message."""
+
+
+class AskedToWait(ActionError):
+    """The provider is rate limiting requests and asks for a delay of `wait_s` seconds."""
+
+    def __init__(self, sentence: str, wait_s: float) -> None:
+        super().__init__(sentence)
+        self.wait_s = wait_s
+
+
+OptionsT = TypeVar("OptionsT", bound=BaseModel)
+
+
+class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
+    """One route to the leader. `read_state` and `update` raise `ActionError`, without secrets, if the provider is unreachable or refuses.
+
+    The constructor may raise ImportError if a required library is not installed.
+    """
+
+    kind: ClassVar[str]
+    """The key in `follows_leader`, or the `provider` of a DNS entry."""
+    options_model: ClassVar[type[BaseModel]]
+    leads_by: ClassVar[str] = ""
+    """A short description of what it updates, for the manual."""
+    example: ClassVar[str] = ""
+    """A YAML example of a `follows_leader` entry with a comment on every option. It is copied into config/quorate.yaml."""
+
+    def __init__(self, options: OptionsT) -> None:
+        self._options = options
+
+    @property
+    @abc.abstractmethod
+    def name(self) -> str:
+        """The name in messages and metrics: the type and a unique identifier, such as `dns db.example.test`."""
+
+    @abc.abstractmethod
+    async def read_state(self, leader: Leader) -> EndpointState:
+        """Read the current target from the system itself. Changes nothing."""
+
+    @abc.abstractmethod
+    async def update(self, leader: Leader, guard: Guard) -> None:
+        """Point the route to `leader`. Idempotent; completes a partial update.
+
+        Call `guard.permit()` immediately before each write. If the system supports compare-and-set, the write carries the leader's epoch
+        and raises `Overtaken` if a newer epoch is stored there.
+        """
+
+    async def close(self) -> None:
+        """Close the connections that are kept between polls."""
+
+
+AnyEndpoint = LeaderEndpoint[Any]
+
+
+class EndpointEventKind(StrEnum):
+    """The kinds of events of a route."""
+
+    TURNED = "turned"
+    """All of it points here, for the first time in this epoch or again."""
+    DRIFTED = "drifted"
+    """It pointed here, and somebody else turned it."""
+    FAILED = "failed"
+    """It cannot be looked at or turned."""
+    OVERTAKEN = "overtaken"
+    """A newer epoch stands there."""
+    CIRCUIT = "circuit"
+    """How its provider is dealt with has changed."""
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointEvent:
+    """An event of the route `name` in `epoch`."""
+
+    happening: EndpointEventKind
+    name: str
+    epoch: int
+    sentence: str

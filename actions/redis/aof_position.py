@@ -1,0 +1,66 @@
+"""Record the position in the group's history that an append-only file has reached.
+
+Redis writes no replication ID into that file, so a server that starts from it cannot tell how recent its data is. Records beside the file
+state that at a given size it held the stream up to an offset of a timeline. If the file loses its end in a power failure, an older record
+still applies; none applies to a different file (a rewrite, a copy or a backup). All functions block.
+"""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import NamedTuple
+
+from actions.base import ActionError
+from actions.redis import files
+
+DATES_FILE = "quorate.dates"
+KEPT_DATES = 8
+
+
+class AofPosition(NamedTuple):
+    """An append-only file of this size holds the stream up to `offset` of `timeline`."""
+
+    inode: int
+    bytes: int
+    timeline: int
+    offset: int
+
+
+def newest_file(config_file: Path, data_dir: Path) -> Path | None:
+    """The append-only file that is being written: Redis 7 has several of increasing number in a folder, older ones have one."""
+    name = files.setting(config_file, "appendfilename") or "appendonly.aof"
+    folder = data_dir / (files.setting(config_file, "appenddirname") or files.DATA["appenddirname"])
+    parts = [(int(number), part) for part in folder.glob(f"{name}.*.incr.aof") if (number := part.name.split(".")[-3]).isdecimal()]
+    single = data_dir / name
+    return max(parts)[1] if parts else single if single.is_file() else None
+
+
+def note_date(config_file: Path, data_dir: Path, timeline: int, offset: int, unwritten_bytes: int) -> None:
+    """Note that all up to `offset` is in the file once it has `unwritten_bytes` more than now. Durable."""
+    file = newest_file(config_file, data_dir)
+    if file is None:
+        return
+    now = file.stat()
+    date = AofPosition(now.st_ino, now.st_size + unwritten_bytes, timeline, offset)
+    still_true = [each for each in _read(data_dir) if each.inode == date.inode and each.bytes <= date.bytes and each[1:] != date[1:]]
+    files.replace(data_dir / DATES_FILE, json.dumps([*still_true, date][-KEPT_DATES:]), durable=True)
+
+
+def last_date(config_file: Path, data_dir: Path) -> AofPosition | None:
+    """How far the file has come at least; None: nobody noted it."""
+    try:
+        file = newest_file(config_file, data_dir)
+        now = None if file is None else file.stat()
+    except (OSError, ActionError):
+        return None
+    dates = reversed(_read(data_dir))
+    return None if now is None else next((date for date in dates if date.inode == now.st_ino and date.bytes <= now.st_size), None)
+
+
+def _read(data_dir: Path) -> tuple[AofPosition, ...]:
+    """Nothing when there is no such note or it makes no sense."""
+    try:
+        return tuple(AofPosition(*(int(number) for number in each)) for each in json.loads(files.read(data_dir / DATES_FILE)))
+    except (ActionError, ValueError, TypeError):
+        return ()

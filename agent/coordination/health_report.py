@@ -1,0 +1,104 @@
+"""Node health reports (bulletins), one key per node, with which all agents evaluate gates alike and can show every node's checks.
+
+A report gives durations, never timestamps, because the clocks of different hosts are never compared. It counts only while its node is
+reachable.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+from agent.coordination.coordinator import Snapshot
+from agent.coordination.values import decode
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from checks.base import Status
+
+FOLDER = "_checks/"
+"""Beside the groups' folders; no group's name begins with `_`."""
+MAX_SENTENCE = 150
+"""Of what a check says; a bulletin has to fit into one value."""
+
+
+MOST_ILL = 20
+
+
+def bulletin_key(node: str) -> str:
+    """Where a node writes its bulletin."""
+    return f"{FOLDER}{node}"
+
+
+@dataclass(frozen=True, slots=True)
+class ReportedCheck:
+    """A node's result for one check or component. `for_s` is how long it has had this status."""
+
+    may_grow: ClassVar[bool] = True
+    status: Status
+    for_s: float
+    sentence: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ReportedPool:
+    """A node pool. Its settings (`terms`) are text for comparison and display, and empty if unknown."""
+
+    may_grow: ClassVar[bool] = True
+    name: str
+    terms: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class ReportedCloudspace:
+    """A Kubernetes cluster (cloudspace) as its check last saw it. `available_nodes` is None if currently unknown."""
+
+    may_grow: ClassVar[bool] = True
+    name: str
+    region: str
+    available_nodes: int | None
+    pools: tuple[ReportedPool, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class NodeHealthReport:
+    """One node's health report. `beat` increases with each write by the same agent process."""
+
+    may_grow: ClassVar[bool] = True
+    beat: int
+    incarnation: str
+    checks: Mapping[str, ReportedCheck] = field(default_factory=dict)
+    """Those that a gate needs, and parts of them."""
+    cloudspaces: Mapping[str, ReportedCloudspace] = field(default_factory=dict)
+    ill: Mapping[str, ReportedCheck] = field(default_factory=dict)
+    """Those that are not healthy, for people; MOST_ILL at most."""
+    healthy_checks: int = 0
+    version: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ReceivedHealthReport:
+    """A node's latest report and its arrival time. `at` is None if it predates this agent's first read and may be stale."""
+
+    bulletin: NodeHealthReport
+    at: Instant | None
+
+    def age_s(self, now: Instant) -> float | None:
+        """How old it is; None: nobody knows."""
+        return None if self.at is None else max(0.0, observer_elapsed_s(self.at, now))
+
+
+def hear(before: Mapping[str, ReceivedHealthReport] | None, snapshot: Snapshot, arrived: Instant) -> dict[str, ReceivedHealthReport]:
+    """The bulletin of each node after one more reading; `before` None: it is the first one. What comes late says nothing."""
+    heard = {}
+    for key, entry in snapshot.entries.items():
+        node, bulletin = key.removeprefix(FOLDER), decode(NodeHealthReport, entry.value)
+        if bulletin is None:
+            continue
+        known = None if before is None else before.get(node)
+        if known is None:
+            heard[node] = ReceivedHealthReport(bulletin, None if before is None else arrived)
+        elif bulletin.incarnation != known.bulletin.incarnation or bulletin.beat > known.bulletin.beat:
+            heard[node] = ReceivedHealthReport(bulletin, arrived)
+        else:
+            heard[node] = known
+    return heard

@@ -1,0 +1,114 @@
+"""Publishes this agent's check results and reads those of the others. A coordinator outage stops the exchange without an error."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+
+from agent.coordination.coordinator import Coordinator
+from agent.coordination.health_report import FOLDER, NodeHealthReport, ReceivedHealthReport, bulletin_key, hear
+from agent.coordination.values import encode
+from agent.decision.transaction import Operation, Verb
+from agent.toolkit.clock import Clock
+from agent.toolkit.errors import CoordinationError
+from agent.toolkit.repeated_warning import RepeatedWarning
+from agent.toolkit.waiting import wait_for_event
+
+TELL_S = 5.0
+"""Between two bulletins of a node for which nothing changes."""
+SILENT_AFTER_S = 3 * TELL_S
+"""Who was heard last so long ago says nothing any more."""
+SETTLE_S = 0.2
+"""Between two bulletins at least."""
+WAIT_S = 10.0
+TRY_AGAIN_S = 1.0
+STOP_S = 1.0
+
+Own = Callable[[], NodeHealthReport]
+
+
+class HealthReportExchange:
+    """Exchanges one node's health reports. `own` returns its current report; `on_news` is called when reports have been read."""
+
+    def __init__(self, node: str, clock: Clock, coordinator: Coordinator, own: Own, on_news: Callable[[], None]) -> None:
+        self._node = node
+        self._clock = clock
+        self._coordinator = coordinator
+        self._own = own
+        self._on_news = on_news
+        self._life = clock.nonce()
+        self._beat = 0
+        self._bell = asyncio.Event()
+        self._heard: dict[str, ReceivedHealthReport] | None = None
+        self._listens = asyncio.Event()
+        self.is_cut_off = False
+        """The coordinator did not answer when it was asked last."""
+        self._tasks: tuple[asyncio.Task[None], ...] = ()
+
+    def heard(self) -> Mapping[str, ReceivedHealthReport]:
+        """The newest bulletin of each other node, however old."""
+        return {node: heard for node, heard in (self._heard or {}).items() if node != self._node}
+
+    def start(self) -> None:
+        """Begin to speak and to listen."""
+        if not self._tasks:
+            self._listens.clear()
+            self._bell.set()
+            self._tasks = (asyncio.create_task(self._speak(), name="tell checks"), asyncio.create_task(self._listen(), name="hear checks"))
+
+    async def stop(self) -> None:
+        """Fall silent; the others notice by themselves."""
+        tasks, self._tasks, self._heard, self.is_cut_off = self._tasks, (), None, False
+        for task in tasks:
+            task.cancel()
+        if tasks:
+            await asyncio.wait(tasks, timeout=STOP_S)
+
+    def tell_soon(self) -> None:
+        """Something changed."""
+        self._bell.set()
+
+    async def _speak(self) -> None:
+        trouble = RepeatedWarning("checks.not_told", "", self._clock)
+        await self._listens.wait()  # for the answers
+        while True:
+            await wait_for_event(self._bell, TELL_S)
+            self._bell.clear()
+            try:
+                await self._tell()
+                trouble.over()
+            except CoordinationError as error:
+                trouble.tell(str(error))
+                self._bell.set()
+                await asyncio.sleep(TRY_AGAIN_S)
+            await asyncio.sleep(SETTLE_S)
+
+    async def _tell(self) -> None:
+        self._beat += 1
+        value = encode(replace(self._own(), beat=self._beat, incarnation=self._life))
+        await self._coordinator.transact((Operation(Verb.SET, bulletin_key(self._node), value=value),), TELL_S)
+
+    async def _listen(self) -> None:
+        trouble, index = RepeatedWarning("checks.not_heard", "", self._clock), 0
+        while True:
+            try:
+                ask = self._coordinator.read(FOLDER, WAIT_S) if self._heard is None else self._coordinator.wait(FOLDER, index, WAIT_S)
+                snapshot = await ask
+                self.is_cut_off = False
+                trouble.over()
+            except CoordinationError as error:
+                self.is_cut_off = True
+                trouble.tell(str(error))
+                await asyncio.sleep(TRY_AGAIN_S)
+                continue
+            before = self._lives()
+            index, self._heard = snapshot.index, hear(self._heard, snapshot, self._clock.now())
+            self._listens.set()
+            if not self._lives() <= before:
+                self.tell_soon()
+            self._on_news()
+
+    def _lives(self) -> set[str]:
+        """Who speaks; whoever is new is answered at once, for what it finds may be old."""
+        return {heard.bulletin.incarnation for heard in self.heard().values()}

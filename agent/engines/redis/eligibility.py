@@ -1,0 +1,112 @@
+"""Detect, before a failover, why this Redis is not fit to be primary: denied commands, and full synchronisations that never complete."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from agent.decision.view import RefusalCause
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from checks.network import ProbeFailed
+from checks.redis.asking import PROBE_KEY
+from checks.redis.client import Refused
+from checks.redis.facts import LinkFacts, RedisFacts, Role
+
+NEEDED = (("CONFIG", "SET", "a", "b"), ("CONFIG", "GET", "a"), ("REPLICAOF", "NO", "ONE"), ("CLIENT", "PAUSE", "1"), ("SHUTDOWN",))
+"""What a leader is made with, and stopped with."""
+IN_VAIN = 3
+"""So many copies are begun without an end until it is said: one may fail with its leader, another with the link."""
+STEADY_S = 10.0
+"""A link that has been up for so long has ended its copy. One that is too slow for the leader's buffer is up for a moment, too."""
+
+ASK_S = 0.5
+"""Clients may be paused, and this question with them."""
+
+REFUSALS = {
+    "OOM": (RefusalCause.OUT_OF_MEMORY, "Redis rejects writes because it has reached maxmemory and cannot evict keys (OOM)"),
+    "MISCONF": (RefusalCause.CANNOT_SAVE, "Redis rejects writes because it cannot save its data to disk (MISCONF)"),
+    "NOREPLICAS": (RefusalCause.TOO_FEW_REPLICAS, "Redis rejects writes because it has fewer replicas than min-replicas-to-write"),
+}
+"""By the error code of the answer."""
+
+Life = tuple[int, int]
+
+
+class AclProbe:
+    """Tests with ACL DRYRUN that the server permits the commands that quorate needs. A success is cached for the life of the process."""
+
+    def __init__(self, ask: Callable[..., Awaitable[str]], user: str) -> None:
+        self._ask = ask
+        self._user = user
+        self._fine: Life | None = None
+
+    async def refusal(self, life: Life, timeout_s: float) -> str:
+        """What it would refuse and what to do, in one sentence; empty: nothing, or it cannot be told."""
+        if life == self._fine:
+            return ""
+        for command in NEEDED:
+            name = " ".join(command[: 1 + (command[0] in {"CONFIG", "CLIENT"})])
+            try:
+                said = await self._ask(timeout_s, "ACL", "DRYRUN", self._user, *command)
+            except Refused as refused:
+                if re.search(r"Command '.*' not found", refused.words):
+                    return (
+                        f"quorate cannot manage this Redis because {command[0]} is disabled. Remove `rename-command {command[0]}` "
+                        "from redis.conf"
+                    )
+            except ProbeFailed:
+                return ""
+            else:
+                if said != "OK":
+                    return (
+                        f"quorate cannot manage this Redis because user {self._user} (`admin`) may not run {name}. Grant it in the "
+                        "user's ACL"
+                    )
+        self._fine = life
+        return ""
+
+
+async def refused_writes(ask: Callable[..., Awaitable[str]], facts: RedisFacts, timeout_s: float) -> tuple[str, str]:
+    """The RefusalCause and message if a master rejects writes; both empty if it accepts them or does not answer.
+
+    Redis itself decides, on a write that changes nothing. That write is sent only if INFO shows a possible cause.
+    """
+    is_full = 0 < facts.memory.limit_bytes <= facts.memory.used_bytes
+    if facts.role is Role.MASTER and (facts.failed_saves or is_full or facts.needs_replicas):
+        try:
+            await ask(min(timeout_s, ASK_S), "SETRANGE", PROBE_KEY, 0, "")
+        except ProbeFailed as failed:
+            if isinstance(failed, Refused) and failed.code in REFUSALS:
+                cause, message = REFUSALS[failed.code]
+                return cause.value, message
+    return "", ""
+
+
+@dataclass(slots=True)
+class FullSyncTracker:
+    """Counts the full synchronisations that a replica has started from one upstream."""
+
+    _upstream: tuple[str, int] | None = None
+    _begun: int = 0
+    _was_syncing: bool = False
+    _up_since: Instant | None = None
+
+    def hear(self, link: LinkFacts | None, now: Instant) -> str:
+        """Take what it says of its link. Why no copy ends, in one sentence; empty: one does, or none is needed."""
+        if link is None:  # for a moment only, where it is told again to follow the same one
+            self._was_syncing, self._up_since = False, None
+            return ""
+        if self._upstream != (link.host, link.port):
+            self._upstream, self._begun, self._was_syncing, self._up_since = (link.host, link.port), 0, False, None
+        self._begun += link.is_syncing and not self._was_syncing
+        self._was_syncing = link.is_syncing
+        self._up_since = (self._up_since or now) if link.is_up else None
+        if self._up_since is not None and observer_elapsed_s(self._up_since, now) >= STEADY_S:
+            self._begun = 0
+        if self._begun < IN_VAIN:
+            return ""
+        return (
+            f"the full synchronisation from {link.host}:{link.port} has started {self._begun} times without completing. Raise "
+            "client-output-buffer-limit (replica) and repl-backlog-size on the primary, or see its log"
+        )

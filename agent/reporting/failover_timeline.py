@@ -1,0 +1,66 @@
+"""The timeline of a leader change, for the history: when writes stopped, when that was detected, and each step that followed.
+
+The old and the new leader each see one half, by their own clocks. Both see the release of the lease.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from agent.coordination.history import VACATED, HistoryStep, in_order
+from agent.decision.command import Command, FenceService, PromoteService, StopService, TakeLease, VacateLease
+from agent.decision.lease import LeaseState
+from agent.decision.view import LeaseView
+from agent.toolkit.instant import Instant, observer_elapsed_s
+
+DETECTED = "detected"
+DONE: Mapping[type[Command], str] = {
+    FenceService: "fenced",
+    StopService: "stopped",
+    VacateLease: VACATED,
+    TakeLease: "elected",
+    PromoteService: "promoted",
+}
+
+
+class FailoverTimeline:
+    """The steps that one node has seen and taken since writes stopped."""
+
+    def __init__(self) -> None:
+        self._at: dict[str, Instant] = {}
+        self._gave_up: int | None = None
+        """The epoch that this node gave up."""
+
+    def look(self, lease: LeaseView, now: Instant, *, is_over: bool) -> None:
+        """One look more. `is_over`: somebody takes writes again, and it is told."""
+        if is_over:
+            self._at.clear()
+            return
+        self._at.setdefault(DETECTED, now)
+        if lease.record is not None and lease.record.is_vacant and lease.sight is not None:
+            self._at.setdefault(VACATED, lease.sight.since)
+
+    def did(self, command: Command, now: Instant) -> None:
+        """A command ended well."""
+        step = DONE.get(type(command))
+        if step is not None:
+            self._at.setdefault(step, now)
+        if isinstance(command, VacateLease):
+            self._gave_up = command.epoch
+
+    def steps(self, began: Instant) -> tuple[HistoryStep, ...]:
+        """Each with its seconds since `began`, in the order in which they happened."""
+        return in_order({name: max(0.0, at_s) for name, at_s in self._since(began).items()})
+
+    def _since(self, began: Instant) -> dict[str, float]:
+        return {name: round(observer_elapsed_s(began, at), 3) for name, at in self._at.items()}
+
+    def handed_over(self, lease: LeaseView) -> tuple[int, tuple[HistoryStep, ...]] | None:
+        """Once, when somebody else has taken what this node gave up: which epoch, and this node's half, counted from its giving up."""
+        record, gave_up = lease.record, self._at.get(VACATED)
+        if self._gave_up is None or gave_up is None or record is None or record.state is not LeaseState.HELD:
+            return None
+        if record.epoch <= self._gave_up:
+            return None
+        is_next, self._gave_up = record.epoch == self._gave_up + 1, None
+        return (record.epoch, in_order(self._since(gave_up))) if is_next else None

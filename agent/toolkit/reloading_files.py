@@ -1,0 +1,80 @@
+"""Reloads files that change at run time, such as renewed passwords, keys and certificates, without a restart of the agent.
+
+A value is rebuilt when its file changes. If the file is unusable (half written or deleted), the previous value stays in use and one warning
+is logged. A file's contents must never appear in a message.
+"""
+
+from __future__ import annotations
+
+import logging
+import ssl
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Generic, Self, TypeVar
+
+T = TypeVar("T")
+FileSignature = tuple[tuple[int, ...] | None, ...]
+"""What tells one state of the files from another."""
+
+log = logging.getLogger(__name__)
+
+
+class ReloadingFile(Generic[T]):
+    """The value that `make` builds from the files. Errors from `make` name the file and the problem, never its contents."""
+
+    def __init__(self, files: Sequence[Path], make: Callable[[], T]) -> None:
+        self._files = tuple(files)
+        self._make = make
+        self._kept: tuple[FileSignature, T] | None = None
+        self._told: FileSignature | None = None
+
+    def get(self) -> T:
+        """What the files say now, or said last. Raises what `make` raises as long as they never said anything."""
+        seen = tuple(_look_at(file) for file in self._files)
+        if self._kept is not None and self._kept[0] == seen:
+            return self._kept[1]
+        try:
+            self._kept = seen, self._make()
+        except Exception as error:
+            if self._kept is None:
+                raise
+            if self._told != seen:
+                self._told = seen
+                log.warning("%s; the previous contents remain in use", error)
+        return self._kept[1]
+
+
+def _look_at(file: Path) -> tuple[int, ...] | None:
+    try:
+        found = file.stat()
+    except OSError:
+        return None
+    return found.st_dev, found.st_ino, found.st_mtime_ns, found.st_ctime_ns, found.st_size
+
+
+class ReloadingTlsContext(ssl.SSLContext):
+    """A TLS context that uses the current contents of its files for each new connection. Its own settings have no effect."""
+
+    _followed: ReloadingFile[ssl.SSLContext]
+
+    def __new__(cls, files: Sequence[Path], make: Callable[[], ssl.SSLContext]) -> Self:
+        """Raises what `make` raises."""
+        context = super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
+        context._followed = ReloadingFile(files, make)
+        context.latest()
+        return context
+
+    def latest(self) -> ssl.SSLContext:
+        """What the next connection is judged by."""
+        return self._followed.get()
+
+    def wrap_bio(
+        self,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        server_side: bool = False,  # noqa: FBT002 - as the standard library has it
+        server_hostname: str | bytes | None = None,
+        session: ssl.SSLSession | None = None,
+    ) -> ssl.SSLObject:
+        """What asyncio calls for each connection."""
+        return self.latest().wrap_bio(incoming, outgoing, server_side, server_hostname, session)

@@ -1,0 +1,94 @@
+"""Maintenance problems that can stop PostgreSQL later: failing WAL archiving, WAL retained by slots, and transaction ID wraparound.
+
+These are read less often than the status that a failover needs. Needs PostgreSQL 13 or later, and a superuser or pg_monitor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from pydantic import TypeAdapter
+
+from agent.toolkit.words import size_text
+from checks.postgres.client import Connection
+from checks.postgres.facts import PLACES, read_answer
+
+ARCHIVE_LATE_S = 30.0
+"""A WAL file that waits longer for the archive is late."""
+HELD_BYTES = 128 << 20
+"""So much WAL may be held by a slot that nobody uses: whoever uses it may just be starting anew."""
+TRANSACTIONS = 2_146_483_647
+"""So many may be open at once from the oldest to the newest; beyond them Postgres takes no writes."""
+FEW_TRANSACTIONS = 500_000_000
+FULL_AT = 0.9
+
+
+@dataclass(frozen=True, slots=True)
+class IdleSlot:
+    """An inactive replication slot."""
+
+    name: str
+    held_bytes: int
+    wal_status: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class MaintenanceFacts:
+    """The status of archiving, replication slots, transaction IDs and connections."""
+
+    archive_fails: bool
+    archive_waits_s: float
+    """How long the oldest WAL file has been waiting for the archive; 0: none is."""
+    idle_slots: tuple[IdleSlot, ...]
+    oldest_transaction: int
+    """How many transactions ago the oldest row was written that was not frozen since."""
+    connections: int
+    places: int
+    """Of ordinary roles: in use, and all."""
+
+
+_STANDING = f"""
+SELECT json_build_object(
+  'archive_fails', current_setting('archive_mode') <> 'off' AND EXISTS (
+    SELECT FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')),
+  'archive_waits_s', CASE WHEN current_setting('archive_mode') = 'off' OR pg_is_in_recovery() THEN 0 ELSE (
+    SELECT coalesce(max(extract(epoch FROM clock_timestamp() - modification)), 0)
+    FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready') END::float8,
+  'idle_slots', (SELECT coalesce(json_agg(json_build_object(
+      'name', slot_name,
+      'held_bytes', greatest(0, coalesce(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END
+        - restart_lsn, 0))::bigint,
+      'wal_status', wal_status) ORDER BY slot_name), '[]'::json)
+    FROM pg_replication_slots WHERE NOT active),
+  'oldest_transaction', (SELECT max(age(datfrozenxid)) FROM pg_database),
+  'connections', (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'),
+  'places', {PLACES}
+)::text
+"""  # noqa: S608 (made of constants)
+_TYPE = TypeAdapter(MaintenanceFacts)
+
+
+async def read_maintenance_facts(connection: Connection, timeout_s: float, name: str = "Postgres") -> MaintenanceFacts:
+    """The facts that change slowly, in one round trip. Raises ProbeFailed; after a deadline the connection wants to be closed."""
+    return await read_answer(connection, _STANDING, timeout_s, name, _TYPE)
+
+
+def complaints(facts: MaintenanceFacts) -> Iterator[str]:
+    """What somebody should look at while all is well, each with what to do."""
+    if facts.archive_fails:
+        yield "archive_command is failing, so WAL accumulates on this server. See the server log for the cause"
+    elif facts.archive_waits_s > ARCHIVE_LATE_S:
+        yield f"a WAL file has been waiting to be archived for {facts.archive_waits_s:.0f} s. Check archive_command"
+    for slot in facts.idle_slots:
+        if slot.wal_status == "lost":
+            yield f"replication slot {slot.name} has lost WAL that its consumer needs. Drop the slot and reinitialise the consumer"
+        elif slot.held_bytes >= HELD_BYTES:
+            yield f"inactive replication slot {slot.name} retains {size_text(slot.held_bytes)} of WAL. Drop it if it is no longer needed"
+    if facts.connections >= facts.places * FULL_AT:
+        yield f"{facts.connections} of {facts.places} non-reserved connections are in use. Raise max_connections or use a pooler"
+    if (left := TRANSACTIONS - facts.oldest_transaction) < FEW_TRANSACTIONS:
+        yield (
+            f"{max(0, left) // 1_000_000} million transaction IDs are left before wraparound protection blocks writes. VACUUM the "
+            "oldest tables"
+        )

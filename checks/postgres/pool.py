@@ -1,0 +1,141 @@
+"""The connection pool of the PostgreSQL checks. A SCRAM login costs both sides many times as much as a query.
+
+All checks with the same server and user share a pool, so fifty checks hold two connections, not fifty. A pooled connection proves nothing
+about new ones, so: (1) a run that reuses one may first test that the server accepts a new connection up to the login; (2) each check logs
+in again after RENEW_AFTER_RUNS runs, which also follows a name or address that has moved; (3) any failure, timeout or cancellation closes
+the connection, and the check logs in again until it succeeds; (4) a connection that broke between runs (after a server restart) is not a
+failure: the same run reconnects and reports what it finds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from checks.network import ProbeFailed, Progress, Reason
+from checks.postgres.client import Connection, Target, connect, takes_newcomers
+
+RENEW_AFTER_RUNS = 24
+"""Two minutes of runs at the usual interval: logins then cost little."""
+IDLE_LIMIT = 2
+"""Kept for one server and user; two, because two checks may ask at the same time."""
+T = TypeVar("T")
+Question = Callable[[Connection], Awaitable[T]]
+_BROKEN = frozenset({Reason.CLOSED, Reason.STOPPING})
+_Key = tuple[int, Target]
+
+
+@dataclass(slots=True)
+class _IdleConnections:
+    """What is kept for one server and user, the newest last, and who may use it."""
+
+    users: set[PooledConnection] = field(default_factory=set)
+    idle: list[Connection] = field(default_factory=list)
+
+
+class _ConnectionPool:
+    """The process's own. A target's password is part of its key: another one means another login."""
+
+    def __init__(self) -> None:
+        self._by_target: dict[_Key, _IdleConnections] = {}
+
+    def take(self, target: Target) -> Connection | None:
+        shelf = self._by_target.get(_key(target))
+        return shelf.idle.pop() if shelf is not None and shelf.idle else None
+
+    async def put(self, user: PooledConnection, target: Target, connection: Connection) -> None:
+        """Keep it for the next run of any check of this target; the oldest makes room."""
+        shelf = self._by_target.setdefault(_key(target), _IdleConnections())
+        shelf.users.add(user)
+        shelf.idle.append(connection)
+        while len(shelf.idle) > IDLE_LIMIT:
+            await shelf.idle.pop(0).close()
+
+    async def leave(self, user: PooledConnection, but: Target | None = None) -> None:
+        """`user` asks here no more (but at this target); with the last user goes what is kept."""
+        spared = None if but is None else _key(but)
+        for key, shelf in tuple(self._by_target.items()):
+            if key == spared or user not in shelf.users:
+                continue
+            shelf.users.discard(user)
+            if not shelf.users:
+                del self._by_target[key]
+                for connection in shelf.idle:
+                    await connection.close()
+
+
+def _key(target: Target) -> _Key:
+    """A connection belongs to the loop that made it."""
+    return id(asyncio.get_running_loop()), target
+
+
+_POOL = _ConnectionPool()
+
+
+class PooledConnection:
+    """One check's handle on the connection pool. Only one run may use it at a time."""
+
+    def __init__(self, *, knocks: bool) -> None:
+        self._knocks = knocks
+        """Whether a run that reuses a connection asks if new ones are taken."""
+        self._runs = RENEW_AFTER_RUNS
+        """Since the own last login; a failure makes the next one due."""
+        self._target: Target | None = None
+        self._closed = False
+
+    async def ask(self, target: Target, progress: Progress, question: Question[T]) -> T:
+        """`question`'s answer, over a kept connection or a new one. Raises ProbeFailed; the caller keeps the deadline."""
+        runs, self._runs = self._runs, RENEW_AFTER_RUNS
+        if target != self._target:
+            await _POOL.leave(self, but=target)
+            runs, self._target = RENEW_AFTER_RUNS, target
+        kept = None if runs >= RENEW_AFTER_RUNS else await self._take(target, progress)
+        if kept is not None:
+            try:
+                answer = await self._ask_over(kept, target, question)
+            except ProbeFailed as failed:
+                if failed.failure.reason not in _BROKEN:
+                    raise
+                progress.log.add("the pooled connection is broken; reconnecting")
+            else:
+                self._runs = runs + 1
+                return answer
+        answer = await self._ask_over(await connect(target, progress), target, question)
+        self._runs = 0
+        return answer
+
+    async def close(self) -> None:
+        """Give up what is kept, unless another check still uses it; later runs work, but keep nothing."""
+        self._closed = True
+        await _POOL.leave(self)
+
+    async def _take(self, target: Target, progress: Progress) -> Connection | None:
+        """A kept connection that may be reused: a new one would be taken, as far as can be told without a login."""
+        kept = _POOL.take(target)
+        if kept is None or not self._knocks:
+            return kept
+        progress.enter("testing a new connection")
+        try:
+            is_fit = await takes_newcomers(kept, target)
+        except BaseException:
+            await kept.close()
+            raise
+        if is_fit:
+            return kept
+        # Not closed: that would make room on a full server for ourselves only, and this run would find it well.
+        await _POOL.put(self, target, kept)
+        return None
+
+    async def _ask_over(self, connection: Connection, target: Target, question: Question[T]) -> T:
+        try:
+            answer = await question(connection)
+        except BaseException:
+            await connection.close()
+            raise
+        if self._closed:
+            await connection.close()
+        else:
+            await _POOL.put(self, target, connection)
+        return answer

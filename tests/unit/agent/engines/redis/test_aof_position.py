@@ -1,0 +1,68 @@
+from __future__ import annotations
+
+import asyncio
+import threading
+from dataclasses import dataclass, field, replace
+
+from actions.redis.aof_position import AofPosition
+from agent.decision.lease import Position
+from agent.engines.redis.aof_position import NOTED_EVERY_S, AofTracker
+from agent.toolkit.instant import Instant
+from checks.redis.facts import parse_info
+from tests.polling import eventually_async
+
+INFO = "role:master\r\nconnected_slaves:0\r\nused_memory:1\r\nmaster_replid:ab\r\nmaster_repl_offset:500\r\ndb0:keys=1\r\n"
+APPENDS = "aof_enabled:1\r\naof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0\r\naof_buffer_length:7\r\n"
+FACTS = parse_info(INFO + APPENDS)
+LIFE = (7, 70)
+
+
+@dataclass
+class Hand:
+    """A clock that a test moves, and a disk."""
+
+    at: Instant = field(default_factory=lambda: Instant(0, 0))
+    noted: list[tuple[int, int, int]] = field(default_factory=list)
+    date: AofPosition | None = None
+    reads: int = 0
+    hangs: threading.Event = field(default_factory=threading.Event)
+
+    def now(self) -> Instant:
+        return self.at
+
+    def note(self, *place: int) -> None:
+        self.hangs.wait(10)
+        self.noted.append(place)  # type: ignore[arg-type]
+
+    def last(self) -> AofPosition | None:
+        self.reads += 1
+        return self.date
+
+
+async def test_one_note_at_a_time_and_only_of_what_moved() -> None:
+    hand = Hand()
+    dates = AofTracker(hand.note, hand.last, hand)  # type: ignore[arg-type]
+    dates.keep(FACTS, 3)
+    hand.at = hand.at.after(2 * NOTED_EVERY_S)
+    dates.keep(replace(FACTS, history_bytes=600), 3)
+    await asyncio.sleep(0)
+    hand.hangs.set()
+    await eventually_async(lambda: hand.noted == [(3, 500, 7)], 5, "the first is noted; for the second the disk was busy")
+    dates.keep(FACTS, 3)
+    dates.keep(replace(FACTS, unappended_bytes=None, history_bytes=700), 3)
+    dates.keep(replace(FACTS, history_bytes=800), 3)
+    dates.keep(replace(FACTS, history_bytes=900), 3)
+    await eventually_async(lambda: len(hand.noted) == 2, 5, "what moved is noted, once a second")
+    assert hand.noted[1] == (3, 800, 7)
+
+
+async def test_what_was_loaded_is_found_once() -> None:
+    hand = Hand(date=AofPosition(1, 100, 3, 90))
+    dates = AofTracker(hand.note, hand.last, hand)  # type: ignore[arg-type]
+    assert await dates.position(LIFE, parse_info(INFO)) is None, "it has no such file"
+    assert await dates.position(LIFE, replace(FACTS, has_keys=False)) is None
+    assert hand.reads == 0
+    assert [await dates.position(LIFE, FACTS) for _ in range(2)] == [Position(3, 90)] * 2
+    assert hand.reads == 1
+    hand.date = None
+    assert await dates.position(LIFE, replace(FACTS, replication_id="other")) is None

@@ -1,0 +1,170 @@
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import cast
+
+import pytest
+import structlog
+
+from agent.configuration.notifications import Channel
+from agent.coordination.local.coordinator import LocalCoordinator
+from agent.decision.event_kind import ConditionKind, EventKind
+from agent.notifications.dedup import FOLDER, GATHER_S, VersionedLog, told_in
+from agent.notifications.dispatcher import PASS_ON_S, ChannelDispatcher
+from agent.notifications.notices import Message
+from agent.notifications.outbox import Outbox
+from agent.notifications.troubles import AlertCondition
+from agent.reporting.events import Event, EventLog
+from agent.reporting.status import Level
+from agent.toolkit.errors import CoordinationError
+from tests.unit.agent.stage import ShiftedClock, Wires
+
+DOWN = AlertCondition(
+    ConditionKind.NO_WRITES, "main", is_ill=True, well="main takes writes again", level=Level.BAD, sentence="main takes none"
+)
+UP = replace(DOWN, is_ill=False)
+ALL = frozenset({"pg1", "pg2"})
+
+
+@dataclass
+class Put:
+    """An outbox that only keeps what it is given: what it does with that has tests of its own."""
+
+    is_others: Callable[[str], bool]
+    settled: Callable[[frozenset[str]], None]
+    messages: list[Message] = field(default_factory=list)
+    gets_through: bool = True
+
+    def put(self, message: Message) -> None:
+        self.messages.append(message)
+        if self.gets_through:
+            self.settled(frozenset({message.identity}))
+
+
+@dataclass
+class Node:
+    """One node's desk. It reads what people know when a test says so."""
+
+    desk: ChannelDispatcher
+    outbox: Put
+    wires: Wires
+
+    @property
+    def said(self) -> list[str]:
+        return [notice.stage.value for message in self.outbox.messages for notice in message.notices]
+
+    async def reads(self) -> None:
+        self.desk.hear_told(told_in(await self.wires.read(FOLDER, 5)).get("ops", VersionedLog()))
+
+
+@dataclass
+class Both:
+    """Two nodes with one store and one clock."""
+
+    clock: ShiftedClock
+    nodes: tuple[Node, Node]
+
+    async def look(self, standing: AlertCondition, after_s: float, living: frozenset[str] = ALL, *, reads: bool = True) -> None:
+        """After so long both look at the same moment."""
+        self.clock.shift_s += after_s
+        await asyncio.gather(*(node.desk.turn((standing,), living, is_cut_off=not reads) for node in self.nodes))
+        for node in self.nodes if reads else ():
+            await node.reads()
+
+    @property
+    def said(self) -> list[str]:
+        return [word for node in self.nodes for word in node.said]
+
+
+@pytest.fixture
+async def both(tmp_path: Path) -> AsyncIterator[Both]:
+    clock, nodes = ShiftedClock(), []
+    store = await LocalCoordinator.open(tmp_path / "store.sqlite", clock)
+    for name in sorted(ALL):
+        wires, made = Wires(store), cast("list[Put]", [])
+
+        def make(is_others: Callable[[str], bool], settled: Callable[[frozenset[str]], None], made: list[Put] = made) -> Outbox:
+            made.append(Put(is_others, settled))
+            return cast("Outbox", made[0])
+
+        nodes.append(Node(ChannelDispatcher("ops", name, Channel(), "", clock, wires, make), made[0], wires))
+    yield Both(clock, (nodes[0], nodes[1]))
+    await store.close()
+
+
+async def test_of_two_that_see_the_same_one_tells(both: Both) -> None:
+    for standing in (DOWN, UP, DOWN):
+        await both.look(standing, 0)
+        await both.look(standing, 11)
+        await both.look(standing, 11)
+    assert sorted(both.said) == ["began", "began", "over"]
+
+
+async def test_without_the_coordinator_both_tell_and_afterwards_one(both: Both) -> None:
+    for node in both.nodes:
+        node.wires.away = CoordinationError("nobody answers")
+    await both.look(DOWN, 0, reads=False)
+    await both.look(DOWN, 11, reads=False)
+    await both.look(DOWN, 11, reads=False)
+    assert both.said == ["began", "began"]
+    for node in both.nodes:
+        node.wires.away = None
+    await both.look(DOWN, 1)  # now they write down what people know
+    await both.look(DOWN, 1)
+    await both.look(UP, 0)
+    await both.look(UP, 11)
+    await both.look(UP, 11)
+    assert sorted(both.said) == ["began", "began", "over"]
+
+
+async def test_what_one_cannot_send_the_other_one_does(both: Both) -> None:
+    for node in both.nodes:
+        node.outbox.gets_through = False
+    await both.look(DOWN, 0)
+    await both.look(DOWN, 11)
+    first, second = sorted(both.nodes, key=lambda node: not node.said)
+    (message,) = first.outbox.messages
+    await both.look(DOWN, 1)
+    await both.look(DOWN, PASS_ON_S - 2)
+    assert second.outbox.messages == []
+    await both.look(DOWN, 2)
+    assert second.outbox.messages == [message]
+    assert first.outbox.is_others(message.identity)
+    second.outbox.settled(frozenset({message.identity}))
+    await both.look(DOWN, 1)
+    assert first.outbox.is_others(message.identity), "it was sent"
+    await both.look(DOWN, 10 * PASS_ON_S)
+    assert (len(first.outbox.messages), len(second.outbox.messages)) == (1, 1)
+
+
+def event(audit: EventLog, kind: EventKind) -> Event:
+    return audit.note(kind, "main", 3, "pg2 leads")
+
+
+async def test_a_new_leader_is_told_once_and_not_at_all_after_an_outage_that_was(both: Both) -> None:
+    """Of a group of Sentinel's every node hears of it."""
+    audit = EventLog(both.clock, structlog.get_logger())
+    for node in both.nodes:
+        node.desk.hear(event(audit, EventKind.LEADER_CHANGED))
+        node.desk.hear(event(audit, EventKind.ROUTE_CHANGED))
+    await both.look(UP, GATHER_S + 1)
+    await both.look(UP, GATHER_S + 1)
+    assert both.said == ["happened"], "and nobody asked for news of routes"
+    await both.look(DOWN, 0)
+    await both.look(DOWN, 11)
+    for node in both.nodes:
+        node.desk.hear(event(audit, EventKind.LEADER_CHANGED))
+    await both.look(UP, 0)
+    await both.look(UP, 11)
+    assert sorted(both.said) == ["began", "happened", "over"]
+
+
+async def test_what_happened_before_there_was_a_channel_is_no_news(both: Both) -> None:
+    old = event(EventLog(both.clock, structlog.get_logger()), EventKind.LEADER_CHANGED)
+    both.clock.shift_s += 61
+    both.nodes[0].desk.hear(old)
+    await both.look(UP, GATHER_S + 1)
+    assert both.said == []

@@ -1,0 +1,166 @@
+from __future__ import annotations
+
+import os
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+import trustme
+from aiohttp import web
+from pydantic import SecretStr
+
+from agent.configuration.notifications import Webhook
+from agent.notifications import transports as notice_ways
+from agent.notifications.notices import Message, Notice, Stage, message_of
+from agent.notifications.transports import AppriseTransport, DeliveryResult, WebhookTransport
+from agent.reporting.status import Level
+from tests.polling import eventually_async
+from tests.servers.misbehaving import answering, hung, refused
+from tests.servers.notice_receiver import Receiver, receiving
+
+WALL_S = 1_800_000_000.0
+NOTICE = Notice("group.no_writes", "main", Stage.BEGAN, Level.BAD, "main takes <no> writes", WALL_S, "pg1 is down")
+MESSAGE = message_of("m1", "pg2", WALL_S, "", (NOTICE,))
+
+
+def hook(url: str, **files: Path) -> WebhookTransport:
+    return WebhookTransport(Webhook(url=SecretStr(url), **files), "pg2")
+
+
+async def say(way: WebhookTransport | AppriseTransport, message: Message = MESSAGE) -> DeliveryResult:
+    """What the one address said. Nothing that it says may have the secret of the address."""
+    (said,) = await way.send(message, WALL_S)
+    assert "hunter2" not in repr(said)
+    return said
+
+
+async def test_a_webhook_gets_json_for_its_node_with_the_headers_of_a_file(tmp_path: Path) -> None:
+    (tmp_path / "headers").write_text("\ufeffAuthorization: Bearer hunter2\r\n", encoding="utf-8")
+    async with receiving() as people:
+        said = await say(hook(f"{people.url}/{{node}}", headers_file=tmp_path / "headers"))
+        assert said == DeliveryResult(f"webhook at 127.0.0.1:{people.port}", is_taken=True, sentence="HTTP 200", mark="webhook")
+        assert people.taken[0]["text"] == "[CRITICAL] main takes &lt;no&gt; writes: pg1 is down"
+        assert {"Authorization": "Bearer hunter2", "Content-Type": "application/json"}.items() <= people.asked_with[0].items()
+        assert people.paths == ["/hooks/hunter2/pg2"]
+
+
+async def test_its_address_may_stand_in_a_file(tmp_path: Path) -> None:
+    file = tmp_path / "url"
+    way = WebhookTransport(Webhook(url_file=file), "pg2")
+    assert (await say(way)).sentence == f"cannot read {file}: No such file or directory"
+    file.write_text("anna:hunter2\n", encoding="utf-8")
+    assert (await say(way)).sentence == f"{file}: expected one HTTP or HTTPS URL without credentials"
+    async with receiving() as people:
+        file.write_text(f"{people.url}\r\n", encoding="utf-8")
+        assert (await say(way)).is_taken
+
+
+@pytest.mark.parametrize(
+    ("status", "text", "sentence"),
+    [
+        (500, "no_service", "HTTP 500: no_service"),
+        (404, "nothing at /hooks/hunter2", "HTTP 404"),
+        (302, "", "HTTP 302, a redirect. Configure the URL that it redirects to"),
+        (500, "x" * (2 << 20), f"HTTP 500: {'x' * 199}…"),
+    ],
+    ids=["500", "quotes the address", "redirect", "huge"],
+)
+async def test_what_refuses_says_why(status: int, text: str, sentence: str) -> None:
+    async with receiving() as people, receiving() as elsewhere:
+        people.status, people.text, people.headers = status, text, {"Location": elsewhere.url}
+        said = await say(hook(people.url))
+        assert (said.is_taken, said.sentence) == (False, sentence)
+        assert elsewhere.bodies == []
+
+
+async def test_what_never_answers_or_speaks_nonsense_ends_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(notice_ways, "WEBHOOK_S", 0.2)
+    async with hung() as silent, answering(b"\x00garbage\r\n\r\n") as mad:
+        assert (await hook(f"http://127.0.0.1:{silent}/hunter2").post({}, 0.2)).sentence.endswith("0.2 s")
+        assert not (await say(hook(f"http://127.0.0.1:{mad}/hunter2"))).is_taken
+    with refused() as port:
+        assert (await say(hook(f"http://127.0.0.1:{port}/hunter2"))).sentence.count("reach") == 1
+
+
+@asynccontextmanager
+async def behind_tls() -> AsyncIterator[str]:
+    """A server whose certificate nobody here trusts."""
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    trustme.CA().issue_cert("127.0.0.1").configure_cert(context)
+    runner = web.ServerRunner(web.Server(lambda _: None))  # type: ignore[arg-type]  # nobody gets so far
+    await runner.setup()
+    await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=context).start()
+    yield f"https://127.0.0.1:{runner.addresses[0][1]}/hunter2"
+    await runner.cleanup()
+
+
+async def test_a_certificate_that_nobody_trusts_is_named() -> None:
+    async with behind_tls() as url:
+        said = await say(hook(url))
+        assert not said.is_taken
+        assert "certificate" in said.sentence
+
+
+# ------------------------------------------------------------------ the real Apprise
+
+
+def urls(folder: Path, text: str) -> AppriseTransport:
+    (folder / "ops.urls").write_text(text, encoding="utf-8", newline="")
+    return AppriseTransport(folder / "ops.urls")
+
+
+def to(people: Receiver) -> str:
+    return f"json://anna:hunter2@127.0.0.1:{people.port}/"
+
+
+async def test_each_address_of_a_file_says_for_itself_whether_it_took_it(tmp_path: Path) -> None:
+    """The file as an editor on Windows leaves it."""
+    async with receiving() as people, receiving() as broken:
+        broken.status = 500
+        with refused() as port:
+            lines = ("# who is on call", to(people), "", to(broken), f"json://hunter2:hunter2@127.0.0.1:{port}/", "nonsense://hunter2")
+            said = await urls(tmp_path, "\ufeff" + "\r\n".join(lines)).send(MESSAGE, WALL_S)
+        assert [(each.known_as, each.is_taken, each.sentence) for each in said] == [
+            ("json (line 2)", True, "accepted"),
+            ("json (line 4)", False, "HTTP 500"),
+            ("json (line 5)", False, "connection failed"),
+            ("nonsense (line 6)", False, "Apprise does not support this URL"),
+        ]
+        assert "hunter2" not in repr(said)
+        assert (people.taken[0]["title"], people.taken[0]["type"]) == ("[CRITICAL] main takes <no> writes", "failure")
+        assert people.taken[0]["message"] == "[CRITICAL] main takes <no> writes: pg1 is down"
+        again = await AppriseTransport(tmp_path / "ops.urls").send(MESSAGE, WALL_S, frozenset({said[0].mark}))
+        assert [each.known_as for each in again] == [each.known_as for each in said[1:]]
+
+
+@pytest.mark.parametrize(
+    ("text", "sentence"),
+    [
+        ("\ufeff\r\n", "expected between 1 and 100 URLs, one per line"),
+        ("json://a/\nhunter2\n", "expected an Apprise URL, such as json://HOST/PATH"),
+        ("json://a/\n" * 101, "expected between 1 and 100 URLs, one per line"),
+        ("json://a/\n" * 10000, "the file is larger than 64.0 KiB; expected a list of URLs"),
+    ],
+)
+async def test_a_bad_file_is_named_and_nobody_is_told(tmp_path: Path, text: str, sentence: str) -> None:
+    said = await say(urls(tmp_path, text))
+    assert (said.is_taken, said.sentence.rpartition(".urls")[2].partition(" ")[2]) == (False, sentence)
+    assert "No such file" in (await say(AppriseTransport(tmp_path / "none"))).sentence
+
+
+async def test_one_that_hangs_is_ended_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(notice_ways, "APPRISE_S", 2.0)
+    async with hung() as port:
+        said = await say(urls(tmp_path, f"json://127.0.0.1:{port}/hunter2?rto=600"))
+        assert (said.known_as, said.sentence) == ("Apprise", "Apprise timed out after 2 s and was killed")
+    children = Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children")
+    await eventually_async(lambda: "apprise_child" not in "".join(_words(pid) for pid in children.read_text().split()))
+
+
+def _words(pid: str) -> str:
+    try:
+        return Path(f"/proc/{pid}/cmdline").read_text()
+    except OSError:
+        return ""

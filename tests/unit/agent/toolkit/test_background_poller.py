@@ -1,0 +1,60 @@
+import asyncio
+
+from agent.toolkit.background_poller import SURVEY_S, BackgroundPoller
+from tests.polling import eventually_async
+from tests.unit.agent.reporting.samples import StillClock
+
+
+async def test_it_asks_once_in_a_while_and_nobody_waits() -> None:
+    clock, said, asked = StillClock(), ["", "it is late"], []
+
+    async def question() -> str:
+        asked.append(1)
+        return said[0]
+
+    async def other() -> str:
+        return said[1]
+
+    survey = BackgroundPoller((question, other), clock)
+    assert survey.finding() == ""
+    await eventually_async(lambda: survey.finding() == "it is late")
+    assert len(asked) == 1
+    said[0], clock.instant = "it fails", clock.instant.after(SURVEY_S)
+    assert survey.finding() == "it is late", "the old answer stands until there is a new one"
+    await eventually_async(lambda: survey.finding() == "it fails")
+    assert len(asked) == 2
+    await survey.close()
+
+
+async def test_a_question_that_takes_long_is_asked_once() -> None:
+    clock, asked, ended = StillClock(), [], asyncio.Event()
+
+    async def question() -> str:
+        asked.append(1)
+        await ended.wait()
+        return "at last"
+
+    survey = BackgroundPoller((question,), clock)
+    survey.finding()
+    await eventually_async(lambda: asked)
+    clock.instant = clock.instant.after(SURVEY_S)
+    assert survey.finding() == ""
+    ended.set()
+    await eventually_async(lambda: survey.finding() == "at last")
+    assert len(asked) <= 2
+    await survey.close()
+
+
+async def test_every_question_is_asked_whatever_the_first_one_found() -> None:
+    """Some do more than ask: a password that cannot be kept must not keep slots from being moved on."""
+    asked = []
+
+    async def question() -> str:
+        asked.append(1)
+        return f"fault {len(asked)}"
+
+    survey = BackgroundPoller((question, question), StillClock())
+    survey.finding()
+    await eventually_async(lambda: survey.finding() == "fault 1")
+    assert len(asked) == 2
+    await survey.close()

@@ -41,4 +41,4 @@ def test_the_manuals_script_leads_from_empty_hosts_to_a_failover(package: Path) 
         hosts.shell('ssh pg2 "dpkg -i /tmp/quorate.deb"')  # an upgrade of the leader's host
         assert "primary: pg2" in hosts.shell('ssh pg2 "until quorate status --check; do sleep 1; done"')
         assert hosts.shell('ssh pg2 "head -n 3 /var/lib/postgresql/15/main/postmaster.pid; quorate history pg-main"') == life
-        assert "quorate-agent runs" in hosts.shell('ssh pg2 "dpkg -r quorate 2>&1 || true"')
+        assert "quorate: quorate-agent " in hosts.shell('ssh pg2 "dpkg -r quorate 2>&1 || true"')

@@ -142,11 +142,6 @@ def parse_lsn(text: str) -> int:
     return (int(high, 16) << 32) + int(low, 16)
 
 
-def format_lsn(lsn: int) -> str:
-    """As Postgres writes it."""
-    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
-
-
 def passfile_content(login: Login) -> bytes:
     """A libpq passfile that knows this login at every host. ActionError when the password cannot stand in one."""
     if "\n" in (login.password or "") or "\0" in (login.password or ""):

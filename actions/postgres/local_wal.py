@@ -6,7 +6,8 @@ import asyncio
 
 from actions.postgres.commands import Finished, run
 from actions.postgres.files import newest_timeline, read_history
-from actions.postgres.instance import PostgresInstance, format_lsn
+from actions.postgres.instance import PostgresInstance
+from agent.toolkit.words import format_lsn
 
 WALDUMP_S = 10.0
 WINDOW_BYTES = 16 << 20

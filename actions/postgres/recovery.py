@@ -26,8 +26,9 @@ from actions.ownership import created
 from actions.postgres import local_wal
 from actions.postgres.commands import launch
 from actions.postgres.files import SEAL, newest_timeline, read_auto_conf, read_bytes, seal, write_auto_conf
-from actions.postgres.instance import PostgresInstance, format_lsn
+from actions.postgres.instance import PostgresInstance
 from actions.postgres.offline import ControlState, OfflineFacts, read_offline
+from agent.toolkit.words import format_lsn
 
 LOCK = "superuser_reserved_connections = 262143 # quorate: its recovery is not finished, and nobody else may start it"
 """More than max_connections can be. A single user does not look at it."""

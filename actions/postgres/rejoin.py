@@ -30,7 +30,7 @@ from actions.postgres import files, keep, places
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive_gaps import COPY_LABEL
 from actions.postgres.commands import KEPT_BYTES, Finished, run
-from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, format_lsn, slot_name
+from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, slot_name
 from actions.postgres.lifecycle import Start, Stop, standby_settings
 from actions.postgres.offline import read_offline, read_setting
 from actions.postgres.process import current_postmaster, end_leftovers
@@ -48,7 +48,7 @@ from actions.postgres.session import PostgresSession, fetch, upstream_connection
 from actions.postgres.settings import replay_is_at_the_end
 from actions.program import Tail
 from agent.toolkit.files import sync_folder
-from agent.toolkit.words import size_text
+from agent.toolkit.words import format_lsn, size_text
 
 WRITES = (b"need to copy", b"%) copied")
 """What pg_rewind says right before it begins to write, and then once a second: after half an hour only that is left of its words."""

@@ -26,7 +26,7 @@ from actions.instance_process import POLL_S
 from actions.postgres import files, half_record
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive import ArchiveHangs
-from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, format_lsn, parse_lsn, slot_name
+from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, parse_lsn, slot_name
 from actions.postgres.lifecycle import GroupHistory, Start, Stop
 from actions.postgres.session import PostgresSession, fetch, upstream_connection, within, words_of
 from actions.postgres.settings import (
@@ -41,6 +41,7 @@ from actions.postgres.settings import (
     startup_is_idle,
 )
 from actions.postgres.slots import drop_slots
+from agent.toolkit.words import format_lsn
 
 UPSTREAM_S = 2.0
 LOOKS = 60

@@ -24,11 +24,12 @@ from agent.reporting.status import (
     VoteStatus,
 )
 from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
+from agent.toolkit.words import format_lsn
 
 
 def position_text(position: Position) -> str:
     """`2/0/3000148`: the timeline, then the LSN as Postgres writes it."""
-    return f"{position.timeline}/{position.lsn >> 32:X}/{position.lsn & 0xFFFFFFFF:X}"
+    return f"{position.timeline}/{format_lsn(position.lsn)}"
 
 
 def build_group_status(

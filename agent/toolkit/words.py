@@ -19,6 +19,11 @@ def quoted(text: str) -> str:
     return f": {said}" if said else ""
 
 
+def format_lsn(lsn: int) -> str:
+    """As Postgres writes it."""
+    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
+
+
 def size_text(size_bytes: int) -> str:
     """A size for people, rounded: `512 B`, `15.3 MiB`."""
     for unit, factor in (("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)):

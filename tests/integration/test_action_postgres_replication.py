@@ -16,10 +16,11 @@ import pytest
 from actions.base import ActionAbandoned, ActionError, ActionTimeout, CancellableWait
 from actions.postgres import files
 from actions.postgres.files import read_history
-from actions.postgres.instance import Upstream, format_lsn, parse_lsn, slot_name
+from actions.postgres.instance import Upstream, parse_lsn, slot_name
 from actions.postgres.process import current_postmaster
 from actions.postgres.promotion import Promote
 from actions.postgres.replication import Follow, StopReceiving
+from agent.toolkit.words import format_lsn
 from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.freezing import freeze
 from tests.servers.misbehaving import hung

@@ -29,6 +29,7 @@ from agent.group.disk.journal import JournalOutcome
 from agent.group.tools import ExecutorContext, disk_errors
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.files import StorageError
+from agent.toolkit.words import format_lsn
 
 log = structlog.get_logger()
 
@@ -91,7 +92,7 @@ async def stop(tools: ExecutorContext, command: StopService) -> str:
 
 def _where(position: Position) -> str:
     """The position as a suffix for a message; empty for a service without data."""
-    return f" at LSN {position.lsn >> 32:X}/{position.lsn & 0xFFFFFFFF:X} on timeline {position.timeline}" if position.lsn else ""
+    return f" at LSN {format_lsn(position.lsn)} on timeline {position.timeline}" if position.lsn else ""
 
 
 async def start(tools: ExecutorContext, command: Command) -> str:

@@ -7,7 +7,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.postgres import files
-from actions.postgres.instance import format_lsn
+from agent.toolkit.words import format_lsn
 from tests.polling import eventually
 
 FULL = {"primary_conninfo": "host=b password='it''s'", "primary_slot_name": "s", "synchronous_standby_names": 'FIRST 1 ("b")'}

@@ -1,10 +1,11 @@
 import pytest
 
 from actions.postgres import replication as postgres_replication
-from actions.postgres.instance import Upstream, format_lsn
+from actions.postgres.instance import Upstream
 from actions.postgres.replication import FinalPosition, Follow, UpstreamFacts, why_not_a_descendant
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import RecoveryStatus
+from agent.toolkit.words import format_lsn
 from tests.unit.actions.examples import instance
 
 N2 = Upstream("n2", "192.0.2.12", 5432)

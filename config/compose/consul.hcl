@@ -10,3 +10,4 @@ disable_update_check = true
 log_level            = "warn"
 performance { raft_multiplier = 1 }
 autopilot { cleanup_dead_servers = false }
+server_rejoin_age_max = "87600h" # by default, a server that was down for more than a week refuses to start

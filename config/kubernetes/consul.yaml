@@ -61,6 +61,7 @@ spec:
             - -hcl=disable_update_check = true
             - -hcl=performance { raft_multiplier = 1 }
             - -hcl=autopilot { cleanup_dead_servers = false }
+            - -hcl=server_rejoin_age_max = "87600h"   # by default, a server that was down for more than a week refuses to start
           readinessProbe:
             httpGet: {path: "/v1/catalog/nodes?consistent", port: 8500}   # through the leader
           resources: {requests: {cpu: 100m, memory: 128Mi}}

@@ -22,6 +22,7 @@ from typing import Annotated, TypeVar
 
 from pydantic import AfterValidator
 
+from agent.toolkit.hosts import is_host
 from agent.toolkit.names import look_up
 from agent.toolkit.threads import in_thread
 from agent.toolkit.words import clean
@@ -222,7 +223,7 @@ def split_address(address: str) -> tuple[str, int]:
         host = host[1:-1]
     elif ":" in host:
         host = ""
-    if not host or host != host.strip() or not (port.isascii() and port.isdigit()) or not 1 <= int(port) <= 65535:
+    if not is_host(host) or not (port.isascii() and port.isdigit()) or not 1 <= int(port) <= 65535:
         raise ValueError("expected HOST:PORT, such as 192.0.2.1:443, db.example.test:5432 or [2001:db8::1]:443")
     return host, int(port)
 
@@ -251,13 +252,11 @@ HostPort = Annotated[str, as_written(split_address)]
 def host_alone(written: str) -> str:
     """The host of `HOST` or `[IPV6]`. ValueError says what was expected: a port has a key of its own, and nobody listens at HOST:PORT."""
     host = written[1:-1] if written.startswith("[") and written.endswith("]") else written
-    if is_address(host):
+    if is_host(host):
         return host
-    if re.fullmatch(r"[^\s:/@?#\[\]]+", host) is None:
-        raise ValueError("expected a host without a port, such as 192.0.2.1 or db.example.test; the port has its own key")
     if re.fullmatch(r"[0-9]+(\.[0-9]+){3}", host, re.ASCII):
         raise ValueError("expected an IPv4 address (four numbers from 0 to 255) or a host name")
-    return host
+    raise ValueError("expected a host without a port, such as 192.0.2.1 or db.example.test; the port has its own key")
 
 
 Lookup = Callable[[str], list[str]]

@@ -5,11 +5,13 @@ from __future__ import annotations
 import re
 from ipaddress import ip_address
 
+from agent.toolkit.hosts import is_host
+
 
 def host_and_port(address: str) -> tuple[str, int]:
     """Host and port of `HOST:PORT` or `[IPV6]:PORT`; raises ValueError with a sentence."""
     matched = re.fullmatch(r"(?:\[([0-9A-Fa-f:.]+)\]|([^\s:\[\]/@]+)):([0-9]{1,5})", address, re.ASCII)
-    if matched is None or not 1 <= int(matched[3]) <= 65535:
+    if matched is None or not (matched[2] == "*" or is_host(matched[1] or matched[2])) or not 1 <= int(matched[3]) <= 65535:
         raise ValueError("expected HOST:PORT, such as 192.0.2.11:8480 or [2001:db8::1]:8480")
     return matched[1] or matched[2], int(matched[3])
 

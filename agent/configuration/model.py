@@ -29,6 +29,7 @@ from agent.configuration.notifications import Channel
 from agent.configuration.remediations import Alerts, Remediation
 from agent.configuration.section import SHOWN_SECRET, Name, Secret, Section
 from agent.decision.group import Durability, FenceLayer, OnCrash
+from agent.toolkit.hosts import is_host
 from agent.toolkit.option_types import AbsolutePath, Duration, Size
 from checks.base import CheckOptions, Level
 from checks.network import as_written, host_alone
@@ -37,7 +38,7 @@ from checks.network import as_written, host_alone
 def consul_url(url: str) -> str:
     """The URL without a slash at its end; raises ValueError with a sentence for what is no address of a server."""
     matched = re.fullmatch(r"(https?)://(\[[0-9A-Fa-f:.]+\]|[^\s:\[\]/@?#]+)(?::([0-9]{1,5}))?/?", url, re.ASCII)
-    if matched is None or not 1 <= int(matched[3] or 80) <= 65535:
+    if matched is None or not is_host(matched[2].strip("[]")) or not 1 <= int(matched[3] or 80) <= 65535:
         raise ValueError("expected http:// or https://, a host and a port, and nothing else")
     return url.removesuffix("/")
 

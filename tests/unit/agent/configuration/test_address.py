@@ -3,6 +3,8 @@ from __future__ import annotations
 import pytest
 
 from agent.configuration.address import host_and_port, is_only_here
+from agent.configuration.loader import parse
+from agent.toolkit.errors import ConfigurationError
 
 
 @pytest.mark.parametrize(
@@ -18,7 +20,11 @@ def test_an_address_is_host_and_port(address: str, parts: tuple[str, int]) -> No
 
 
 @pytest.mark.parametrize(
-    "address", ["", "127.0.0.1", ":8480", "host:", "host:0", "host:65536", "2001:db8::1:8480", "http://host:1", "a b:1", "host:٣"]
+    "address",
+    [
+        *("", "127.0.0.1", ":8480", "host:", "host:0", "host:65536", "2001:db8::1:8480", "http://host:1", "a b:1", "host:٣"),
+        *("db;}x{:1", "{HOST}:1", "$HOST:1", "192.0.2.256:1", "[:::]:1"),
+    ],
 )
 def test_anything_else_is_no_address(address: str) -> None:
     with pytest.raises(ValueError, match=r"^expected HOST:PORT"):
@@ -28,3 +34,12 @@ def test_anything_else_is_no_address(address: str) -> None:
 def test_who_is_only_here() -> None:
     assert all(map(is_only_here, ("127.0.0.1", "::1", "0.0.0.0", "Localhost")))  # noqa: S104 - nobody listens
     assert not any(map(is_only_here, ("192.0.2.1", "db.example.test")))
+
+
+@pytest.mark.parametrize("host", ["db;}x{", "{MASTER}", "$HOST", "<address>", "a,b", "a..b", "-a", "fe80::1%a;}b{"])
+def test_a_node_address_that_could_break_out_of_a_proxy_configuration_is_refused(host: str) -> None:
+    text = "coordination: {consul: {url: 'http://HOST:8500'}}\nnodes: {pg1: {address: 'HOST'}}"
+    assert parse(text.replace("HOST", "db_1.bücher.test."), "file", {}).nodes["pg1"].address == "db_1.bücher.test."
+    with pytest.raises(ConfigurationError) as caught:
+        parse(text.replace("HOST", host), "file", {})
+    assert [problem.split(": ")[1] for problem in caught.value.problems] == ["coordination.consul.url", "nodes.pg1.address"]

@@ -12,7 +12,8 @@ from rich.text import Text
 from agent.coordination.history import LED_ANEW, PAUSES, HistoryEntry, HistoryReason
 from agent.decision.explain import NO_CANDIDATE, PAUSED
 from agent.decision.group import FenceLayer
-from agent.decision.view import VipState
+from agent.decision.view import ServiceState, VipState
+from agent.reporting.group_status import UNHEARD
 from agent.reporting.status import (
     CheckStatus,
     GroupStatus,
@@ -37,6 +38,8 @@ GATE_COLOURS = {"open": "green", "closed": "red", "unknown": "yellow"}
 LEVEL_COLOURS = {Level.GOOD: "bold green", Level.FAIR: "bold yellow", Level.BAD: "bold red", Level.UNKNOWN: "bold yellow"}
 NONE = "-"
 IN_TRANSIT_BYTES = 64 << 10
+STALE_REPORT_S = 30.0
+"""The age from which another node's check results are marked as old. The web UI uses the same value."""
 READABLE = 30
 """Columns that a sentence needs: a table that has no room for it goes without what matters less."""
 
@@ -62,7 +65,10 @@ def render(
     if only is None and document.ha is not None:
         parts += [Text(line) for line in _cloudspaces(document.ha)]
     if only is None and document.checks:
-        parts += [*([Text("")] if parts else []), *_checks(document.checks, columns, details=details)]
+        parts += [
+            *([Text("")] if parts else []),
+            *_checks(document.checks, columns, document.node if document.others else "", details=details),
+        ]
     if only is None:
         parts += [*_others(document.others), *_remediations(document.remediations, document.wall_s)]
     return Group(*(parts or [Text(f"{document.node} has no groups and no checks")]))
@@ -164,7 +170,7 @@ def _faults(group: GroupStatus) -> Iterator[str]:
     if group.sync_wait is not None:
         yield _sync_wait(group.sync_wait)
     missing = sorted(set(group.fences.required) - set(group.fences.standing))
-    if missing:
+    if missing and not group.paused:  # a pause removes the fences on purpose
         yield f"required fencing is not in place: {', '.join(missing)}"
     for member in group.members:
         yield from (f"{member.name}: {route.sentence}" for route in member.routes if route.state is VipState.CONFLICT)
@@ -245,13 +251,18 @@ def _role(group: GroupStatus, member: MemberStatus) -> str:
 
 def _positions(group: GroupStatus) -> dict[str, tuple[str, ...]]:
     """Columns with each member's position as the server itself prints it. `position_text` is `TIMELINE/HIGH/LOW`."""
-    parts = [(member.position_text or "").partition("/") for member in group.members]
+    parts = [((member.position_text or "") if _is_running(member) else "").partition("/") for member in group.members]
     if group.engine == "redis":
         halves = [lsn.partition("/") for _, _, lsn in parts]
         return {"Offset": tuple(str(int(high, 16) << 32 | int(low, 16)) if low else "" for high, _, low in halves)}
     if group.engine == "postgres":
         return {"TL": tuple(timeline for timeline, _, _ in parts), "LSN": tuple(lsn for _, _, lsn in parts)}
     return {}
+
+
+def _is_running(member: MemberStatus) -> bool:
+    """The position of a stopped server may be only its last checkpoint, which would look like lost data."""
+    return member.state is not ServiceState.DOWN
 
 
 def _fitting(more: Mapping[str, Sequence[str]], left: int) -> list[str]:
@@ -266,8 +277,8 @@ def _fitting(more: Mapping[str, Sequence[str]], left: int) -> list[str]:
 
 
 def _behind(member: MemberStatus) -> str:
-    """Nothing for one that has everything: no zero needs a look."""
-    if not member.lag_bytes:
+    """The replication lag; empty if there is none, or if the member's current position is not known."""
+    if not member.lag_bytes or not _is_running(member) or member.problem in UNHEARD:
         return ""
     late = f", {member.lag_s:.0f} s" if member.lag_s is not None and member.lag_s >= 1 else ""
     return f"{size_text(member.lag_bytes)}{late}"
@@ -304,8 +315,8 @@ def _cloudspaces(ha: HaStatus) -> Iterator[str]:
     yield from (f"  ! {difference}" for difference in ha.differences)
 
 
-def _checks(checks: Iterable[CheckStatus], columns: int, *, details: bool) -> Iterator[RenderableType]:
-    """Those that need a look, and how many do not; with details all of them."""
+def _checks(checks: Iterable[CheckStatus], columns: int, node: str, *, details: bool) -> Iterator[RenderableType]:
+    """This node's checks that are not healthy, and a count of the rest; with `details`, all of them. `node` is named if it is given."""
     every = tuple(checks)
     told = tuple(check for check in every if details or check.status != "healthy")
     well = len(every) - len(told)
@@ -317,15 +328,16 @@ def _checks(checks: Iterable[CheckStatus], columns: int, *, details: bool) -> It
             table.add_row(check.name, Text(check.status, COLOURS.get(check.status, "")), *more, Text(check.sentence))
         yield table
     if well:
-        yield Text(f"{well} {'other ' if told else ''}{'check is' if well == 1 else 'checks are'} healthy", "green")
+        yield Text(f"{well} {'other ' if told else ''}{'check is' if well == 1 else 'checks are'} healthy{node and f' on {node}'}", "green")
 
 
 def _others(nodes: Iterable[OtherNode]) -> Iterator[RenderableType]:
-    """What needs a look on other nodes."""
+    """The checks on other nodes that are not healthy."""
     for node in nodes:
+        age = f" (last reported {lasting(node.heard_s)} ago)" if node.heard_s is not None and node.heard_s > STALE_REPORT_S else ""
         for check in node.checks:
             yield Text(
-                f"! {check.name} on {node.name} has been {check.status} for {lasting(check.for_s)}: {check.sentence}",
+                f"! {check.name} on {node.name} has been {check.status} for {lasting(check.for_s)}: {check.sentence}{age}",
                 COLOURS.get(check.status, ""),
             )
 

@@ -112,8 +112,7 @@ def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Ite
     record = ctx.record
     assert record is not None
     voters = [v for v in record.voters if v != record.holder and is_fresh(ctx.view.members.get(v), ctx.group.renew_s, ctx.now)]
-    reachable = f"{len(voters)} of the {record.votes_needed} required voters {'is' if len(voters) == 1 else 'are'} reachable"
-    few = f"no failover quorum: {reachable}, not counting the leader"
+    few = f"no failover quorum (votes needed from nodes other than the leader: {record.votes_needed}, available: {len(voters)})"
     seen = "; ".join(f"{veto.node} still accepts writes without a lease, as seen by {', '.join(veto.witnesses)}" for veto in ctx.vetoes)
     rows = (
         (ctx.is_blind, Reason(Blocker.BLIND, f"{ctx.view.node} cannot reach the coordinator")),

@@ -10,10 +10,10 @@ from dataclasses import replace
 from types import MappingProxyType
 
 from agent.decision.explain import Blocker
-from agent.decision.view import RefusalCause
+from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name
 from agent.reporting.group_status import UNHEARD
-from agent.reporting.status import GroupStatus, Level, Step, Verdict, WritesStatus, lasting
+from agent.reporting.status import GroupStatus, Level, MemberStatus, Step, Verdict, WritesStatus, lasting
 
 LAST_ERROR = "last error on"
 EXPLAIN = Step("To see why each member is not eligible", "quorate explain {group}")
@@ -29,6 +29,7 @@ STEPS: Mapping[str, Step] = MappingProxyType(
     }
 )
 """By what blocks a failover, the most urgent first. For everything else: EXPLAIN."""
+END_PAUSE = "Start the server manually or, if the maintenance is over, let quorate restart it or fail over"
 WAIT_FOR_SYNC_SET = Step("No action is needed yet. Writes resume when the standby responds or is removed from the sync set")
 WAIT_FOR_FAILOVER = Step("No action is needed yet. Recovery is automatic")
 REMEDIES: Mapping[str, str] = MappingProxyType(
@@ -36,7 +37,7 @@ REMEDIES: Mapping[str, str] = MappingProxyType(
         RefusalCause.OUT_OF_MEMORY: "Raise maxmemory on every member, or delete keys",
         RefusalCause.CANNOT_SAVE: "Check the free space and permissions of the data directory on {node}",
         RefusalCause.TOO_FEW_REPLICAS: "Bring the replicas back, or lower min_replicas_to_write",
-        RefusalCause.READ_ONLY: "Turn default_transaction_read_only off on {node}",
+        RefusalCause.READ_ONLY: "This does not cause a failover. Unless the setting is intended, run on {node}",
         RefusalCause.WRAPAROUND: "Run VACUUM in the databases with the oldest transaction IDs on {node}",
         RefusalCause.STANDBY_SILENT: WAIT_FOR_SYNC_SET.words,
         RefusalCause.STANDBY_FLUSH: "Check the disk and the network of the synchronous standby",
@@ -44,6 +45,9 @@ REMEDIES: Mapping[str, str] = MappingProxyType(
     }
 )
 """What to do when a running primary refuses writes. With the other causes it hands over to a standby, if one is eligible."""
+REMEDY_COMMANDS: Mapping[str, str] = MappingProxyType(
+    {RefusalCause.READ_ONLY: "psql -c 'ALTER SYSTEM SET default_transaction_read_only = off' -c 'SELECT pg_reload_conf()'"}
+)
 
 
 def judged(group: GroupStatus, asked: str) -> GroupStatus:
@@ -51,7 +55,8 @@ def judged(group: GroupStatus, asked: str) -> GroupStatus:
     if group.writes is None:
         return group
     verdict = _verdict(group, group.writes, asked)
-    error = "" if verdict.level is Level.GOOD else _first_error(group, asked)
+    failing = None if verdict.level is Level.GOOD else _first_with_error(group, asked)
+    error = "" if failing is None else error_line(failing.name, failing.last_error)
     return replace(group, verdict=replace(verdict, why="; ".join(filter(None, (verdict.why, error)))))
 
 
@@ -60,10 +65,10 @@ def error_line(node: str, error: str) -> str:
     return f"{LAST_ERROR} {node}: {error}"
 
 
-def _first_error(group: GroupStatus, asked: str) -> str:
-    """The error that most likely explains the verdict: unhealthy members first, and among them the leader, then this node."""
+def _first_with_error(group: GroupStatus, asked: str) -> MemberStatus | None:
+    """The member whose error most likely explains the verdict: unhealthy members first, and among them the leader, then this node."""
     members = sorted(group.members, key=lambda member: (member.healthy, member.name != group.leader, member.name != asked))
-    return next((error_line(member.name, member.last_error) for member in members if member.last_error), "")
+    return next((member for member in members if member.last_error), None)
 
 
 def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:
@@ -74,9 +79,12 @@ def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:
     if not writes.taken:
         words = f"{group.name}: {outage} for {lasting(writes.for_s)}"
         if writes.cause in REMEDIES:
-            return Verdict(Level.BAD, words, why, Step(REMEDIES[writes.cause].format(node=writes.node)))
+            return Verdict(
+                Level.BAD, words, why, Step(REMEDIES[writes.cause].format(node=writes.node), REMEDY_COMMANDS.get(writes.cause, ""))
+            )
         return _nobody(group, words, why, asked)
-    on = f"({primary_name(group.engine)}: {writes.node})"
+    primary = f"{primary_name(group.engine)}: {writes.node}"
+    on = f"({primary}, which {does})"
     problems = [f"{member.name}: {member.problem}" for member in group.members if not member.healthy]
     problem = "".join(problems[:1]) + (f" (and {len(problems) - 1} more)" if len(problems) > 1 else "")
     if group.blocking and group.paused:
@@ -84,18 +92,19 @@ def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:
     if group.blocking:
         return Verdict(Level.FAIR, f"{group.name}: DEGRADED, failover is not possible {on}", group.blocking[0], _step(group, asked))
     if problem:
-        step = (
-            Step(_unreachable(group), START_AGENTS.command) if _unreachable(group) else Step("For details", f"quorate explain {group.name}")
-        )
+        step = _fix_error(group, asked) or Step("For details", f"quorate explain {group.name}")
+        if unreachable := _unreachable(group):
+            step = Step(unreachable, START_AGENTS.command)
         return Verdict(Level.FAIR, f"{group.name}: DEGRADED {on}", problem, step)
-    return Verdict(Level.GOOD, f"{group.name}: healthy {on}")
+    return Verdict(Level.GOOD, f"{group.name}: healthy ({primary})")
 
 
 def _nobody(group: GroupStatus, words: str, why: str, asked: str) -> Verdict:
     if group.sync_wait is not None:  # after a while its commits go on without the standby that they wait for
         return Verdict(Level.BAD, words, why, WAIT_FOR_SYNC_SET)
     if group.blocking:
-        return Verdict(Level.BAD, words, f"{why}. Failover is blocked; {group.blocking[0]}", _step(group, asked))
+        step = Step(END_PAUSE, f"quorate resume {group.name}") if Blocker.PAUSED in group.blockers else _step(group, asked)
+        return Verdict(Level.BAD, words, f"{why}. Failover is blocked; {group.blocking[0]}", step)
     heir = f"The failover candidate is {group.heirs[0]}" if group.heirs else "A new leader is being elected"
     return Verdict(Level.BAD, words, f"{why}. {heir}", WAIT_FOR_FAILOVER)
 
@@ -104,13 +113,23 @@ def _step(group: GroupStatus, asked: str) -> Step:
     step, unreachable = next((STEPS[name] for name in STEPS if name in group.blockers), EXPLAIN), _unreachable(group)
     if step is START_AGENTS and not unreachable:
         step = EXPLAIN
+    if step is EXPLAIN and (fix := _fix_error(group, asked)):
+        return fix
     known = {"group": group.name, "asked": asked, "unreachable": unreachable}
     return Step(step.words.format_map(known), step.command.format_map(known))
+
+
+def _fix_error(group: GroupStatus, asked: str) -> Step | None:
+    """The action for a member whose service is down because of the error that the verdict quotes."""
+    member = _first_with_error(group, asked)
+    if member is None or member.state is not ServiceState.DOWN:
+        return None
+    return Step(f"Fix this error on {member.name}; quorate retries automatically. For the log there", "journalctl -u quorate-agent")
 
 
 def _unreachable(group: GroupStatus) -> str:
     """The words before the command that starts the agents; empty if all of them are reachable."""
     names = [member.name for member in group.members if member.problem in UNHEARD]
     if len(names) > 1:
-        return f"{', '.join(names[:-1])} and {names[-1]} are unreachable. Check the hosts, then run on each"
-    return f"{names[0]} is unreachable. Check the host, then run on {names[0]}" if names else ""
+        return f"The agents on {', '.join(names[:-1])} and {names[-1]} are unreachable. Check the hosts, then run on each"
+    return f"The agent on {names[0]} is unreachable. Check the host, then run on {names[0]}" if names else ""

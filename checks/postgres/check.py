@@ -134,9 +134,11 @@ pg-lag:
         standing = await read_maintenance_facts(connection, timeout_s, target.name)
         role = self._judge_role(target.name, in_recovery=facts.in_recovery, read_only=facts.default_read_only)
         complaints = (*self._complaints(facts, activity), *maintenance_complaints(standing))
-        status = role.status if role.status is Status.UNHEALTHY or not complaints else Status.DEGRADED
-        sentence = "; ".join((role.sentence, *(complaints or (_praise(facts),))))
-        return Result(status, sentence, facts=replace(facts, activity=activity))
+        facts = replace(facts, activity=activity)
+        if complaints and role.status is not Status.UNHEALTHY:
+            server = f"{target.name} ({'standby' if facts.in_recovery else 'primary'})"
+            return Result(Status.DEGRADED, f"{server}: {'; '.join(complaints)}", facts=facts)
+        return Result(role.status, "; ".join((role.sentence, *(complaints or (_praise(facts),)))), facts=facts)
 
     def _complaints(self, facts: PostgresFacts, activity: ActivityFacts) -> Iterator[str]:
         if facts.in_recovery and facts.primary_conninfo:
@@ -153,7 +155,7 @@ pg-lag:
     def _link_complaints(self, facts: PostgresFacts, activity: ActivityFacts) -> Iterator[str]:
         receiver = facts.receiver
         if receiver is None or not receiver.is_streaming:
-            yield f"it is not streaming from its upstream{_age(facts)}"
+            yield f"not streaming from its upstream{_age(facts)}"
             return
         if _is_silent(receiver, activity.receiver_timeout_s):
             yield f"no message from the upstream for {receiver.last_message_age_s:.1f} s{_age(facts)}"

@@ -137,8 +137,8 @@ async def test_text_of_servers_and_people_stays_text(page: Page, face: Face) -> 
 async def test_checks_of_all_nodes_failing_ones_first_with_their_last_runs_and_log(page: Page, face: Face) -> None:
     there = OtherNode("pg2", 1.0, "0.1", 3, (OtherCheck("disk", "degraded", 90.0, "91 % full"),), "http://127.0.0.1:1/")
     checks = (check_status("pg-alive", status="unhealthy"), check_status("gateway"))
-    face.document = replace(document(), checks=checks, others=(there, OtherNode("pg3")))
-    await page.says("#checks", "results from pg3. 4 healthy on 3 nodes")
+    face.document = replace(document(), checks=checks, others=(there, OtherNode("pg3", 600.0, "0.1", 3)))
+    await page.says("#checks", "results from pg3. 4 healthy on 2 nodes")
     rows = await page.run(
         "return [...document.querySelectorAll('#checks > .lines > li')].map((row) => row.innerText.replace(/\\s+/g, ' '))"
     )

@@ -133,7 +133,7 @@ async def test_a_leader_that_came_back_without_its_data_wipes_nobody_whose_agent
         others = [name for name in group.ports if name != leader]
         for name in others:
             group.end_agent(name)
-        await says(group, "status", "0 of the 2 required voters")
+        await says(group, "status", "leader: 2, available: 0")
         group.kill(leader)
         await says(group, "status", f"Redis restarted empty, and {others[0]}, {others[1]} may have more")
         assert group.masters() == ()

@@ -35,7 +35,7 @@ def test_the_manuals_script_leads_from_empty_hosts_to_a_failover(package: Path) 
         hosts.shell("ssh pg1 pg_ctlcluster 15 main start && ssh pg2 pg_ctlcluster 15 main start")
         hosts.shell("ssh edge1 'apt-get -y -q purge postgresql* && userdel postgres'")
         said = hosts.shell(script, package.parent)
-        assert "(primary: pg2)" in said
+        assert "(primary: pg2" in said
         hosts.shell("ssh pg1 '/opt/quorate/bin/python3 -c \"import redis.asyncio, dns.asyncquery, boto3, apprise\"'")  # each extra is whole
         life = hosts.shell('ssh pg2 "head -n 3 /var/lib/postgresql/15/main/postmaster.pid; quorate history pg-main"')
         hosts.shell('ssh pg2 "dpkg -i /tmp/quorate.deb"')  # an upgrade of the leader's host

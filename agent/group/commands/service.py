@@ -87,11 +87,13 @@ async def stop(tools: ExecutorContext, command: StopService) -> str:
     if position is None:
         return "stopped the service by force"
     tools.knowledge.service = replace(tools.knowledge.service, position=position)
-    return f"stopped the service cleanly{_where(position)}"
+    return f"stopped the service cleanly{_where(tools, position)}"
 
 
-def _where(position: Position) -> str:
+def _where(tools: ExecutorContext, position: Position) -> str:
     """The position as a suffix for a message; empty for a service without data."""
+    if position.lsn and tools.knowledge.group.engine == "redis":
+        return f" at replication offset {position.lsn}"
     return f" at LSN {format_lsn(position.lsn)} on timeline {position.timeline}" if position.lsn else ""
 
 
@@ -105,7 +107,7 @@ async def stop_receiving(tools: ExecutorContext, command: StopReceiving) -> str:
     async with _journaled(tools, command) as entry:
         position = await tools.the_service().stop_receiving(tools.open_guard(command, entry))
         tools.knowledge.stopped_for_epoch, tools.knowledge.stopped_at = command.epoch, position
-    return f"stopped replication{_where(position)} for the election in epoch {command.epoch}"
+    return f"stopped replication{_where(tools, position)} for the election in epoch {command.epoch}"
 
 
 async def follow(tools: ExecutorContext, command: FollowLeader) -> str:

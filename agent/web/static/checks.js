@@ -28,9 +28,11 @@ export function showChecks(status, again) {
   const told = (node) => node.checks.map((check) => ({ ...check, node: node.name, page: node.page, lasts: lasting(check.for_s) }));
   const there = status.others.flatMap(told);
   const well = status.checks.filter((check) => check.status === "healthy").map((check) => rowOf(check, status));
-  const healthy = well.length + status.others.reduce((sum, node) => sum + node.healthy_checks, 0);
-  const silent = status.others.filter((node) => node.heard_s === null || node.heard_s > SILENT_S).map((node) => node.name);
-  const words = `${healthy} healthy${status.others.length ? ` on ${status.others.length + 1} nodes` : ""}`;
+  const reporting = status.others.filter((node) => node.heard_s !== null && node.heard_s <= SILENT_S);
+  const silent = status.others.filter((node) => !reporting.includes(node)).map((node) => node.name);
+  const healthy = well.length + reporting.reduce((sum, node) => sum + node.healthy_checks, 0);
+  const nodes = reporting.length ? `${reporting.length + 1} nodes` : status.node;
+  const words = `${healthy} healthy${status.others.length ? ` on ${nodes}` : ""}`;
   const isEmpty = !status.checks.length && !there.length && !healthy;
   const rows = (of) => of.map((row) => within("li", null, own(row, again)));
   section("checks", isEmpty ? null : { ill, there, well, words, silent }, () => [

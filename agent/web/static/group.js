@@ -100,7 +100,8 @@ function cardOf(one, group) {
   const bytes = one.lag_bytes > NOTHING_BYTES ? size(one.lag_bytes) : "";
   const behind = [bytes, one.lag_s >= 1 ? lasting(one.lag_s) : ""].filter(Boolean);
   const replay = one.replay_lag_bytes > NOTHING_BYTES ? `replay lag ${size(one.replay_lag_bytes)}` : "";
-  const late = [behind.length ? `lag ${behind.join(", ")}` : "", replay].filter(Boolean).join("; ");
+  const isKnown = one.state !== "down" && !one.problem.startsWith("agent "); // else the position is stale, or only a checkpoint
+  const late = [behind.length && isKnown ? `lag ${behind.join(", ")}` : "", replay].filter(Boolean).join("; ");
   return { name: one.name, role: one.role, title: roleOf(one, group), problem, error: one.last_error ?? "", late, here: here.join(", ") };
 }
 
@@ -124,7 +125,7 @@ function buttons(group) {
 
 function details(group) {
   const wishes = group.intents.map((one) => `pending ${one.kind}${one.node ? ` to ${one.node}` : ""}, requested by ${one.who}: ${one.why}`);
-  const places = group.members.filter((one) => one.position_text && group.engine !== "service").map((one) => position(one, group.engine));
+  const places = group.members.filter((one) => one.position_text && one.state !== "down" && group.engine !== "service").map((one) => position(one, group.engine));
   const facts = group.sentinels.length ? group.sentinels.map(sentinel) : safeguards(group);
   return [`${group.sentence} (state: ${group.situation})`, `epoch ${group.epoch ?? "–"}`, ...facts, ...places, ...wishes];
 }

@@ -6,4 +6,4 @@ given:
   observation: {writable: false}
   votes: {pg2: down, pg3: {epoch: 6}, edge1: {down: true}, stranger: down}
   members: {pg1: {heard: 60s ago}, pg3: {stopped_for_epoch: 7, upstream: none}, edge1: {heard: 3.5s ago}}
-expect: {situation: expired, rules: [], commands: [], blocking: ["no failover quorum: 2 of the 3 required voters are reachable, not counting the leader"]}
+expect: {situation: expired, rules: [], commands: [], blocking: ["no failover quorum (votes needed from nodes other than the leader: 3, available: 2)"]}

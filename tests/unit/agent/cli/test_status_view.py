@@ -12,6 +12,8 @@ from agent.reporting.status import (
     CloudspacePlace,
     GroupStatus,
     IntentStatus,
+    OtherCheck,
+    OtherNode,
     RemediationsStatus,
     RemediationStatus,
     SentinelStatus,
@@ -172,3 +174,18 @@ def test_last_errors_replay_lag_and_warnings_are_shown_as_text() -> None:
     members = tuple(replace(m, last_error=f"[bold]{m.name} failed", replay_lag_bytes=3 << 20) for m in document().groups[0].members)
     shown = text(changed(members=members, warnings=("slot [cdc] is lost",)), details=False)
     assert all(words in shown for words in ("last error on pg2: [bold]pg2 failed", "3.0 MiB", "warning: slot [cdc] is lost"))
+
+
+def test_missing_fences_are_a_problem_only_outside_a_pause() -> None:
+    fences = replace(document().groups[0].fences, required=(FenceLayer.SEAL,), standing=())
+    assert "seal" in text(changed(fences=fences), details=False)
+    assert "seal" not in text(changed(fences=fences, paused=True), details=False)
+
+
+def test_old_check_results_of_another_node_show_their_age() -> None:
+    def last_line(heard_s: float) -> str:
+        other = OtherNode("pg2", heard_s, checks=(OtherCheck("disk", "degraded", 5.0, "91 % full"),))
+        return text(replace(document(), others=(other,))).splitlines()[-1]
+
+    assert last_line(2.0).endswith("91 % full")
+    assert "10 min" in last_line(600.0)

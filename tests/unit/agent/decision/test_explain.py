@@ -50,7 +50,7 @@ def test_a_group_whose_data_nobody_can_date_says_what_to_do() -> None:
             {"lease": {"sync_set": []}},
             f"pg2 ({NOT_IN_THE_SET}), pg3 ({NOT_IN_THE_SET})",
         ),
-        ({"members": {"pg3": {"heard": "4s ago"}}}, "1 of the 2 required voters"),
+        ({"members": {"pg3": {"heard": "4s ago"}}}, "leader: 2, available: 1"),
     ],
 )
 def test_what_blocks_is_said(given: Mapping[str, Any], blocking: str) -> None:

@@ -126,7 +126,7 @@ def test_the_own_promise_alone_is_not_enough_for_three_and_is_for_one() -> None:
 
 
 def test_a_list_that_was_sent_and_may_not_be_confirmed_counts_beside_the_confirmed_one() -> None:
-    """A5: `I am alone now` was sent, its answer is lost. The others are still asked, and so are those of the new list."""
+    """The reply to a change of the voter list is lost, so the voters of both the old and the new list are asked."""
     undecided = with_attempt(TENURE, sent(replace(RECORD, sequence=41, nonce="r41", voters=("pg1",), votes_needed=1)))
     assert rules.voters_asked(undecided) == ("pg2", "pg3")
     assert rules.with_round(undecided, at(0)).promised is None
@@ -234,7 +234,7 @@ def test_a_promise_lasts_for_the_longest_wait_that_anybody_counts() -> None:
 
 
 def test_it_outlasts_the_deadline_that_it_extends_with_the_fence_and_clocks_that_run_apart() -> None:
-    """A15: fence_budget is in it. The holder may run 1 % slow, the voter 1 % fast."""
+    """The wait includes fence_budget, and allows for a holder whose clock is 1 % slow and a voter whose clock is 1 % fast."""
     promise = rules.promise_to(QUESTION, None, TERMS, None, NOW)
     fenced_at_s = (TERMS.ttl_s + TERMS.fence_budget_s) / 0.99
     assert rules.is_in_force(promise, TERMS, None, NOW.after(fenced_at_s * 1.01 - 0.001))

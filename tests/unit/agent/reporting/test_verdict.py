@@ -3,6 +3,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decision.explain import Blocker
+from agent.decision.view import ServiceState
 from agent.reporting.group_status import UNHEARD
 from agent.reporting.status import EXIT_CODES, GroupStatus, Level, Step, Verdict, WritesStatus, worst_of
 from agent.reporting.verdict import STEPS, WAIT_FOR_FAILOVER, judged
@@ -47,7 +48,7 @@ def test_without_writes_it_says_for_how_long_why_and_who_is_next() -> None:
     assert passing.step == WAIT_FOR_FAILOVER
     few = replace(DEAD, blocking=("only 1 voter besides the leader is heard",), blockers=(Blocker.TOO_FEW_VOTERS,))
     step = verdict_of(with_problems(few, pg2=UNHEARD[0], edge1=UNHEARD[1]), "pg2").step
-    assert (step.words.startswith("pg2 and edge1 "), step.command) == (True, "systemctl start quorate-agent")
+    assert ("pg2 and edge1 " in step.words, step.command) == (True, "systemctl start quorate-agent")
     assert verdict_of(few, "pg2").step.command == "quorate explain main", "the missing voter is not in this node's configuration"
     assert verdict_of(replace(DEAD, engine="service"), "pg2").sentence == "main: OUTAGE for 42 s"
 
@@ -74,3 +75,14 @@ def test_the_reason_ends_with_the_error_of_the_member_that_is_unhealthy() -> Non
     assert verdict_of(group, "pg1").why == ""
     ill = verdict_of(with_problems(group, pg2="its service is down"), "pg1")
     assert ill.why == "pg2: its service is down; last error on pg2: FATAL: no such directory"
+
+
+def test_a_server_that_fails_to_start_is_named_in_the_next_step() -> None:
+    def failing(group: GroupStatus, name: str) -> GroupStatus:
+        down = {"state": ServiceState.DOWN, "healthy": False, "problem": "PostgreSQL is down", "last_error": "FATAL: no such library"}
+        return replace(group, members=tuple(replace(m, **down) if m.name == name else m for m in group.members))
+
+    outage = replace(DEAD, blocking=("no failover candidate",), blockers=(Blocker.NO_HEIR,))
+    for group, name in ((WELL, "pg2"), (outage, "pg1")):
+        step = verdict_of(failing(group, name), "edge1").step
+        assert (name in step.words, step.command) == (True, "journalctl -u quorate-agent")

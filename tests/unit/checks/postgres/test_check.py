@@ -51,7 +51,7 @@ def test_a_standby_that_streams_and_has_replayed_is_well() -> None:
 
 
 def test_a_cut_link_is_told_although_no_byte_is_known_to_be_missing() -> None:
-    assert complaints(facts(in_recovery=True)) == "it is not streaming from its upstream, and the last replayed commit is 7.0 s old"
+    assert complaints(facts(in_recovery=True)) == "not streaming from its upstream, and the last replayed commit is 7.0 s old"
 
 
 def test_a_silent_link_is_told() -> None:

@@ -14,8 +14,6 @@ from enum import StrEnum
 from typing import Any
 from urllib.parse import quote
 
-import aiohttp
-
 from actions.base import ActionError
 from actions.http_exchange import GOOD, HttpResponse, Request, exchange
 from agent.toolkit.words import quoted
@@ -144,8 +142,7 @@ class DockerEngine:
         return f"/v{version}" if re.fullmatch(r"\d+\.\d+", version) else ""
 
     async def _send(self, method: str, path: str, timeout_s: float | None = None) -> HttpResponse:
-        connector = None if self._socket is None else aiohttp.UnixConnector(path=self._socket)
-        return await exchange("Docker", Request(method, f"{self._base}{path}"), {}, timeout_s or self._timeout_s, connector)
+        return await exchange("Docker", Request(method, f"{self._base}{path}"), {}, timeout_s or self._timeout_s, self._socket)
 
 
 def _path(name: str) -> str:

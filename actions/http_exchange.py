@@ -15,7 +15,9 @@ from pathlib import Path
 import aiohttp
 
 from actions.base import ActionError, ActionTimeout
-from agent.toolkit.http_names import Names
+from agent.toolkit.http_session import open_session, read_body
+from agent.toolkit.threads import in_thread
+from agent.toolkit.tls import Tls, TlsError
 from agent.toolkit.words import quoted, reason_of
 
 ANSWER_LIMIT_BYTES = 4 << 20
@@ -32,6 +34,8 @@ class HttpResponse:
     status: int
     text: str
     headers: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    is_truncated: bool = False
+    """The body is longer than ANSWER_LIMIT_BYTES."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +46,7 @@ class Request:
     url: str
     body: str = field(default="", repr=False)
     headers_file: Path | None = None
+    tls: Tls = field(default_factory=Tls)
 
 
 async def send(whom: str, request: Request, timeout_s: float) -> str:
@@ -54,35 +59,22 @@ async def send(whom: str, request: Request, timeout_s: float) -> str:
 
 
 async def exchange(
-    whom: str, request: Request, headers: Mapping[str, str], timeout_s: float, connector: aiohttp.BaseConnector | None = None
+    whom: str, request: Request, headers: Mapping[str, str], timeout_s: float, unix_socket: str | None = None
 ) -> HttpResponse:
-    """The answer, whatever its status. Raises ActionError (late: ActionTimeout) with a sentence about `whom`."""
-    async with open_session(connector) as session:
+    """The response, whatever its status. Raises ActionError or ActionTimeout with a message about `whom`."""
+    async with open_session(unix_socket=unix_socket) as session:
         return await ask(session, whom, request, headers, timeout_s)
 
 
-def open_session(connector: aiohttp.BaseConnector | None = None) -> aiohttp.ClientSession:
-    """Connections that may be kept between several questions."""
-    return aiohttp.ClientSession(
-        connector=connector or aiohttp.TCPConnector(resolver=Names(), use_dns_cache=False),
-        trust_env=False,
-        cookie_jar=aiohttp.DummyCookieJar(),
-        timeout=aiohttp.ClientTimeout(total=None),
-    )
-
-
 async def ask(session: aiohttp.ClientSession, whom: str, request: Request, headers: Mapping[str, str], timeout_s: float) -> HttpResponse:
-    """As `exchange`, by a session that is open."""
-    async with (
-        _failures_named(whom, timeout_s),
-        session.request(
-            request.method, request.url, data=request.body.encode() or None, headers=headers, allow_redirects=False
-        ) as response,
-    ):
-        begun = bytearray()
-        while len(begun) < ANSWER_LIMIT_BYTES and (part := await response.content.read(ANSWER_LIMIT_BYTES - len(begun))):
-            begun += part
-        return HttpResponse(response.status, begun.decode("utf-8", "replace"), response.headers)
+    """The same over a session that keeps its connections."""
+    async with _failures_named(whom, timeout_s):
+        context = await in_thread(request.tls.context, "tls") if request.url.lower().startswith("https:") else None
+        async with session.request(
+            request.method, request.url, data=request.body.encode() or None, headers=headers, allow_redirects=False, ssl=context or True
+        ) as response:
+            body = await read_body(response, ANSWER_LIMIT_BYTES)
+            return HttpResponse(response.status, body.decode("utf-8", "replace"), response.headers, not response.content.at_eof())
 
 
 @contextlib.asynccontextmanager
@@ -93,6 +85,11 @@ async def _failures_named(whom: str, timeout_s: float) -> AsyncIterator[None]:
             yield
     except TimeoutError:
         raise ActionTimeout(f"{whom} did not respond within {timeout_s:g} s") from None
+    except TlsError as error:
+        raise ActionError(f"cannot connect to {whom}: {error}") from None
+    except aiohttp.ClientConnectorCertificateError as error:
+        reason = getattr(error.certificate_error, "verify_message", "it is not trusted")
+        raise ActionError(f"the certificate of {whom} failed verification{quoted(reason)}") from None
     except aiohttp.ClientConnectorError as error:
         raise ActionError(f"{whom} is unreachable: {reason_of(error.os_error)}") from None
     except (aiohttp.ClientError, ValueError) as error:  # a ValueError: what stands in a headers file is no header

@@ -11,7 +11,7 @@ from agent.coordination.peers.keys import KnownKeys
 from agent.followers.hooks import HookSpec
 from agent.group.tools import RemoteFence as Means
 from agent.toolkit.clock import Clock
-from agent.toolkit.secrets import read_secret
+from agent.toolkit.tls import Tls
 
 if TYPE_CHECKING:
     from agent.coordination.peers.client import PeerClient
@@ -65,9 +65,6 @@ async def open_coordinator(configuration: Configuration, clock: Clock) -> Coordi
         prefix=given.consul.prefix,
         token=None if token is None else token.get_secret_value(),
         token_file=given.consul.token_file,
-        ca_file=given.consul.ca_file,
-        cert=given.consul.cert,
-        key=given.consul.key,
-        tls_server_name=given.consul.tls_server_name,
+        tls=Tls(given.consul.ca_file, cert=given.consul.cert, key=given.consul.key, server_name=given.consul.tls_server_name),
     )
-    return ConsulCoordinator(place, Access(place, read_secret), clock)
+    return ConsulCoordinator(place, Access(place), clock)

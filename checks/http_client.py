@@ -1,26 +1,27 @@
 """The HTTP client of all checks: no redirects, no proxy from the environment, bounded bodies and classified failures.
 
-Only the TLS context, which is slow to load, is kept between runs. The caller enforces the deadline and may cancel at any time.
+No connection is kept between runs. The caller enforces the deadline and may cancel at any time.
 """
 
 from __future__ import annotations
 
 import re
-import socket
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
+from functools import partial
 from typing import Annotated, TypeVar
 
 import aiohttp
-from aiohttp.abc import AbstractResolver, ResolveResult
 from pydantic import AfterValidator, BeforeValidator, TypeAdapter, ValidationError
 from yarl import URL
 
-from checks.network import RESOLVER, LastKnownResolver, ProbeFailed, Progress, Reason, Resolver, explain_os_error
-from checks.tls_trust import Trust, explain_certificate, explain_handshake
+from agent.toolkit.http_session import open_session, read_body
+from agent.toolkit.tls import Tls
+from checks.network import RESOLVER, ProbeFailed, Progress, Reason, Resolver, explain_os_error
+from checks.tls_trust import Trust, context_for, explain_certificate, explain_handshake
 
 BODY_LIMIT_BYTES = 4 << 20
 """An answer of an API that is longer is not read."""
@@ -90,34 +91,26 @@ class HttpResponse:
 class HttpClient:
     """Opens sessions to one server. `name` identifies it in messages; `at` is the host to connect to, whatever host a URL names."""
 
-    def __init__(self, name: str, url: str, trust: Trust, at: str | None = None) -> None:
+    def __init__(self, name: str, url: str, tls: Tls | Trust, at: str | None = None) -> None:
         self.name = name
         self._url = url
-        self._trust = trust
+        self._tls = tls
         self.at = at
         self._context: ssl.SSLContext | None = None
 
     @property
     def context(self) -> ssl.SSLContext:
-        """Whom it trusts; made when it is first needed."""
-        self._context = self._context or self._trust.lasting_context()
+        """The TLS context, which is built when it is first needed."""
+        self._context = self._context or (self._tls.lasting_context() if isinstance(self._tls, Trust) else context_for(self._tls))
         return self._context
 
     @asynccontextmanager
     async def open(self, progress: Progress, headers: Mapping[str, str] | None = None) -> AsyncIterator[HttpSession]:
         """A session of one run; closed at its end. What goes wrong in it is raised as ProbeFailed."""
-        context = self.context if self._url.startswith("https") else False
-        connector = aiohttp.TCPConnector(ssl=context, resolver=NameResolver(progress, self.at), use_dns_cache=False)
+        context = self.context if self._url.lower().startswith("https") else None
+        resolve = partial(resolve_as_step, progress, RESOLVER, at=self.at)
         progress.enter(CONNECTING)
-        async with aiohttp.ClientSession(
-            connector=connector,
-            trace_configs=[_tells_when_connected(progress)],
-            headers={**(headers or {}), "Accept-Encoding": "identity"},
-            trust_env=False,
-            auto_decompress=False,
-            cookie_jar=aiohttp.DummyCookieJar(),
-            timeout=aiohttp.ClientTimeout(total=None, sock_connect=None),
-        ) as session:
+        async with open_session(context, resolve=resolve, headers=headers, trace=_tells_when_connected(progress)) as session:
             try:
                 yield HttpSession(self.name, self._url, session, progress)
             except aiohttp.ClientError as error:
@@ -141,7 +134,7 @@ class HttpSession:
         async with self.session.request(method, url, allow_redirects=False, data=form) as response:
             self.progress.awaits = ""
             self.progress.enter(f"status {response.status}, reading the body")
-            body = await _read_bounded(response, limit_bytes) if limit_bytes else b""
+            body = await read_body(response, limit_bytes)
             headers = dict(response.headers)
             if not response.content.at_eof():
                 response.close()
@@ -198,13 +191,6 @@ def time_of(answer: HttpResponse, name: str) -> float:
         raise ProbeFailed(Reason.GARBAGE, f"{name} sent no valid Date header") from None
 
 
-async def _read_bounded(response: aiohttp.ClientResponse, limit_bytes: int) -> bytes:
-    body = bytearray()
-    while part := await response.content.read(limit_bytes - len(body)):  # nothing more is read at the limit
-        body += part
-    return bytes(body)
-
-
 def _explain(error: aiohttp.ClientError, name: str) -> ProbeFailed:
     """What an error of the client means."""
     match error:
@@ -225,27 +211,9 @@ def _explain(error: aiohttp.ClientError, name: str) -> ProbeFailed:
     return failure.error
 
 
-class NameResolver(AbstractResolver):
-    """Resolves names with quorate's resolver, so that a hung lookup is reported and blocks no thread pool. `at` is as in HttpClient."""
-
-    def __init__(self, progress: Progress, at: str | None = None, resolver: Resolver | LastKnownResolver = RESOLVER) -> None:
-        self._progress = progress
-        self._at = at
-        self._resolver = resolver
-
-    async def resolve(self, host: str, port: int = 0, family: int = 0) -> list[ResolveResult]:
-        self._progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
-        addresses = await self._resolver.resolve(self._at or host)
-        self._progress.enter(CONNECTING)
-        return [
-            ResolveResult(hostname=host, host=address, port=port, family=_family(address), proto=0, flags=0)
-            for address in addresses
-            if family in {0, _family(address)}
-        ]
-
-    async def close(self) -> None:
-        """Nothing is kept."""
-
-
-def _family(address: str) -> int:
-    return socket.AF_INET6 if ":" in address else socket.AF_INET
+async def resolve_as_step(progress: Progress, resolver: Resolver, host: str, at: str | None = None) -> list[str]:
+    """Resolve `at`, or else `host`, so that a deadline that passes meanwhile counts as a local failure."""
+    progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
+    addresses = await resolver.resolve(at or host)
+    progress.enter(CONNECTING)
+    return addresses

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import ipaddress
 import math
 import re
 import socket
@@ -22,9 +21,8 @@ from typing import Annotated, TypeVar
 
 from pydantic import AfterValidator
 
+from agent.toolkit import names
 from agent.toolkit.hosts import is_host
-from agent.toolkit.names import look_up
-from agent.toolkit.threads import in_thread
 from agent.toolkit.words import clean
 from checks.base import Check, Level, OptionsT, Result, RunLog, Status
 
@@ -259,94 +257,32 @@ def host_alone(written: str) -> str:
     raise ValueError("expected a host without a port, such as 192.0.2.1 or db.example.test; the port has its own key")
 
 
-Lookup = Callable[[str], list[str]]
-LOOKUP_PATIENCE_S = 0.1
-"""How long a name is looked up whose last addresses are known: the shortest look at a leader lasts twice as long."""
-
-
 class Resolver:
-    """Resolves names in dedicated threads. A hung name service costs one thread per name and never blocks the loop or its executor."""
-
-    def __init__(self, lookup: Lookup = look_up) -> None:
-        self._lookup = lookup
-        self._pending: dict[tuple[int, str], asyncio.Future[list[str]]] = {}
+    """Resolves names for a probe. The caller enforces the deadline."""
 
     async def resolve(self, host: str) -> list[str]:
-        """The addresses of `host`, at least one. Raises ProbeFailed(UNRESOLVED); the caller keeps the deadline."""
-        if is_address(host):
-            return [host]
-        key = (id(asyncio.get_running_loop()), host)
-        answer = self._pending.get(key)
-        if answer is None:
-            answer = self._pending[key] = in_thread(lambda: self._lookup(host), f"lookup {host}")
-            answer.add_done_callback(lambda done: self._forget(key, done))
+        """The addresses of `host`, at least one. Raises ProbeFailed(UNRESOLVED)."""
         try:
-            return await asyncio.shield(answer)
-        except OSError as error:
-            raise ProbeFailed(Reason.UNRESOLVED, f"the host name {host} cannot be resolved: {error.strerror or error}") from None
-        except UnicodeError:
-            raise ProbeFailed(Reason.UNRESOLVED, f"{clean(host)} is not a valid host name") from None
+            return await self._addresses_of(host)
+        except names.UnresolvedName as error:
+            raise ProbeFailed(Reason.UNRESOLVED, str(error)) from None
 
-    def _forget(self, key: tuple[int, str], answer: asyncio.Future[list[str]]) -> None:
-        self._pending.pop(key, None)
-        if not answer.cancelled():
-            answer.exception()  # nobody may be waiting any more
-
-
-class LastKnown(Resolver):
-    """A resolver that remembers the last addresses of each name, because a host's name may disappear when the host fails."""
-
-    def __init__(self, lookup: Lookup = look_up) -> None:
-        super().__init__(self._learn)
-        self._ask = lookup
-        self._known: dict[str, list[str]] = {}
-        self._lost: set[str] = set()
-        """Names whose last lookup failed. One that is under way says nothing yet: it may only be slow."""
-
-    def _learn(self, host: str) -> list[str]:
-        """In the lookup's thread, so that an answer that nobody waited for counts the next time."""
-        try:
-            found = self._known[host] = self._ask(host)
-        except (OSError, UnicodeError):
-            self._lost.add(host)
-            raise
-        self._lost.discard(host)
-        return found
-
-    async def find(self, host: str) -> tuple[list[str], bool]:
-        """The addresses, and whether the name still leads there. Known once, it never fails and takes LOOKUP_PATIENCE_S at most."""
-        if host not in self._known:
-            return await self.resolve(host), True
-        try:
-            async with asyncio.timeout(LOOKUP_PATIENCE_S):
-                return await self.resolve(host), True
-        except (ProbeFailed, TimeoutError):
-            return self._known[host], host not in self._lost
-
-
-def is_address(host: str) -> bool:
-    """Whether `host` is a literal IP address."""
-    try:
-        ipaddress.ip_address(host.partition("%")[0])
-    except ValueError:
-        return False
-    return True
+    async def _addresses_of(self, host: str) -> list[str]:
+        return await names.RESOLVER.resolve(host)
 
 
 RESOLVER = Resolver()
-"""The process's own: one lookup a name at a time, whoever asks."""
-LAST_KNOWN = LastKnown()
-"""The same for the looks at leaders."""
+LAST_KNOWN = names.LastKnown(patience_s=0.1)
+"""The addresses of primaries, whose names may disappear when their hosts fail. The shortest probe lasts twice its patience."""
 
 
-class LastKnownResolver:
+class LastKnownResolver(Resolver):
     """The resolver for one probe of a primary. If the name no longer resolves, it returns the last known addresses."""
 
     def __init__(self) -> None:
         self._is_sure = True
 
-    async def resolve(self, host: str) -> list[str]:
-        """As Resolver's."""
+    async def _addresses_of(self, host: str) -> list[str]:
         addresses, self._is_sure = await LAST_KNOWN.find(host)
         return addresses
 

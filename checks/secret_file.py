@@ -2,33 +2,21 @@
 
 from __future__ import annotations
 
-from functools import lru_cache, partial
 from pathlib import Path
 
 from pydantic import SecretStr
 
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.reloading_files import ReloadingFile
-from agent.toolkit.secrets import first_line
+from agent.toolkit.secrets import current_secret
 from checks.network import ProbeFailed, Reason
 
 
-def read_secret(key: str, path: Path) -> SecretStr:
-    """The first line of the file that the option `key` names. ProbeFailed(LOCAL) says why it cannot be read."""
+def secret_of(key: str, value: SecretStr | None, path: Path | None) -> SecretStr | None:
+    """The secret in the file, or else `value`. `key` is the option that names the file. Raises ProbeFailed if it has never held one."""
     try:
-        return SecretStr(first_line(path))
+        return value if path is None else SecretStr(current_secret(path))
     except ConfigurationError as error:
         raise ProbeFailed(Reason.LOCAL, f"{key}: {error}") from None
-
-
-def secret_of(key: str, value: SecretStr | None, path: Path | None) -> SecretStr | None:
-    """The secret itself, or that of its file, or None. `key`: the option that names the file. Raises ProbeFailed if it never held any."""
-    return value if path is None else _followed(key, path).get()
-
-
-@lru_cache(maxsize=4096)
-def _followed(key: str, path: Path) -> ReloadingFile[SecretStr]:
-    return ReloadingFile((path,), partial(read_secret, key, path))
 
 
 def at_most_one(key: str, value: SecretStr | None, path: Path | None) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from checks.base import CheckOptions, Facts, Level, Result, Status
-from checks.network import RESOLVER, HostPort, LastKnownResolver, Progress, Reason, Resolver, TargetCheck, split_address
+from checks.network import RESOLVER, HostPort, Progress, Reason, Resolver, TargetCheck, split_address
 
 
 class TcpOptions(CheckOptions):
@@ -41,7 +41,7 @@ class TcpCheck(TargetCheck[TcpOptions]):
         return Result(Status.HEALTHY, f"{self.options.address} accepts connections", facts=TcpFacts(address=address))
 
 
-async def reach(host: str, port: int, timeout_s: float, progress: Progress, resolver: Resolver | LastKnownResolver = RESOLVER) -> str:
+async def reach(host: str, port: int, timeout_s: float, progress: Progress, resolver: Resolver = RESOLVER) -> str:
     """Connect and hang up; which of the host's addresses answered. Each has its share of the time.
 
     Raises ProbeFailed for a name that cannot be resolved, and the last address's OSError; the caller keeps the deadline.

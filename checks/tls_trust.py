@@ -5,15 +5,32 @@ from __future__ import annotations
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
+from typing import ClassVar
 
 from agent.toolkit.files import open_regular
-from agent.toolkit.reloading_files import ReloadingTlsContext
+from agent.toolkit.tls import ReloadingTlsContext, Tls, TlsError
+from agent.toolkit.tls_options import TlsOptions
 from agent.toolkit.words import clean
+from checks.base import CheckOptions
 from checks.network import Failure, ProbeFailed, Reason
 
 EXPIRED, OTHER_NAMES = 10, 62
 """OpenSSL's numbers: the certificate is over; it is good, but not for this name."""
 DAY_S = 86400.0
+
+
+class TlsCheckOptions(TlsOptions, CheckOptions):
+    """The options of a check that can connect over TLS."""
+
+    allows_relative_paths: ClassVar[bool] = True
+
+
+def context_for(tls: Tls) -> ssl.SSLContext:
+    """The shared context for these settings. Raises ProbeFailed(TLS) if its files have never been usable."""
+    try:
+        return tls.context()
+    except TlsError as error:
+        raise ProbeFailed(Reason.TLS, str(error)) from None
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,8 +14,9 @@ from pydantic import BaseModel, Field
 from actions.base import ActionError
 from actions.dns.http_api import HttpApi
 from actions.dns.options import ZonedOptions
-from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, grouped, normal, secret_of
+from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, grouped, normal
 from actions.proxies.options import BaseUrl
+from actions.secret_file import secret_of
 from agent.toolkit.option_types import AbsolutePath
 
 AUTOMATIC_TTL = 1
@@ -62,7 +63,7 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
         self._api = HttpApi("Cloudflare", options.url, self._headers)
 
     def _headers(self) -> Mapping[str, str]:
-        token = secret_of(self._options.token_file, "CLOUDFLARE_API_TOKEN", "token_file")
+        token = secret_of("token_file", self._options.token_file, "CLOUDFLARE_API_TOKEN")
         if token is None:
             raise ActionError("Cloudflare requires an API token; set token_file or the variable CLOUDFLARE_API_TOKEN")
         return {"Authorization": f"Bearer {token}"}

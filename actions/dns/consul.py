@@ -16,9 +16,10 @@ from pydantic import BaseModel
 from actions.base import ActionError, Guard
 from actions.dns.http_api import HttpApi
 from actions.dns.options import DnsOptions
-from actions.dns.zone import addresses_of, secret_of
+from actions.dns.zone import addresses_of
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Overtaken
 from actions.proxies.options import BaseUrl
+from actions.secret_file import secret_of
 from agent.toolkit.option_types import AbsolutePath
 
 NODE = "quorate"
@@ -74,7 +75,7 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
         self._api = HttpApi("Consul", options.url, self._headers)
 
     def _headers(self) -> Mapping[str, str]:
-        token = secret_of(self._options.token_file, "CONSUL_HTTP_TOKEN", "token_file")
+        token = secret_of("token_file", self._options.token_file, "CONSUL_HTTP_TOKEN")
         return {} if token is None else {"X-Consul-Token": token}
 
     @property

@@ -47,10 +47,11 @@ class HttpApi:
     async def ask(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> JsonResponse:
         """The answer, whatever its status; but raises ActionError without an answer, or where access is denied, and AskedToWait."""
         from actions import http_exchange  # noqa: PLC0415 - whoever judges a file imports this one, and speaks to nobody
+        from agent.toolkit.http_session import open_session  # noqa: PLC0415 - the same
 
         headers = {**self._headers(), **({} if body is None else {"Content-Type": "application/json"})}
         url = f"{self._url}{path}{'?' if query else ''}{urlencode(query or {})}"
-        self._session = self._session or http_exchange.open_session()
+        self._session = self._session or open_session()
         request = http_exchange.Request(method, url, "" if body is None else json.dumps(body))
         answer = await http_exchange.ask(self._session, self.name, request, headers, ASK_WITHIN_S)
         status, retry_after = answer.status, answer.headers.get("Retry-After", "")

@@ -14,8 +14,9 @@ from pydantic import BaseModel, Field
 from actions.base import ActionError
 from actions.dns.http_api import HttpApi
 from actions.dns.options import ZonedOptions
-from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, normal, secret_of
+from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, normal
 from actions.proxies.options import BaseUrl
+from actions.secret_file import secret_of
 from agent.toolkit.option_types import AbsolutePath
 
 NOT_FOUND = 404
@@ -60,7 +61,7 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
         self._api = HttpApi("PowerDNS", f"{options.url}/api/v1/servers/{options.server_id}", self._headers)
 
     def _headers(self) -> Mapping[str, str]:
-        key = secret_of(self._options.api_key_file, "PDNS_API_KEY", "api_key_file")
+        key = secret_of("api_key_file", self._options.api_key_file, "PDNS_API_KEY")
         return {} if key is None else {"X-API-Key": key}
 
     async def read(self, places: tuple[Place, ...]) -> Found:

@@ -8,20 +8,16 @@ Otherwise the record is read immediately before. A partial change shows as a dif
 from __future__ import annotations
 
 import abc
-import os
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from ipaddress import ip_address
-from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from actions.base import ActionError, Guard
 from actions.dns.options import DnsOptions, ZonedOptions
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Overtaken
-from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import first_line
 
 ZonedOptionsT = TypeVar("ZonedOptionsT", bound=ZonedOptions)
 
@@ -181,19 +177,6 @@ def _difference(answer: ServerRecords, wanted: Mapping[Place, Records | None]) -
             ttl = f" with TTL {found.ttl} s" if found is not None and records is not None and found.values == records.values else ""
             return f"{place} is {found or 'missing'}{ttl}{where}, expected {records or 'no record'}"
     return ""
-
-
-def secret_of(path: Path | None, variable: str, what: str) -> str | None:
-    """The first line of a file, read anew at each use, or what the environment holds; None: neither is given. Raises ActionError."""
-    if path is None:
-        return os.environ.get(variable) or None
-    try:
-        secret = first_line(path).strip()
-    except ConfigurationError as error:
-        raise ActionError(f"{what}: {error}") from None
-    if not secret or not secret.isprintable():
-        raise ActionError(f"{what}: {path} contains no valid secret")
-    return secret
 
 
 def grouped(pairs: Iterable[tuple[Place, str, int, str]]) -> Found:

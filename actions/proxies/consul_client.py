@@ -9,7 +9,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
-import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -17,7 +16,8 @@ from urllib.parse import quote
 
 from actions.base import ActionError
 from actions.proxies.options import ConsulConfig
-from actions.proxies.parts import read_secret
+from actions.secret_file import secret_of
+from agent.toolkit.tls import Tls
 from agent.toolkit.words import clean
 
 if TYPE_CHECKING:
@@ -60,7 +60,6 @@ class ConsulClient:
     def __init__(self, options: ConsulConfig) -> None:
         self._options = options
         self._name = f"Consul at {options.url}"
-        self._tls: ssl.SSLContext | None = None
 
     async def read(self, path: str) -> Any:
         """What is there now, as the cluster's leader knows it."""
@@ -95,25 +94,12 @@ class ConsulClient:
             raise ActionError(f"{self._name} sent an invalid response") from None
 
     async def _ask(self, method: str, path: str, body: object) -> HttpResponse:
-        import aiohttp  # noqa: PLC0415 - whoever judges a file imports this one, and speaks to nobody
-
-        from actions.http_exchange import Request, exchange  # noqa: PLC0415 - the same
-        from agent.toolkit.http_names import Names  # noqa: PLC0415 - the same
+        from actions.http_exchange import Request, exchange  # noqa: PLC0415 - validating a configuration must not import aiohttp
 
         options = self._options
-        headers = {} if options.token_file is None else {"X-Consul-Token": read_secret(options.token_file)}
-        request = Request(method, f"{options.url}{path}", "" if body is None else json.dumps(body))
-        connector = aiohttp.TCPConnector(ssl=self._context(), resolver=Names())
-        return await exchange(self._name, request, headers, options.timeout, connector)
-
-    def _context(self) -> ssl.SSLContext | bool:
-        """Slow to make from the system's authorities, so that is done once; a file of one's own may be renewed."""
-        if self._options.url.startswith("https") and (self._tls is None or self._options.ca is not None):
-            try:
-                self._tls = ssl.create_default_context(cafile=self._options.ca)
-            except (OSError, ssl.SSLError) as error:
-                raise ActionError(f"cannot load CA certificates from {self._options.ca}: {clean(str(error.strerror))}") from None
-        return self._tls or True
+        token = secret_of("token_file", options.token_file)
+        request = Request(method, f"{options.url}{path}", "" if body is None else json.dumps(body), tls=Tls(options.ca))
+        return await exchange(self._name, request, {} if token is None else {"X-Consul-Token": token}, options.timeout)
 
 
 async def insist(turn: Callable[[], Awaitable[T]], what: str) -> T:

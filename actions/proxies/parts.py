@@ -19,8 +19,6 @@ from actions.base import ActionError, ActionTimeout, ActionTooLate, Guard
 from actions.endpoint import EndpointState, Leader, Overtaken
 from actions.ownership import give
 from agent.toolkit import names
-from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import first_line
 from agent.toolkit.threads import in_thread
 from agent.toolkit.words import reason_of
 
@@ -47,17 +45,6 @@ def port_of(leader: Leader, own: int | None) -> int:
     if port is None:
         raise ActionError(f"the service of {leader.group} has no port; set `port` in this follows_leader entry")
     return port
-
-
-def read_secret(path: Path) -> str:
-    """The first line of a file, read at each use, so that it may change. ActionError without a word of what it holds."""
-    try:
-        secret = first_line(path).strip()
-    except ConfigurationError as error:
-        raise ActionError(str(error)) from None
-    if not secret:
-        raise ActionError(f"{path} is empty")
-    return secret
 
 
 # ------------------------------------------------------------------ who turned it last

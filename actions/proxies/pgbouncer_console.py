@@ -13,8 +13,9 @@ from psycopg import sql
 
 from actions.base import ActionError
 from actions.postgres.session import Connection, within, words_of
-from actions.proxies.parts import asking, read_secret, split_socket
+from actions.proxies.parts import asking, split_socket
 from actions.proxies.pgbouncer import PgBouncerOptions
+from actions.secret_file import secret_of
 from agent.toolkit.words import clean
 
 SOCKET_NAME = ".s.PGSQL."
@@ -68,7 +69,7 @@ async def console_of(options: PgBouncerOptions, socket: str) -> AsyncIterator[Co
     """The console of the PgBouncer there. Raises ActionError when it takes no connection."""
     folder, _, number = socket.rpartition(f"/{SOCKET_NAME}")
     host, port = (folder, int(number)) if folder else split_socket(socket)
-    password = None if options.password_file is None else read_secret(options.password_file)
+    password = secret_of("password_file", options.password_file)
     name = f"PgBouncer at {socket}"
     try:
         async with asking(name, options.timeout):

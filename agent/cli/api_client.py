@@ -21,8 +21,9 @@ from typing import TYPE_CHECKING, TypeVar
 from agent.cli.options import TOKEN_VARIABLE, NobodyAnswered, Refused
 from agent.configuration.address import host_and_port
 from agent.configuration.document import Tree, UnreadableDocument, read_document
-from agent.toolkit.errors import ConfigurationError, QuorateError
+from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import read_secret
+from agent.toolkit.tls import Tls, TlsError
 
 CONNECT_S = 2.0
 ANSWER_S = 8.0
@@ -200,27 +201,18 @@ def client_at(api: Mapping[str, str], first: str | None, token_file: Path | None
     """The client of the agents at these addresses, by node."""
     names = sorted(api, key=lambda name: (name != first, name))
     addresses = tuple((name, *host_and_port(api[name])) for name in names)
-    token = os.environ.get(TOKEN_VARIABLE) or None if token_file is None else read_secret(token_file)
+    token = os.environ.get(TOKEN_VARIABLE) or None if token_file is None else read_secret(token_file, trim=True)
     return ApiClient(addresses, None if tls is None else _trust(tls), token)
 
 
 def _trust(tls: ApiTls) -> ssl.SSLContext:
     """Trust what the system trusts, the configured authority, and the agents' own certificate (it may be self-signed)."""
-    context = ssl.create_default_context()
-    for file in (tls.client_ca, tls.cert):
-        if file is not None:
-            try:
-                context.load_verify_locations(file)
-            except (OSError, ssl.SSLError) as error:
-                raise ConfigurationError((f"api.tls: cannot read {file}: {error.strerror or 'not a PEM file'}",)) from None
-    if tls.client_ca is not None:
-        try:
-            context.load_cert_chain(tls.cert, tls.key)
-        except (OSError, ssl.SSLError) as error:
-            raise QuorateError(
-                f"the agents require a client certificate, but {tls.key} cannot be used: {error.strerror or error}"
-            ) from None
-    return context
+    extra_ca = (tls.cert,) if tls.client_ca is None else (tls.client_ca, tls.cert)
+    client = Tls(extra_ca=extra_ca) if tls.client_ca is None else Tls(cert=tls.cert, key=tls.key, extra_ca=extra_ca)
+    try:
+        return client.load()
+    except TlsError as error:
+        raise ConfigurationError((f"api.tls: {error}",)) from None
 
 
 @dataclass(frozen=True, slots=True)

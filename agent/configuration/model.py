@@ -131,10 +131,6 @@ class ApiTls(Section):
     client_ca: AbsolutePath | None = None
     """Require client certificates signed by this CA."""
 
-    @property
-    def files(self) -> tuple[Path, ...]:
-        return (self.cert, self.key) if self.client_ca is None else (self.cert, self.key, self.client_ca)
-
 
 class Api(Section):
     """The agent's HTTP API. Its addresses are set under `nodes`."""

@@ -14,7 +14,7 @@ from actions.http_exchange import headers_of
 from agent.configuration.model import Configuration
 from agent.configuration.notifications import Webhook, is_address
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import exposure, read_secret, read_small_file
+from agent.toolkit.secrets import exposure, read_small_file
 
 MOST_FILE_BYTES = 65536
 MOST_ADDRESSES = 100
@@ -30,7 +30,7 @@ def missing_package(configuration: Configuration) -> tuple[str, ...]:
 
 def address_in(file: Path) -> str:
     """A webhook's address. Raises ConfigurationError with one line that does not show it."""
-    url = read_secret(file).strip()
+    url = read_small_file(file, MOST_FILE_BYTES, "expected one URL").strip()
     if not is_address(url):
         raise ConfigurationError((f"{file}: expected one HTTP or HTTPS URL without credentials",))
     return url

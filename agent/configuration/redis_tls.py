@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import ssl
-from functools import partial
 
-from agent.configuration.instances import Redis, RedisTls
+from agent.configuration.instances import Redis
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.reloading_files import ReloadingTlsContext
+from agent.toolkit.tls import Tls, TlsError
 
 
 def redis_context(instance: Redis) -> ssl.SSLContext | None:
@@ -19,15 +18,7 @@ def redis_context(instance: Redis) -> ssl.SSLContext | None:
     tls = instance.tls
     if tls is None:
         return None
-    return ReloadingTlsContext([file for file in (tls.ca, tls.cert, tls.key) if file is not None], partial(_context, tls))
-
-
-def _context(tls: RedisTls) -> ssl.SSLContext:
     try:
-        context = ssl.create_default_context(cafile=tls.ca)
-        context.check_hostname = False
-        if tls.cert is not None:
-            context.load_cert_chain(tls.cert, tls.key)
-    except (OSError, ssl.SSLError) as error:
-        raise ConfigurationError((f"cannot load the files of redis.tls: {error.strerror or error}",)) from None
-    return context
+        return Tls(tls.ca, cert=tls.cert, key=tls.key, verify_name=False).context()
+    except TlsError as error:
+        raise ConfigurationError((f"redis.tls: {error}",)) from None

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import re
-from functools import lru_cache, partial
-from pathlib import Path
 
 from pydantic import SecretStr
 
 from agent.configuration.document import Tree
 from agent.configuration.instances import Login
 from agent.configuration.section import SHOWN_SECRET
-from agent.toolkit.reloading_files import ReloadingFile
-from agent.toolkit.secrets import is_secret_key, read_secret
+from agent.toolkit.secrets import current_secret, is_secret_key
 
 _IN_DSN = re.compile(r"(?i)(password\s*=\s*)('(?:[^'\\]|\\.)*'|[^\s&]+)")
 _IN_URL = re.compile(r"(://[^/\s:@]*:)[^/\s@]*(@)")
@@ -27,12 +24,7 @@ def read_login(login: Login) -> tuple[str, str | None]:
         return login.user, login.password.get_secret_value()
     if login.password_file is None:
         return login.user, None
-    return login.user, _followed(login.password_file).get()
-
-
-@lru_cache(maxsize=4096)
-def _followed(file: Path) -> ReloadingFile[str]:
-    return ReloadingFile((file,), partial(read_secret, file))
+    return login.user, current_secret(login.password_file)
 
 
 def masked(tree: Tree, key: str = "") -> Tree:

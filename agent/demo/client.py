@@ -10,6 +10,7 @@ import aiohttp
 
 from agent.reporting.status import GroupStatus, Role, StatusDocument, StatusUnreadable, from_json
 from agent.toolkit.errors import QuorateError
+from agent.toolkit.http_session import open_session
 
 POLL_S = 0.1
 
@@ -20,10 +21,10 @@ class NotReady(QuorateError):
 
 async def ask_status(address: str) -> StatusDocument | None:
     """One agent's status document; None when it does not answer, or not with one."""
-    timeout = aiohttp.ClientTimeout(total=1)
     with contextlib.suppress(aiohttp.ClientError, TimeoutError, OSError, StatusUnreadable):
         async with (
-            aiohttp.ClientSession(timeout=timeout, trust_env=False) as session,
+            asyncio.timeout(1),
+            open_session() as session,
             session.get(f"http://{address}/api/v1/status") as response,
         ):
             return from_json(await response.read())

@@ -14,6 +14,8 @@ from enum import StrEnum
 
 import aiohttp
 
+from agent.toolkit.http_session import open_session
+
 
 class Step(StrEnum):
     """The steps of a failover, in the order in which they happen."""
@@ -96,8 +98,8 @@ async def follow_events(node: str, address: str, timeline: Timeline) -> None:
     while True:
         with contextlib.suppress(aiohttp.ClientError, TimeoutError, OSError):
             async with (
-                aiohttp.ClientSession(timeout=timeout, trust_env=False) as session,
-                session.get(f"http://{address}/api/v1/events") as response,
+                open_session() as session,
+                session.get(f"http://{address}/api/v1/events", timeout=timeout) as response,
             ):
                 async for line in response.content:
                     happened = step_in(node, line)

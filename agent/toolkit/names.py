@@ -1,12 +1,24 @@
-"""Host name resolution that never blocks the event loop or its thread pool."""
+"""Host name resolution that never blocks the event loop or its thread pool. The caller enforces the deadline."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import socket
+from collections.abc import Callable
 from ipaddress import ip_address
 
 from agent.toolkit.threads import in_thread
+from agent.toolkit.words import clean
+
+Lookup = Callable[[str], list[str]]
+
+
+class UnresolvedName(OSError):
+    """A host name has no address. `strerror` is a complete message."""
+
+    def __str__(self) -> str:
+        return str(self.strerror)
 
 
 def look_up(host: str) -> list[str]:
@@ -15,12 +27,87 @@ def look_up(host: str) -> list[str]:
     return list(dict.fromkeys(str(entry[4][0]) for entry in found))
 
 
+def is_address(host: str) -> bool:
+    """Whether `host` is a literal IP address."""
+    try:
+        ip_address(host.partition("%")[0])
+    except ValueError:
+        return False
+    return True
+
+
+class Resolver:
+    """Resolves names in dedicated threads. A hung name service costs one thread per name."""
+
+    def __init__(self, lookup: Lookup = look_up) -> None:
+        self._lookup = lookup
+        self._pending: dict[tuple[asyncio.AbstractEventLoop, str], asyncio.Future[list[str] | UnresolvedName]] = {}
+
+    async def resolve(self, host: str) -> list[str]:
+        """The addresses of `host`, at least one. Raises UnresolvedName."""
+        if is_address(host):
+            return [host]
+        key = (asyncio.get_running_loop(), host)
+        pending = self._pending.get(key)
+        if pending is None:
+            pending = self._pending[key] = in_thread(lambda: self._outcome(host), f"lookup {host}")
+            pending.add_done_callback(lambda _: self._pending.pop(key))
+        outcome = await asyncio.shield(pending)
+        if isinstance(outcome, UnresolvedName):
+            raise outcome
+        return outcome
+
+    def _outcome(self, host: str) -> list[str] | UnresolvedName:
+        """Returns the error, because asyncio logs an exception of a shielded future that has no waiter left."""
+        try:
+            return self._lookup(host)
+        except OSError as error:
+            return UnresolvedName(0, f"the host name {host} cannot be resolved: {error.strerror or error}")
+        except UnicodeError:
+            return UnresolvedName(0, f"{clean(host)} is not a valid host name")
+
+
+class LastKnown:
+    """Resolves names, and falls back to a name's last addresses when its lookup fails or takes longer than `patience_s`."""
+
+    def __init__(self, patience_s: float, lookup: Lookup = look_up) -> None:
+        self.patience_s = patience_s
+        self._lookup = lookup
+        self._resolver = Resolver(self._learn)
+        self._known: dict[str, list[str]] = {}
+        self._lost: set[str] = set()
+        """Names whose last completed lookup failed."""
+
+    async def resolve(self, host: str) -> list[str]:
+        """The current or last addresses. Raises UnresolvedName only for a name that has never been resolved."""
+        return (await self.find(host))[0]
+
+    async def find(self, host: str) -> tuple[list[str], bool]:
+        """The same, and whether the name still resolves."""
+        if host not in self._known:
+            return await self._resolver.resolve(host), True
+        with contextlib.suppress(UnresolvedName, TimeoutError):
+            async with asyncio.timeout(self.patience_s):
+                return await self._resolver.resolve(host), True
+        return self._known[host], host not in self._lost
+
+    def _learn(self, host: str) -> list[str]:
+        """Runs in the lookup's thread, so that a late result counts for the next call."""
+        try:
+            found = self._known[host] = self._lookup(host)
+        except (OSError, UnicodeError):
+            self._lost.add(host)
+            raise
+        self._lost.discard(host)
+        return found
+
+
+RESOLVER = Resolver()
+"""The process's shared resolver: one lookup per name at a time."""
+
+
 async def addresses_of(host: str) -> list[str]:
-    """The addresses of a host, at least one; itself, if it is one. Raises OSError with a sentence. The caller keeps the deadline."""
+    """The addresses of a host; an IP address is returned in its canonical form. Raises UnresolvedName."""
     with contextlib.suppress(ValueError):
         return [str(ip_address(host))]
-    try:
-        return await in_thread(lambda: look_up(host), f"lookup {host}")
-    except (OSError, UnicodeError) as error:
-        words = getattr(error, "strerror", None) or "invalid host name"
-        raise OSError(0, f"cannot resolve host name {host} ({words})") from None
+    return await RESOLVER.resolve(host)

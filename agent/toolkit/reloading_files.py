@@ -7,10 +7,9 @@ is logged. A file's contents must never appear in a message.
 from __future__ import annotations
 
 import logging
-import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Generic, Self, TypeVar
+from typing import Generic, TypeVar
 
 T = TypeVar("T")
 FileSignature = tuple[tuple[int, ...] | None, ...]
@@ -50,31 +49,3 @@ def _look_at(file: Path) -> tuple[int, ...] | None:
     except OSError:
         return None
     return found.st_dev, found.st_ino, found.st_mtime_ns, found.st_ctime_ns, found.st_size
-
-
-class ReloadingTlsContext(ssl.SSLContext):
-    """A TLS context that uses the current contents of its files for each new connection. Its own settings have no effect."""
-
-    _followed: ReloadingFile[ssl.SSLContext]
-
-    def __new__(cls, files: Sequence[Path], make: Callable[[], ssl.SSLContext]) -> Self:
-        """Raises what `make` raises."""
-        context = super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
-        context._followed = ReloadingFile(files, make)
-        context.latest()
-        return context
-
-    def latest(self) -> ssl.SSLContext:
-        """What the next connection is judged by."""
-        return self._followed.get()
-
-    def wrap_bio(
-        self,
-        incoming: ssl.MemoryBIO,
-        outgoing: ssl.MemoryBIO,
-        server_side: bool = False,  # noqa: FBT002 - as the standard library has it
-        server_hostname: str | bytes | None = None,
-        session: ssl.SSLSession | None = None,
-    ) -> ssl.SSLObject:
-        """What asyncio calls for each connection."""
-        return self.latest().wrap_bio(incoming, outgoing, server_side, server_hostname, session)

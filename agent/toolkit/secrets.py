@@ -1,19 +1,22 @@
 """Recognises secret keys and reads secrets from files. A secret is never logged or put in a message.
 
-A password file contains only the password. A trailing newline is not part of it.
+The secret is the first line of its file, without the line ending and without a byte order mark.
 """
 
 from __future__ import annotations
 
+import codecs
 import re
 import stat
+from functools import lru_cache, partial
 from pathlib import Path
 
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.files import open_without_waiting
+from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.words import size_text
 
-LONGEST_SECRET_BYTES = 4096
+LONGEST_SECRET_BYTES = 16384
 
 _SECRET_KEY = re.compile(
     r"(?:pass(?:word|wd|phrase)?|pwd|secret|token|authorization|cookie|header|dsn|api[-_]?key|private[-_]?key)s?$", re.IGNORECASE
@@ -40,29 +43,38 @@ def is_secret_key(key: str) -> bool:
     return _SECRET_KEY.search(key) is not None
 
 
-def read_secret(file: Path) -> str:
-    """What the file holds, without one newline at its end. Raises ConfigurationError with one line that names the file."""
-    secret = read_small_file(file, LONGEST_SECRET_BYTES, "expected only a password")
-    secret = secret.removesuffix("\n").removesuffix("\r")
-    if not secret or "\n" in secret or "\0" in secret:
-        raise ConfigurationError((f"{file}: expected exactly one line that contains only the password",))
-    return secret
-
-
-def first_line(file: Path) -> str:
-    """The secret in the first line of a file, which may have more. Raises ConfigurationError with one line that names the file."""
+def read_secret(file: Path, *, trim: bool = False) -> str:
+    """The file's first line. Blanks at its ends are part of it, unless `trim` is set. Raises ConfigurationError, which names the file."""
     try:
-        with open(file, encoding="utf-8-sig", opener=open_without_waiting) as opened:  # skips a byte order mark
-            secret = opened.readline(LONGEST_SECRET_BYTES).rstrip("\r\n")
-    except (OSError, UnicodeDecodeError) as error:
-        raise ConfigurationError((f"cannot read {file}: {getattr(error, 'strerror', None) or 'invalid UTF-8'}",)) from None
+        with open(file, "rb", opener=open_without_waiting) as opened:
+            line = opened.readline(LONGEST_SECRET_BYTES + 8).removeprefix(codecs.BOM_UTF8).rstrip(b"\n").partition(b"\r")[0]
+    except OSError as error:
+        raise ConfigurationError((f"cannot read {file}: {error.strerror or 'unknown error'}",)) from None
+    if len(line) > LONGEST_SECRET_BYTES:
+        raise ConfigurationError((f"{file}: the first line is longer than {size_text(LONGEST_SECRET_BYTES)}; expected only the secret",))
+    try:
+        secret = line.decode().strip() if trim else line.decode()
+    except UnicodeDecodeError:
+        secret = None
+    if secret is None or "\0" in secret:
+        raise ConfigurationError((f"{file}: invalid UTF-8 text; save the file as UTF-8",))
     if not secret:
-        raise ConfigurationError((f"{file} is empty",))
+        raise ConfigurationError((f"{file}: the first line is empty; expected the secret",))
     return secret
+
+
+def current_secret(file: Path, *, trim: bool = False) -> str:
+    """The same, at the cost of one `stat`. A file that has become unusable still gives its previous secret."""
+    return _reloading_secret(file, trim).get()
+
+
+@lru_cache(maxsize=4096)
+def _reloading_secret(file: Path, trim: bool) -> ReloadingFile[str]:
+    return ReloadingFile((file,), partial(read_secret, file, trim=trim))
 
 
 def read_private_file(file: Path, most_bytes: int, otherwise: str) -> str:
-    """The same for a file that holds several secrets: one that every user may read is refused."""
+    """The text of a file that holds several secrets. A file that every user may read is refused."""
     exposed = exposure(file)
     if exposed is not None:
         raise ConfigurationError((exposed,))

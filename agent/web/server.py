@@ -22,7 +22,7 @@ from agent.configuration.address import is_only_here
 from agent.configuration.model import ApiTls
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError
-from agent.toolkit.reloading_files import ReloadingTlsContext
+from agent.toolkit.tls import TlsError, server_context
 from agent.toolkit.words import size_text
 from agent.web import alerts, api, gates, page, probes
 from agent.web.access import Access, Need
@@ -187,7 +187,7 @@ class Serving:
 
 async def serve(app: web.Application, host: str, port: int, tls: ApiTls | None = None) -> Serving:
     """Listen on the address. Raises QuorateError with one line when that is not possible, ConfigurationError for bad TLS files."""
-    context = None if tls is None else ReloadingTlsContext(tls.files, partial(tls_context, tls))
+    context = None if tls is None else tls_context(tls)
     runner, loop = web.AppRunner(app, shutdown_timeout=SHUTDOWN_S), asyncio.get_running_loop()
     await runner.setup()
     connections = runner.server
@@ -215,21 +215,7 @@ def _cannot_listen(host: str, port: int, error: OSError) -> str:
 
 def tls_context(tls: ApiTls) -> ssl.SSLContext:
     """The server's side of TLS. Raises ConfigurationError with one line that names the file."""
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     try:
-        context.load_cert_chain(tls.cert, tls.key)
-    except (OSError, ssl.SSLError) as error:
-        raise ConfigurationError((f"api.tls: cannot use {tls.cert} with {tls.key}: {_short(error)}",)) from None
-    if tls.client_ca is not None:
-        try:
-            context.load_verify_locations(tls.client_ca)
-        except (OSError, ssl.SSLError) as error:
-            raise ConfigurationError((f"api.tls.client_ca: cannot use {tls.client_ca}: {_short(error)}",)) from None
-        context.verify_mode = ssl.CERT_REQUIRED
-    return context
-
-
-def _short(error: OSError) -> str:
-    if isinstance(error, ssl.SSLError):
-        return error.reason.replace("_", " ").lower() if error.reason else "not a PEM file"
-    return error.strerror or "operating system error"
+        return server_context(tls.cert, tls.key, tls.client_ca)
+    except TlsError as error:
+        raise ConfigurationError((f"api.tls: {error}",)) from None

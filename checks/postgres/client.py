@@ -22,6 +22,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg.pq.abc import PGconn
 from pydantic import SecretStr
 
+from agent.toolkit.names import is_address
 from agent.toolkit.words import clean
 from checks.base import RunLog
 from checks.network import (
@@ -35,7 +36,6 @@ from checks.network import (
     Reason,
     Resolver,
     explain_os_error,
-    is_address,
     late,
 )
 
@@ -104,7 +104,7 @@ def _startup_packet(parameters: Mapping[str, str]) -> bytes:
     return (len(packet) + 4).to_bytes(4, "big") + packet
 
 
-async def connect(target: Target, progress: Progress, resolver: Resolver | LastKnownResolver = RESOLVER) -> Connection:
+async def connect(target: Target, progress: Progress, resolver: Resolver = RESOLVER) -> Connection:
     """A new connection in autocommit. Raises ProbeFailed; the caller keeps the deadline and may cancel at any moment."""
     if target.is_socket:
         return await _connect_once(target, None, progress)

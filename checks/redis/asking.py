@@ -29,7 +29,7 @@ class Server:
     context: ssl.SSLContext | None = None
 
 
-async def ask(server: Server, timeout_s: float, *command: str | int, resolver: Resolver | LastKnownResolver = RESOLVER) -> str:
+async def ask(server: Server, timeout_s: float, *command: str | int, resolver: Resolver = RESOLVER) -> str:
     """The answer to one command over a fresh connection. Raises ProbeFailed, for a deadline that passed, too."""
     async with (
         _in_time(server, timeout_s) as progress,

@@ -34,7 +34,7 @@ from redis.exceptions import (
 from redis.exceptions import ConnectionError as RedisConnectionError
 
 from agent.toolkit.words import clean
-from checks.network import RESOLVER, Failure, LastKnownResolver, ProbeFailed, Progress, Reason, Resolver, abort, explain_os_error
+from checks.network import RESOLVER, Failure, ProbeFailed, Progress, Reason, Resolver, abort, explain_os_error
 from checks.tls_trust import explain_certificate, explain_handshake
 
 DEFAULT_PORT = 6379
@@ -157,7 +157,7 @@ def _as_text(answer: object) -> object:
 
 @asynccontextmanager
 async def connected(
-    target: Target, login: Login, context: ssl.SSLContext | None, progress: Progress, resolver: Resolver | LastKnownResolver = RESOLVER
+    target: Target, login: Login, context: ssl.SSLContext | None, progress: Progress, resolver: Resolver = RESOLVER
 ) -> AsyncIterator[Session]:
     """A connection, logged in, closed at the end whatever happens. Raises ProbeFailed or OSError; the caller keeps the deadline."""
     reader, writer = await _open(target, context, progress, resolver)
@@ -177,7 +177,7 @@ async def connected(
         abort(writer.transport)
 
 
-async def _open(target: Target, context: ssl.SSLContext | None, progress: Progress, resolver: Resolver | LastKnownResolver) -> Streams:
+async def _open(target: Target, context: ssl.SSLContext | None, progress: Progress, resolver: Resolver) -> Streams:
     if target.socket is not None:
         progress.enter(f"connecting to {target.socket}")
         return await asyncio.open_unix_connection(target.socket)

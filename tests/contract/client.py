@@ -30,7 +30,7 @@ async def connect(address: str) -> Coordinator:
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - half a second that the local one's many processes spare
 
     place = ConsulConfig(**json.loads(where))
-    return ConsulCoordinator(place, Access(place, Path.read_text), SystemClock())
+    return ConsulCoordinator(place, Access(place), SystemClock())
 
 
 def say(what: object) -> None:

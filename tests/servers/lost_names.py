@@ -14,7 +14,7 @@ class NameService:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.is_away = False
-        monkeypatch.setattr(LAST_KNOWN, "_ask", self._look_up)
+        monkeypatch.setattr(LAST_KNOWN, "_lookup", self._look_up)
         monkeypatch.setattr(LAST_KNOWN, "_known", {})
 
     def _look_up(self, _: str) -> list[str]:

@@ -14,20 +14,20 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import socket
+from functools import partial
 from types import SimpleNamespace
 from typing import TypeVar
 
 import aiohttp
-from aiohttp.abc import ResolveResult
 from yarl import URL
 
 from agent.coordination.consul.access import Access
 from agent.coordination.consul.requests import NO_ANSWER_OF_CONSUL, ConsulResponse, Repeat, Request, current_leader
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.http_names import Names
+from agent.toolkit.http_session import open_session, read_body
 from agent.toolkit.instant import Instant, remaining_s
+from agent.toolkit.names import LastKnown
 from agent.toolkit.words import size_text
 
 MAX_ANSWER_BYTES = 64 << 20
@@ -51,7 +51,6 @@ _NOT_ALLOWED = frozenset({401, 403})
 _JUDGED_BY_READER = frozenset({404, 409})
 
 T = TypeVar("T")
-_Asked = tuple[str, int, socket.AddressFamily]
 
 
 class _Nothing(CoordinationError):
@@ -115,32 +114,6 @@ class Addresses:
         return None if is_no_use else left
 
 
-class LastingResolver(Names):
-    """Resolver that falls back to a name's last known addresses, so that a DNS outage does not end a lease."""
-
-    def __init__(self) -> None:
-        self._known: dict[_Asked, list[ResolveResult]] = {}
-        self._lookups: dict[_Asked, asyncio.Task[None]] = {}
-        """One for each name at a time: each costs a thread for as long as it hangs."""
-
-    async def resolve(self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET) -> list[ResolveResult]:
-        """The addresses of this moment, or the last ones. Raises OSError for a name that never led anywhere."""
-        asked = (host, port, family)
-        lookup = self._lookups.get(asked)
-        if lookup is None or lookup.done():
-            lookup = self._lookups[asked] = asyncio.create_task(self._look_up(asked))
-        try:
-            async with asyncio.timeout(LOOKUP_S if asked in self._known else None):
-                await asyncio.shield(lookup)
-        except OSError:  # a TimeoutError is one
-            if asked not in self._known:
-                raise
-        return self._known[asked]
-
-    async def _look_up(self, asked: _Asked) -> None:
-        self._known[asked] = await super().resolve(*asked)
-
-
 class ConsulClient:
     """Connections to the servers of one Consul cluster. Create it in the event loop that uses it. Calls raise `CoordinationError`."""
 
@@ -148,10 +121,11 @@ class ConsulClient:
         self.addresses = Addresses(urls)
         self._access = access
         self._clock = clock
-        resolver = LastingResolver()
-        self._questions = _session(aiohttp.TCPConnector(resolver=resolver))
-        self._writes = _session(aiohttp.TCPConnector(resolver=resolver))
-        self._waits = _session(aiohttp.TCPConnector(resolver=resolver, limit=0))
+        names = LastKnown(LOOKUP_S)  # so that a DNS outage does not end a lease
+        connect = partial(open_session, access.tls, resolve=names.resolve, cache_names=True, trace=_trace())
+        self._questions = connect()
+        self._writes = connect()
+        self._waits = connect(max_connections=0)
         self._knocks: dict[str, asyncio.Task[None]] = {}
 
     async def ask(self, request: Request[T], timeout_s: float) -> T:
@@ -232,30 +206,20 @@ class ConsulClient:
             data=request.body or None,
             headers=headers,
             allow_redirects=False,
-            ssl=self._access.tls(),
-            server_hostname=self._access.server_name if url.startswith("https:") else None,
             trace_request_ctx=flight,
         ) as response:
-            body = bytearray()
-            async for chunk in response.content.iter_any():
-                body += chunk
-                if len(body) > MAX_ANSWER_BYTES:
-                    raise ValueError(f"the response is larger than {size_text(MAX_ANSWER_BYTES)}")
+            body = await read_body(response, MAX_ANSWER_BYTES + 1)
+            if len(body) > MAX_ANSWER_BYTES:
+                raise ValueError(f"the response is larger than {size_text(MAX_ANSWER_BYTES)}")
             return ConsulResponse(response.status, response.headers, body.decode("utf-8"))
 
 
-def _session(connector: aiohttp.TCPConnector) -> aiohttp.ClientSession:
+def _trace() -> aiohttp.TraceConfig:
     trace: aiohttp.TraceConfig = aiohttp.TraceConfig()
     trace.on_connection_create_start.append(_connecting)
     trace.on_connection_create_end.append(_connected)
     trace.on_connection_reuseconn.append(_reused)
-    return aiohttp.ClientSession(
-        connector=connector,
-        timeout=aiohttp.ClientTimeout(total=None),
-        trust_env=False,
-        cookie_jar=aiohttp.DummyCookieJar(),
-        trace_configs=[trace],
-    )
+    return trace
 
 
 async def _connecting(_session: aiohttp.ClientSession, context: SimpleNamespace, _parameters: object) -> None:

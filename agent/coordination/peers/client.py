@@ -11,7 +11,6 @@ import contextlib
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Protocol
 
@@ -23,7 +22,8 @@ from agent.decision.failsafe import PromiseReply, Question
 from agent.toolkit.clock import Clock
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import ConfigurationError, PeerError
-from agent.toolkit.reloading_files import ReloadingTlsContext
+from agent.toolkit.http_session import open_session
+from agent.toolkit.tls import Tls, TlsError
 
 MAX_ANSWER_BYTES = 16 << 10
 KEPT_ALIVE_S = 25.0
@@ -43,8 +43,6 @@ class ApiTls(Protocol):
     def key(self) -> Path: ...
     @property
     def client_ca(self) -> Path | None: ...
-    @property
-    def files(self) -> tuple[Path, ...]: ...
 
 
 class _StrangeKey(PeerError):
@@ -57,23 +55,10 @@ def tls_to_peers(tls: ApiTls) -> ssl.SSLContext:
     With `client_ca` they show one of that authority, and so does this agent. It follows its files when they change. Raises
     ConfigurationError with one line when they cannot be used now.
     """
-    return ReloadingTlsContext(tls.files, partial(_to_peers, tls))
-
-
-def _to_peers(tls: ApiTls) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
     try:
-        context.load_cert_chain(tls.cert, tls.key)
-        if tls.client_ca is None:
-            context.verify_mode = ssl.CERT_NONE
-        else:
-            context.load_verify_locations(tls.client_ca)
-    except OSError as error:  # SSLError is one, too
-        raise ConfigurationError(
-            (f"cannot load the files of api.tls for connections to other agents: {error.strerror or 'invalid PEM file'}",)
-        ) from None
-    return context
+        return Tls(tls.client_ca, tls.client_ca is not None, tls.cert, tls.key, verify_name=False).context()
+    except TlsError as error:
+        raise ConfigurationError((f"api.tls: {error}",)) from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,12 +147,7 @@ class PeerClient:
         if self._is_closed:
             raise PeerError("this agent is stopping")
         if self._session is None:
-            self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(limit=64, keepalive_timeout=KEPT_ALIVE_S, ssl=self._tls if self._tls is not None else False),
-                cookie_jar=aiohttp.DummyCookieJar(),
-                timeout=aiohttp.ClientTimeout(total=None),
-                trust_env=False,
-            )
+            self._session = open_session(self._tls, cache_names=True, max_connections=64, keepalive_s=KEPT_ALIVE_S)
         return self._session
 
 

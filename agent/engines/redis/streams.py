@@ -9,7 +9,8 @@ import asyncio
 import contextlib
 from collections.abc import Iterable, Mapping
 
-from checks.network import LAST_KNOWN, ProbeFailed, is_address
+from agent.toolkit.names import UnresolvedName, is_address
+from checks.network import LAST_KNOWN
 
 LOOKUP_S = 0.2
 """For all names together: a name service that hangs must not hold up the look at a healthy server."""
@@ -41,6 +42,6 @@ async def _numbers_of(nodes: Mapping[tuple[str, int], str]) -> dict[tuple[str, i
         async with asyncio.timeout(LOOKUP_S):
             for (host, port), name in nodes.items():
                 if not is_address(host):
-                    with contextlib.suppress(ProbeFailed):
-                        numbers |= {(number, port): name for number in (await LAST_KNOWN.find(host))[0]}
+                    with contextlib.suppress(UnresolvedName):
+                        numbers |= {(number, port): name for number in await LAST_KNOWN.resolve(host)}
     return numbers

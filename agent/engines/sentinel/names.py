@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from agent.configuration.address import host_and_port
-from checks.network import LastKnown, ProbeFailed
+from agent.toolkit.names import LastKnown, UnresolvedName
 from checks.sentinel.facts import SentinelFacts
 
 PATIENCE_S = 0.3
@@ -20,7 +20,7 @@ class MemberNames:
 
     def __init__(self, members: Iterable[str], resolver: LastKnown | None = None) -> None:
         self._members = {address: host_and_port(address) for address in members}
-        self._resolver = resolver or LastKnown()
+        self._resolver = resolver or LastKnown(patience_s=PATIENCE_S / 3)
 
     async def as_listed(self, facts: SentinelFacts) -> SentinelFacts:
         """The same facts with the members' addresses as the file has them."""
@@ -43,6 +43,6 @@ class MemberNames:
 
     async def _addresses(self, host: str) -> frozenset[str]:
         try:
-            return frozenset((await self._resolver.find(host))[0])
-        except ProbeFailed:
+            return frozenset(await self._resolver.resolve(host))
+        except UnresolvedName:
             return frozenset()

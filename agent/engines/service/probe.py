@@ -9,14 +9,16 @@ from __future__ import annotations
 
 import asyncio
 import errno
+from functools import partial
 
 import aiohttp
 
 from agent.configuration.engine_section import service_of
 from agent.configuration.model import Configuration
 from agent.coordination.peers.client import tls_to_peers
+from agent.toolkit.http_session import open_session
 from checks.base import RunLog
-from checks.http_client import NameResolver
+from checks.http_client import resolve_as_step
 from checks.network import LastKnownResolver, ProbeFailed, Progress
 from checks.tcp import reach
 
@@ -35,7 +37,7 @@ class ServiceProbe:
         self._hosts = {name: configuration.nodes[name].address for name in section.members}
         scheme = "http" if tls is None else "https"
         self._urls = {name: f"{scheme}://{configuration.nodes[name].api}/groups/{group}/leader" for name in section.members}
-        self._tls = True if tls is None else tls_to_peers(tls)
+        self._tls = None if tls is None else tls_to_peers(tls)
         self._group = group
 
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
@@ -59,11 +61,9 @@ class ServiceProbe:
         look, progress = LastKnownResolver(), Progress(RunLog())
         try:
             async with (
-                aiohttp.ClientSession(
-                    connector=aiohttp.TCPConnector(resolver=NameResolver(progress, resolver=look), use_dns_cache=False),
-                    timeout=aiohttp.ClientTimeout(total=timeout_s),
-                ) as session,
-                session.head(self._urls[node], ssl=self._tls, allow_redirects=False) as answer,
+                asyncio.timeout(timeout_s),
+                open_session(self._tls, resolve=partial(resolve_as_step, progress, look)) as session,
+                session.head(self._urls[node], allow_redirects=False) as answer,
             ):
                 status = answer.status
         except (aiohttp.ClientSSLError, aiohttp.ServerFingerprintMismatch) as error:  # it is there, and certificates are no service

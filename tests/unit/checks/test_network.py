@@ -3,7 +3,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import socket
-import threading
 
 import pytest
 
@@ -11,7 +10,6 @@ from agent.toolkit.words import clean
 from checks.base import Level, Result, RunLog, Status
 from checks.loading import load_kind
 from checks.network import (
-    LastKnown,
     LastKnownResolver,
     ProbeFailed,
     Progress,
@@ -23,7 +21,6 @@ from checks.network import (
     split_address,
     within,
 )
-from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.lost_names import NameService
 from tests.servers.misbehaving import answering, hung
 
@@ -119,107 +116,11 @@ async def test_a_bug_in_a_check_is_a_result_too() -> None:
     assert "secret" not in result.sentence
 
 
-async def test_a_hung_name_service_is_asked_once_a_name_and_never_blocks_the_loop() -> None:
-    gate, asked = threading.Event(), []
-
-    def lookup(host: str) -> list[str]:
-        asked.append(host)
-        gate.wait(10)
-        return ["192.0.2.1"]
-
-    resolver = Resolver(lookup)
-    for _ in range(5):
-        with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.01):
-                await resolver.resolve("db.example.test")
-    waiting = asyncio.create_task(resolver.resolve("db.example.test"))
-    await asyncio.sleep(0)  # it begins to wait
-    gate.set()
-    assert await waiting == ["192.0.2.1"]
-    assert asked == ["db.example.test"]
-
-
-async def test_a_name_that_is_not_known_has_a_sentence_and_is_asked_anew() -> None:
-    asked: list[str] = []
-
-    def lookup(host: str) -> list[str]:
-        asked.append(host)
-        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
-
-    resolver = Resolver(lookup)
-    for _ in range(2):
-        with pytest.raises(ProbeFailed, match=r"db\.example\.test cannot be resolved: Name or service not known"):
-            await resolver.resolve("db.example.test")
-    assert len(asked) == 2
-
-
 @pytest.mark.parametrize("host", ["a..b", "x" * 300, "ü" * 80 + ".test"])
-async def test_what_can_be_no_host_name_is_ours(host: str) -> None:
+async def test_an_invalid_host_name_is_a_local_failure(host: str) -> None:
     with pytest.raises(ProbeFailed) as caught:
         await Resolver().resolve(host)
     assert caught.value.failure.reason is Reason.UNRESOLVED
-
-
-async def test_an_address_needs_no_lookup() -> None:
-    def lookup(_: str) -> list[str]:
-        raise AssertionError
-
-    assert await Resolver(lookup).resolve("2001:db8::1") == ["2001:db8::1"]
-
-
-async def test_whose_name_is_gone_or_looked_up_for_too_long_is_asked_where_it_was_last(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A leader whose host took its name along was never voted down: nobody could tell."""
-    monkeypatch.setattr("checks.network.LOOKUP_PATIENCE_S", PATIENCE_S)
-    answers: list[list[str] | None] = [None, ["192.0.2.1"], None, ["192.0.2.2"]]
-    gate = threading.Event()
-
-    def lookup(_: str) -> list[str]:
-        if not answers:
-            gate.wait(10)
-            return ["192.0.2.3"]
-        answer = answers.pop(0)
-        if answer is None:
-            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
-        return answer
-
-    memory = LastKnown(lookup)
-    with pytest.raises(ProbeFailed, match="cannot be resolved"):
-        await memory.find("db.example.test")
-    assert [await memory.find("db.example.test") for _ in range(3)] == [
-        (["192.0.2.1"], True),
-        (["192.0.2.1"], False),  # it cannot be resolved
-        (["192.0.2.2"], True),
-    ]
-    monkeypatch.setattr("checks.network.LOOKUP_PATIENCE_S", 0.02)
-    assert await memory.find("db.example.test") == (["192.0.2.2"], True), "slow, and right the last time"
-    gate.set()
-
-    async def has_moved() -> bool:
-        return await memory.find("db.example.test") == (["192.0.2.3"], True)
-
-    await eventually_async(has_moved)
-
-
-async def test_a_slow_lookup_does_not_bring_a_lost_name_back(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A name service that is away fails after seconds, again and again: meanwhile its last word counts."""
-    monkeypatch.setattr("checks.network.LOOKUP_PATIENCE_S", PATIENCE_S)
-    gate, asked = threading.Event(), []
-
-    def lookup(host: str) -> list[str]:
-        asked.append(host)
-        if len(asked) > 2:
-            gate.wait(10)
-        if len(asked) > 1:
-            raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
-        return ["192.0.2.1"]
-
-    memory = LastKnown(lookup)
-    assert [(await memory.find("db.example.test"))[1] for _ in range(2)] == [True, False]
-    monkeypatch.setattr("checks.network.LOOKUP_PATIENCE_S", 0.02)
-    assert [(await memory.find("db.example.test"))[1] for _ in range(2)] == [False, False]
-    await eventually_async(lambda: len(asked) >= 3)
-    assert len(asked) == 3
-    gate.set()
 
 
 async def test_whoever_answers_where_a_lost_name_led_may_be_a_stranger(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -232,19 +133,6 @@ async def test_whoever_answers_where_a_lost_name_led_may_be_a_stranger(monkeypat
         (True, "it takes writes"),
         (None, "it takes writes, but its name no longer resolves, so its last known address may now belong to another server"),
     ]
-
-
-def test_a_lookup_that_outlives_its_loop_harms_nobody() -> None:
-    gate, resolver = threading.Event(), Resolver(lambda _: ["192.0.2.1"] if gate.wait(10) else [])
-
-    async def give_up() -> None:
-        async with asyncio.timeout(0.01):
-            await resolver.resolve("db.example.test")
-
-    with pytest.raises(TimeoutError):
-        asyncio.run(give_up())
-    gate.set()
-    assert asyncio.run(resolver.resolve("db.example.test")) == ["192.0.2.1"]
 
 
 @pytest.mark.parametrize(

@@ -6,16 +6,7 @@ import pytest
 from pydantic import SecretStr
 
 from checks.network import ProbeFailed, Reason
-from checks.secret_file import at_most_one, read_secret, secret_of
-
-
-@pytest.mark.parametrize(
-    ("content", "secret"),
-    [("hunter2", "hunter2"), ("hunter2\r\nmore\n", "hunter2"), (" a b \n", " a b "), ("ä\n", "ä"), ("\ufeffhunter2\r\n", "hunter2")],
-)
-def test_the_first_line_is_the_secret(tmp_path: Path, content: str, secret: str) -> None:
-    (tmp_path / "s").write_bytes(content.encode())
-    assert read_secret("token_file", tmp_path / "s").get_secret_value() == secret
+from checks.secret_file import at_most_one, secret_of
 
 
 @pytest.mark.parametrize(
@@ -25,7 +16,7 @@ def test_what_cannot_be_read_is_our_fault_and_names_the_option(tmp_path: Path, c
     if content is not None:
         (tmp_path / "s").write_bytes(content)
     with pytest.raises(ProbeFailed, match=words) as caught:
-        read_secret("token_file", tmp_path / "s")
+        secret_of("token_file", None, tmp_path / "s")
     assert caught.value.failure.reason is Reason.LOCAL
     assert caught.value.failure.sentence.startswith("token_file: ")
     assert str(tmp_path / "s") in caught.value.failure.sentence

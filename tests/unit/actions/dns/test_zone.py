@@ -1,7 +1,5 @@
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
 from actions.base import ActionError
@@ -17,7 +15,6 @@ from actions.dns.zone import (
     ServerRecords,
     epoch_in,
     normal,
-    secret_of,
 )
 from actions.endpoint import Leader, Overtaken
 from tests.guards import GUARD
@@ -126,17 +123,3 @@ def test_the_epoch_that_a_mark_names(values: tuple[str, ...], epoch: int | None)
 def test_values_are_compared_in_one_form() -> None:
     assert normal(RecordType.AAAA, "2001:0DB8:0::0011") == "2001:db8::11"
     assert normal(RecordType.TXT, '"7 pg1"') == "7 pg1"
-
-
-def test_a_secret_comes_from_its_file_or_the_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("SOME_KEY", "from outside")
-    assert secret_of(None, "SOME_KEY", "key_file") == "from outside"
-    assert secret_of(None, "OTHER_KEY", "key_file") is None
-    file = tmp_path / "key"
-    with pytest.raises(ActionError, match=r"key_file: cannot read .*/key: No such file"):
-        secret_of(file, "SOME_KEY", "key_file")
-    file.write_text("hunter2\nmore\n", encoding="utf-8")
-    assert secret_of(file, "SOME_KEY", "key_file") == "hunter2"
-    file.write_text("\n", encoding="utf-8")
-    with pytest.raises(ActionError, match="is empty"):
-        secret_of(file, "SOME_KEY", "key_file")

@@ -18,7 +18,6 @@ from actions.proxies.parts import (
     look_at_all,
     may_turn,
     port_of,
-    read_secret,
     split_socket,
     turn_all,
 )
@@ -36,7 +35,7 @@ def test_addresses_of_both_families() -> None:
 async def test_a_name_stands_for_its_addresses() -> None:
     assert await addresses_of("2001:DB8::1", 1.0) == {"2001:db8::1"}
     assert "127.0.0.1" in await addresses_of("localhost", 5.0)
-    with pytest.raises(ActionError, match=r"a\.\.b \(invalid host name\)$"):
+    with pytest.raises(ActionError, match=r"a\.\.b is not a valid host name"):
         await addresses_of("a..b", 1.0)
 
 
@@ -45,22 +44,6 @@ def test_a_service_without_a_port_needs_one_of_the_signposts() -> None:
     assert (port_of(LEADER, None), port_of(LEADER, 80), port_of(portless, 80)) == (5432, 80, 80)
     with pytest.raises(ActionError, match="files has no port"):
         port_of(portless, None)
-
-
-def test_a_secret_is_read_anew_and_never_said(tmp_path: Path) -> None:
-    file = tmp_path / "token"
-    file.write_text("hunter2\nmore\n", encoding="utf-8")
-    assert read_secret(file) == "hunter2"
-    file.write_bytes(b"hunter2\xff")
-    with pytest.raises(ActionError, match="invalid UTF-8") as caught:
-        read_secret(file)
-    assert "hunter2" not in str(caught.value)
-    for nothing in ("\n", " \n"):
-        file.write_text(nothing, encoding="utf-8")
-        with pytest.raises(ActionError, match="is empty"):
-            read_secret(file)
-    with pytest.raises(ActionError, match="No such file"):
-        read_secret(tmp_path / "missing")
 
 
 # ------------------------------------------------------------------ marks

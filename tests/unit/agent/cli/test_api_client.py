@@ -140,5 +140,5 @@ def test_the_agents_own_certificate_is_trusted_and_no_other(tmp_path: Path) -> N
     assert context is not None
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
     (tmp_path / "cert.pem").write_text("garbage")
-    with pytest.raises(ConfigurationError, match=r"api\.tls: cannot read"):
+    with pytest.raises(ConfigurationError, match=r"api\.tls: cannot load"):
         client_of(with_tls, None, None)

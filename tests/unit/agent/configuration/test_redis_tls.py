@@ -9,7 +9,7 @@ import trustme
 from agent.configuration.instances import Redis, RedisTls
 from agent.configuration.redis_tls import redis_context
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.reloading_files import ReloadingTlsContext
+from agent.toolkit.tls import ReloadingTlsContext
 
 PLAIN = Redis(data_dir=Path("/d"), config_file=Path("/c"))
 
@@ -26,5 +26,5 @@ def test_the_authority_counts_and_not_the_name(tmp_path: Path) -> None:
 
 
 def test_a_file_that_cannot_be_used_is_one_line(tmp_path: Path) -> None:
-    with pytest.raises(ConfigurationError, match=r"cannot load .* redis\.tls: "):
+    with pytest.raises(ConfigurationError, match=r"redis\.tls: cannot load .*none\.pem"):
         redis_context(PLAIN.model_copy(update={"tls": RedisTls(ca=tmp_path / "none.pem")}))

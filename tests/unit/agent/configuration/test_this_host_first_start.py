@@ -12,7 +12,7 @@ import pytest
 from actions.ownership import give_path
 from agent.configuration.loader import parse
 from agent.configuration.this_host import unready
-from checks.network import Resolver
+from agent.toolkit.names import Resolver
 from tests.plugins.left_out import does_not_apply
 
 FILE = """\
@@ -73,7 +73,7 @@ def test_an_address_that_is_not_here(host: Path) -> None:
 
 def test_a_name_that_means_this_host_alone(host: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Debian's installer writes `127.0.1.1 pg1` into /etc/hosts."""
-    monkeypatch.setattr("agent.configuration.this_host.RESOLVER", Resolver(lambda _: ["127.0.1.1"]))
+    monkeypatch.setattr("agent.toolkit.names.RESOLVER", Resolver(lambda _: ["127.0.1.1"]))
     (caution,) = said(host, "pg1:8480")
     assert caution.startswith("nodes.pg1.api: pg1 resolves to 127.0.1.1")
 

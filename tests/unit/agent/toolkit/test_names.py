@@ -1,10 +1,13 @@
 from __future__ import annotations
 
+import asyncio
 import socket
+import threading
 
 import pytest
 
-from agent.toolkit.names import addresses_of
+from agent.toolkit.names import LastKnown, Resolver, UnresolvedName, addresses_of
+from tests.polling import PATIENCE_S, eventually_async
 
 
 async def test_names_and_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -15,5 +18,112 @@ async def test_names_and_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
     monkeypatch.setattr(socket, "getaddrinfo", fail)
-    with pytest.raises(OSError, match=r"ns1\.example\.test \(Name or service not known"):
+    with pytest.raises(OSError, match=r"ns1\.example\.test cannot be resolved: Name or service not known"):
         await addresses_of("ns1.example.test")
+
+
+async def test_a_hung_name_service_is_asked_once_a_name_and_never_blocks_the_loop() -> None:
+    gate, asked = threading.Event(), []
+
+    def lookup(host: str) -> list[str]:
+        asked.append(host)
+        gate.wait(10)
+        return ["192.0.2.1"]
+
+    resolver = Resolver(lookup)
+    for _ in range(5):
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0.01):
+                await resolver.resolve("db.example.test")
+    waiting = asyncio.create_task(resolver.resolve("db.example.test"))
+    await asyncio.sleep(0)  # it begins to wait
+    gate.set()
+    assert await waiting == ["192.0.2.1"]
+    assert asked == ["db.example.test"]
+
+
+async def test_a_name_that_is_not_known_has_a_sentence_and_is_asked_anew() -> None:
+    asked: list[str] = []
+
+    def lookup(host: str) -> list[str]:
+        asked.append(host)
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+    resolver = Resolver(lookup)
+    for _ in range(2):
+        with pytest.raises(UnresolvedName, match=r"db\.example\.test cannot be resolved: Name or service not known"):
+            await resolver.resolve("db.example.test")
+    assert len(asked) == 2
+
+
+async def test_an_address_needs_no_lookup() -> None:
+    def lookup(_: str) -> list[str]:
+        raise AssertionError
+
+    assert await Resolver(lookup).resolve("2001:db8::1") == ["2001:db8::1"]
+
+
+async def test_whose_name_is_gone_or_looked_up_for_too_long_is_asked_where_it_was_last() -> None:
+    """A leader whose host took its name along was never voted down: nobody could tell."""
+    answers: list[list[str] | None] = [None, ["192.0.2.1"], None, ["192.0.2.2"]]
+    gate = threading.Event()
+
+    def lookup(_: str) -> list[str]:
+        if not answers:
+            gate.wait(10)
+            return ["192.0.2.3"]
+        answer = answers.pop(0)
+        if answer is None:
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return answer
+
+    memory = LastKnown(PATIENCE_S, lookup)
+    with pytest.raises(UnresolvedName, match="cannot be resolved"):
+        await memory.find("db.example.test")
+    assert [await memory.find("db.example.test") for _ in range(3)] == [
+        (["192.0.2.1"], True),
+        (["192.0.2.1"], False),  # it cannot be resolved
+        (["192.0.2.2"], True),
+    ]
+    memory.patience_s = 0.02
+    assert await memory.find("db.example.test") == (["192.0.2.2"], True), "slow, and right the last time"
+    gate.set()
+
+    async def has_moved() -> bool:
+        return await memory.find("db.example.test") == (["192.0.2.3"], True)
+
+    await eventually_async(has_moved)
+
+
+async def test_a_slow_lookup_does_not_bring_a_lost_name_back() -> None:
+    """A name service that is away fails after seconds, again and again: meanwhile its last word counts."""
+    gate, asked = threading.Event(), []
+
+    def lookup(host: str) -> list[str]:
+        asked.append(host)
+        if len(asked) > 2:
+            gate.wait(10)
+        if len(asked) > 1:
+            raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
+        return ["192.0.2.1"]
+
+    memory = LastKnown(PATIENCE_S, lookup)
+    assert [(await memory.find("db.example.test"))[1] for _ in range(2)] == [True, False]
+    memory.patience_s = 0.02
+    assert [(await memory.find("db.example.test"))[1] for _ in range(2)] == [False, False]
+    await eventually_async(lambda: len(asked) >= 3)
+    assert len(asked) == 3
+    gate.set()
+
+
+def test_a_lookup_that_outlives_its_loop_harms_nobody() -> None:
+    gate, resolver = threading.Event(), Resolver(lambda _: ["192.0.2.1"] if gate.wait(10) else [])
+
+    async def give_up() -> None:
+        async with asyncio.timeout(0.01):
+            await resolver.resolve("db.example.test")
+
+    with pytest.raises(TimeoutError):
+        asyncio.run(give_up())
+    gate.set()
+    assert asyncio.run(resolver.resolve("db.example.test")) == ["192.0.2.1"]

@@ -3,10 +3,10 @@ from pathlib import Path
 import pytest
 
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import LONGEST_SECRET_BYTES, exposure, first_line, is_secret_key, read_secret
+from agent.toolkit.secrets import LONGEST_SECRET_BYTES, exposure, is_secret_key, read_secret
 
 
-@pytest.mark.parametrize("content", [b"", b"\n", b"hunter2\nmore\n", b"hunter2\xff", b"hunter2" * 1000, b"hunter2\0"])
+@pytest.mark.parametrize("content", [b"", b"\n", b"\nhunter2", b"hunter2\xff", b"hunter2" * 3000, "hunter2".encode("utf-16-le")])
 def test_a_file_that_holds_no_password_is_one_line_without_its_content(tmp_path: Path, content: bytes) -> None:
     file = tmp_path / "password"
     file.write_bytes(content)
@@ -45,12 +45,20 @@ def test_other_keys(key: str) -> None:
     assert not is_secret_key(key)
 
 
-def test_the_first_line_of_a_file_that_has_more(tmp_path: Path) -> None:
-    file = tmp_path / "token"
-    file.write_bytes("\ufeffhunter2 \r\nmine since May\n".encode())
-    assert first_line(file) == "hunter2 "
-    file.write_text("x" * 10 * LONGEST_SECRET_BYTES, encoding="utf-8")
-    assert len(first_line(file)) == LONGEST_SECRET_BYTES
-    file.write_bytes(b"\nhunter2")
-    with pytest.raises(ConfigurationError, match=f"^{file} is empty$"):
-        first_line(file)
+@pytest.mark.parametrize(
+    ("content", "secret"),
+    [
+        (b"abc", "abc"),
+        (b" a c \n", " a c "),
+        (b"abc\n\n", "abc"),
+        (b"\xef\xbb\xbfabc \r\nrotated in May \xff\n", "abc "),
+        (b"abc\rmore", "abc"),
+        ("gr\u00fcn\u2028x\n".encode(), "gr\u00fcn\u2028x"),
+        (b"\xef\xbb\xbf" + b"x" * LONGEST_SECRET_BYTES + b"\r\n", "x" * LONGEST_SECRET_BYTES),
+    ],
+    ids=range(7),
+)
+def test_the_secret_is_the_first_line(tmp_path: Path, content: bytes, secret: str) -> None:
+    file = tmp_path / "secret"
+    file.write_bytes(content)
+    assert (read_secret(file), read_secret(file, trim=True)) == (secret, secret.strip())

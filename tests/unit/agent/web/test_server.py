@@ -186,8 +186,8 @@ def test_bad_tls_files_are_one_line(tls: tuple[ApiTls, trustme.CA], tmp_path: Pa
     garbage.write_text("no pem")
     for change, said in (
         ({"key": tmp_path / "nowhere.pem"}, "No such file"),
-        ({"cert": garbage}, "api.tls: cannot use"),
-        ({"client_ca": garbage}, "api.tls.client_ca: cannot use"),
+        ({"cert": garbage}, f"api.tls: .*certificate from {garbage}"),
+        ({"client_ca": garbage}, f"api.tls: .*CA certificates from {garbage}"),
     ):
         with pytest.raises(ConfigurationError, match=said) as raised:
             tls_context(configured.model_copy(update=change))

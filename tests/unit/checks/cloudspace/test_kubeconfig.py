@@ -13,7 +13,7 @@ from pydantic import SecretStr
 from checks.cloudspace.kubeconfig import SIZE_LIMIT_BYTES, Access, in_cluster, parse_kubeconfig, read_kubeconfig
 from checks.cloudspace.provider_spot import read_notices
 from checks.network import ProbeFailed
-from checks.secret_file import read_secret
+from checks.secret_file import secret_of
 from checks.tls_trust import Trust
 from tests.servers.kubernetes import kubeconfig
 
@@ -153,7 +153,7 @@ def test_ordinary_aliases_and_thousands_of_entries_are_read() -> None:
         (read_notices, "not a regular file"),
         (lambda path: Trust(ca=path).context(), "not a regular file"),
         (lambda path: Trust(cert=path).context(), "not a regular file"),
-        (lambda path: read_secret("token_file", path), "is empty"),
+        (lambda path: secret_of("token_file", None, path), "is empty"),
     ],
 )
 def test_a_named_pipe_in_place_of_a_file_does_not_block(read: Callable[[Path], object], problem: str, tmp_path: Path) -> None:

@@ -5,20 +5,19 @@ from __future__ import annotations
 import asyncio
 import gc
 import socket
+import threading
 from collections.abc import AsyncIterator, Callable
-from pathlib import Path
 
 import pytest
 
 from agent.coordination.consul import client as consul_client
 from agent.coordination.consul.access import Access, ConsulConfig
-from agent.coordination.consul.client import Addresses, ConsulClient, LastingResolver
+from agent.coordination.consul.client import Addresses, ConsulClient
 from agent.coordination.consul.requests import get_key, list_folder, transaction
 from agent.coordination.coordinator import Committed, Refused
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.http_names import Names
 from tests.polling import PATIENCE_S, eventually_async
 from tests.unit.agent.coordination.rude_server import CUT, HANG, NONSENSE, RudeServer, Said, rude
 
@@ -32,17 +31,13 @@ TOKEN = "0c6a8a1e-secret"
 MakeClient = Callable[..., ConsulClient]
 
 
-def no_file(_: Path) -> str:
-    raise AssertionError("no token file is configured")
-
-
 @pytest.fixture
 async def client_of() -> AsyncIterator[MakeClient]:
     made: list[ConsulClient] = []
 
     def make(*servers: RudeServer | str, token: str | None = None) -> ConsulClient:
         urls = tuple(server if isinstance(server, str) else server.url for server in servers)
-        made.append(ConsulClient(urls, Access(ConsulConfig(urls, token=token), no_file), SystemClock()))
+        made.append(ConsulClient(urls, Access(ConsulConfig(urls, token=token)), SystemClock()))
         return made[-1]
 
     yield make
@@ -168,38 +163,26 @@ async def test_writes_need_no_new_connection_each(client_of: MakeClient) -> None
         assert server.connections == 1
 
 
-async def test_a_name_leads_where_it_led_last_while_nobody_knows_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    resolver = LastingResolver()
-    there = await resolver.resolve("localhost", 8500)
+@pytest.mark.parametrize("hangs", [False, True])
+async def test_a_dns_outage_does_not_cut_off_consul(client_of: MakeClient, monkeypatch: pytest.MonkeyPatch, hangs: bool) -> None:
+    released, lookups = threading.Event(), []
 
-    async def nobody_knows(*_: object) -> None:
-        raise OSError("Temporary failure in name resolution")
+    def getaddrinfo(host: str, *_: object, **__: object) -> list[tuple[object, ...]]:
+        lookups.append(host)
+        if len(lookups) == 1:
+            return [(0, 0, 0, "", ("127.0.0.1", 0))]
+        released.wait(60 if hangs else 0)
+        raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
 
-    monkeypatch.setattr(Names, "resolve", nobody_knows)
-    assert await resolver.resolve("localhost", 8500) == there
-    with pytest.raises(OSError, match="Temporary failure"):
-        await resolver.resolve("consul.example", 8500)
-
-
-async def test_a_name_leads_where_it_led_last_while_its_lookup_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Else a renewal times out first. Its thread hangs, too: there is never a second one for the same name."""
-    resolver = LastingResolver()
-    there = await resolver.resolve("127.0.0.1", 8500)
-    elsewhere = await resolver.resolve("127.0.0.2", 8500)
-    let_go, lookups = asyncio.Event(), []
-
-    async def hang(*asked: object) -> object:
-        lookups.append(asked)
-        await let_go.wait()
-        return elsewhere
-
-    monkeypatch.setattr(Names, "resolve", hang)
-    async with asyncio.timeout(60):
-        for _ in range(2):
-            assert await resolver.resolve("127.0.0.1", 8500) == there
-    assert len(lookups) == 1
-    let_go.set()
-    assert await resolver.resolve("127.0.0.1", 8500) == elsewhere
+    async with rude(DONE) as server:
+        monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+        client = client_of(server.url.replace("127.0.0.1", "consul.example.test"))
+        try:
+            assert await client.ask(WRITE, 30.0) == Committed(42)
+            assert await client.wait(WRITE, 30.0) == Committed(42)  # on a new connection, with a new lookup
+        finally:
+            released.set()
+    assert lookups == ["consul.example.test"] * 2
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,7 @@ from agent.coordination.coordinator import Committed
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
+from agent.toolkit.tls import Tls as ClientTls
 from tests.lab.servers.consul.consul import Acl, ConsulCluster, ConsulServer, Tls, free_loopback_addresses, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async
@@ -40,7 +41,7 @@ async def connect() -> AsyncIterator[Connect]:
 
     def make(*urls: str, **more: object) -> ConsulCoordinator:
         place = ConsulConfig(urls, **more)  # type: ignore[arg-type]
-        made.append(ConsulCoordinator(place, Access(place, Path.read_text), SystemClock()))
+        made.append(ConsulCoordinator(place, Access(place), SystemClock()))
         return made[-1]
 
     yield make
@@ -254,8 +255,8 @@ async def test_certificates_that_consul_makes_itself_name_no_address(connect: Co
     with loopback_cluster(binary, servers=1, tls=tls, addresses=(address,)):
         url = f"https://{address}:{tls.port}"
         with pytest.raises(CoordinationError, match="set tls_server_name"):
-            await connect(url, ca_file=tls.ca_file).read("pg/", TIMEOUT_S)
-        named = connect(url, ca_file=tls.ca_file, tls_server_name="server.dc1.consul")
+            await connect(url, tls=ClientTls(tls.ca_file)).read("pg/", TIMEOUT_S)
+        named = connect(url, tls=ClientTls(tls.ca_file, server_name="server.dc1.consul"))
         assert isinstance(await named.transact((SET,), TIMEOUT_S), Committed)
 
 
@@ -275,9 +276,9 @@ async def test_tls_with_certificates_on_both_sides(connect: Connect, tmp_path: P
     with loopback_cluster(require_part("Consul"), servers=1, tls=tls, addresses=(address,)):
         url = f"https://{address}:{tls.port}"
         shown = {"cert": tmp_path / "client.pem", "key": tmp_path / "client.key"}
-        coordinator = connect(url, ca_file=tls.ca_file, **shown)
+        coordinator = connect(url, tls=ClientTls(tls.ca_file, **shown))
         assert isinstance(await coordinator.transact((SET,), TIMEOUT_S), Committed)
         with pytest.raises(CoordinationError, match="certificate verify failed"):
-            await connect(url, **shown).read("pg/", TIMEOUT_S)
+            await connect(url, tls=ClientTls(**shown)).read("pg/", TIMEOUT_S)
         with pytest.raises(CoordinationError):
-            await connect(url, ca_file=tls.ca_file).read("pg/", TIMEOUT_S)
+            await connect(url, tls=ClientTls(tls.ca_file)).read("pg/", TIMEOUT_S)

@@ -6,7 +6,6 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import astuple, replace
-from pathlib import Path
 
 import pytest
 
@@ -47,7 +46,7 @@ async def connect() -> AsyncIterator[Connect]:
     made: list[tuple[ConsulClient, Sessions]] = []
 
     async def make(url: str, nonce: str = "n1") -> tuple[ConsulClient, Sessions]:
-        client = ConsulClient((url,), Access(ConsulConfig((url,)), Path.read_text), SystemClock())
+        client = ConsulClient((url,), Access(ConsulConfig((url,))), SystemClock())
         made.append((client, Sessions(client, nonce)))
         return made[-1]
 
@@ -113,7 +112,7 @@ async def test_sessions_of_another_prefix_are_somebody_elses(cluster: ConsulClus
 
     def coordinator(prefix: str) -> ConsulCoordinator:
         place = ConsulConfig((cluster.urls[0],), prefix)
-        return ConsulCoordinator(place, Access(place, Path.read_text), SystemClock())
+        return ConsulCoordinator(place, Access(place), SystemClock())
 
     with monkeypatch.context() as elsewhere:
         elsewhere.setattr(consul_session, "own_life", lambda: replace(own_life(), boot="another boot"))

@@ -33,7 +33,7 @@ def test_one_key_a_line_the_first_signs(file: Path) -> None:
         (b"secret\n", ":1: expected at least 32"),
         (A.encode() + b"\nsecret\n", ":2: expected at least 32"),
         (b"\xff" * 40, "UTF-8"),
-        (b"x" * 5000, "larger than"),
+        (b"x" * 20_000, "larger than"),
     ],
 )
 def test_what_is_no_key_is_one_line_that_does_not_show_it(file: Path, content: bytes, complaint: str) -> None:

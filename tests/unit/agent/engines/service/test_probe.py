@@ -116,7 +116,7 @@ async def test_without_a_name_service_nobody_calls_a_leader_down(monkeypatch: py
 @pytest.mark.parametrize("runs", ["leader", "everywhere"])
 async def test_a_name_service_that_hangs_says_nothing_of_a_leader(monkeypatch: pytest.MonkeyPatch, runs: str) -> None:
     gate = threading.Event()
-    monkeypatch.setattr(LAST_KNOWN, "_ask", lambda _: ["127.0.0.1"] if gate.wait(10) else [])
+    monkeypatch.setattr(LAST_KNOWN, "_lookup", lambda _: ["127.0.0.1"] if gate.wait(10) else [])
     assert (await probe(runs, host="hangs.example.test", port=80).ask("a", 0.05))[0] is None
     gate.set()
 

@@ -11,8 +11,9 @@ from actions.base import ActionError
 from actions.docker_engine import DockerEngine
 from actions.proxies.consul_client import ConsulClient
 from actions.proxies.options import ConsulConfig
-from agent.toolkit.http_names import Names
+from agent.toolkit.http_session import open_session
 from tests.polling import eventually_async
+from tests.servers.misbehaving import answering
 
 
 @pytest.mark.parametrize(
@@ -45,7 +46,8 @@ async def test_a_name_service_that_hangs_leaves_the_loops_threads_to_looks_and_f
 
 
 async def test_all_addresses_of_a_name_are_tried(monkeypatch: pytest.MonkeyPatch) -> None:
-    """`localhost` is ::1 first for many, and who is asked may listen on 127.0.0.1 alone."""
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [(0, 0, 0, "", (each, 0)) for each in ("::1", "127.0.0.1")])
-    found = await Names().resolve("localhost", 80)
-    assert [(each["host"], each["family"]) for each in found] == [("::1", socket.AF_INET6), ("127.0.0.1", socket.AF_INET)]
+    """`localhost` is often ::1 first, while the server listens only on 127.0.0.1."""
+    async with answering(b"HTTP/1.1 204 No Content\r\n\r\n") as port, open_session() as session:
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [(0, 0, 0, "", (each, 0)) for each in ("::1", "127.0.0.1")])
+        async with session.get(f"http://localhost:{port}/") as response:
+            assert response.status == 204

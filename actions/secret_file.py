@@ -1,0 +1,18 @@
+"""Secrets that the options of client routing name by file. They are read at each use, so they can be rotated."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from actions.base import ActionError
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.secrets import read_secret
+
+
+def secret_of(key: str, path: Path | None, variable: str = "") -> str | None:
+    """The secret in the file, without surrounding blanks, or else in the environment variable. `key` is the option that names the file."""
+    try:
+        return os.environ.get(variable) or None if path is None else read_secret(path, trim=True)
+    except ConfigurationError as error:
+        raise ActionError(f"{key}: {error}") from None

@@ -1,0 +1,179 @@
+"""Builds every TLS context that quorate uses, so that all connections verify alike on every supported Python.
+
+Building a context blocks, for up to 100 ms if it loads the system's CA certificates. Contexts are therefore shared, and reload their files.
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from functools import lru_cache
+from pathlib import Path
+from typing import Self
+
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.files import open_regular
+from agent.toolkit.reloading_files import ReloadingFile
+
+Pem = Path | bytes
+"""PEM data: a file, or the data itself."""
+
+
+class TlsError(ConfigurationError):
+    """A certificate or key cannot be loaded. The message names the file and never quotes it."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__((message,))
+
+
+@dataclass(frozen=True, slots=True)
+class Tls:
+    """The client's side of a TLS connection."""
+
+    ca: Pem | None = None
+    """The CA certificates to trust instead of the system's."""
+    verify: bool = True
+    cert: Pem | None = None
+    key: Pem | None = field(default=None, repr=False)
+    """The private key of `cert`, unless `cert` contains it."""
+    server_name: str | None = None
+    """The name or IP address to send and to verify, instead of the host that is connected to."""
+    verify_name: bool = True
+    """False verifies only the chain, unless `server_name` is set."""
+    extra_ca: tuple[Path, ...] = ()
+    """Further certificates to trust."""
+
+    def context(self) -> ReloadingTlsContext:
+        """The shared context for these settings. Raises TlsError if its files have never been usable."""
+        system_file = ssl.get_default_verify_paths().cafile if self.verify and self.ca is None else None
+        return _shared_context(self, None if system_file is None else Path(system_file))
+
+    def load(self) -> ssl.SSLContext:
+        """A new context from the files as they are now, for a blocking socket. The caller sends `server_name`. Raises TlsError."""
+        return _client_context(self)
+
+
+@lru_cache(maxsize=256)
+def _shared_context(tls: Tls, system_file: Path | None) -> ReloadingTlsContext:
+    files = [each for each in (system_file, tls.ca, tls.cert, tls.key, *tls.extra_ca) if isinstance(each, Path)]
+    return ReloadingTlsContext(files, tls.load, tls.server_name)
+
+
+def server_context(cert: Path, key: Path, client_ca: Path | None) -> ReloadingTlsContext:
+    """The server's side. With `client_ca`, clients must present a certificate. Raises TlsError."""
+
+    def build() -> ssl.SSLContext:
+        context = _new_context(ssl.PROTOCOL_TLS_SERVER)
+        _load_certificate(context, cert, key)
+        if client_ca is not None:
+            _load_ca(context, client_ca)
+            context.verify_mode = ssl.CERT_REQUIRED
+        return context
+
+    return ReloadingTlsContext([each for each in (cert, key, client_ca) if each is not None], build)
+
+
+class ReloadingTlsContext(ssl.SSLContext):
+    """A TLS context that uses the current contents of its files for each new asyncio connection. Its own settings have no effect."""
+
+    _current: ReloadingFile[ssl.SSLContext]
+    _server_name: str | None
+
+    def __new__(cls, files: Sequence[Path], build: Callable[[], ssl.SSLContext], server_name: str | None = None) -> Self:
+        """Raises what `build` raises."""
+        context = super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
+        context._current = ReloadingFile(files, build)
+        context._server_name = server_name
+        context.latest()
+        return context
+
+    def latest(self) -> ssl.SSLContext:
+        """The context of the next connection."""
+        return self._current.get()
+
+    def wrap_bio(
+        self,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        server_side: bool = False,  # noqa: FBT002 - the standard library's signature
+        server_hostname: str | bytes | None = None,
+        session: ssl.SSLSession | None = None,
+    ) -> ssl.SSLObject:
+        """Called by asyncio for each connection."""
+        return self.latest().wrap_bio(incoming, outgoing, server_side, self._server_name or server_hostname, session)
+
+
+def _new_context(protocol: ssl._SSLMethod) -> ssl.SSLContext:
+    """Verifies as curl and Go do: any certificate in a CA file is a trust anchor, and RFC 5280 is not enforced to the letter.
+
+    `ssl.create_default_context` sets VERIFY_X509_STRICT from Python 3.13 on, which rejects a CA made by a plain `openssl req -x509`.
+    """
+    context = ssl.SSLContext(protocol)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
+
+
+def _client_context(tls: Tls) -> ssl.SSLContext:
+    context = _new_context(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = tls.verify and (tls.verify_name or tls.server_name is not None)
+    if not tls.verify:
+        context.verify_mode = ssl.CERT_NONE
+    elif tls.ca is None:
+        context.load_default_certs()
+    for ca in (tls.ca, *tls.extra_ca):
+        if ca is not None:
+            _load_ca(context, ca)
+    if tls.cert is not None:
+        _load_certificate(context, tls.cert, tls.key)
+    return context
+
+
+def _load_ca(context: ssl.SSLContext, ca: Pem) -> None:
+    try:
+        with _as_file(ca) as file:
+            context.load_verify_locations(file)
+    except OSError as error:
+        raise TlsError(f"cannot load CA certificates from {_name(ca)}: {_reason(error)}") from None
+
+
+def _load_certificate(context: ssl.SSLContext, cert: Pem, key: Pem | None) -> None:
+    try:
+        with ExitStack() as files:
+            key_file = None if key is None else files.enter_context(_as_file(key))
+            context.load_cert_chain(files.enter_context(_as_file(cert)), key_file, password=_refuse_passphrase)
+    except OSError as error:
+        with_key = "" if key is None else f" with the key from {_name(key)}"
+        raise TlsError(f"cannot load the certificate from {_name(cert)}{with_key}: {_reason(error)}") from None
+
+
+def _refuse_passphrase() -> str:
+    """Without a callback, OpenSSL would prompt on the terminal."""
+    raise OSError(0, "the key is protected by a passphrase")
+
+
+@contextmanager
+def _as_file(pem: Pem) -> Iterator[Path]:
+    """OpenSSL reads keys only from files, and would wait forever for a named pipe. Inline data never reaches a disk."""
+    if isinstance(pem, Path):
+        open_regular(pem).close()
+        yield pem
+        return
+    with os.fdopen(os.memfd_create("quorate"), "wb") as file:
+        file.write(pem)
+        file.flush()
+        yield Path(f"/proc/self/fd/{file.fileno()}")
+
+
+def _name(pem: Pem) -> str:
+    return str(pem) if isinstance(pem, Path) else "inline data"
+
+
+def _reason(error: OSError) -> str:
+    if not isinstance(error, ssl.SSLError):
+        return error.strerror or "unknown error"
+    if error.reason == "KEY_VALUES_MISMATCH":
+        return "the key does not belong to the certificate"
+    return error.reason.replace("_", " ").lower() if error.reason else "expected PEM format"

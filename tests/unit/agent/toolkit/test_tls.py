@@ -1,0 +1,123 @@
+"""Real handshakes between the client and server contexts."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import ssl
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import trustme
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+
+from agent.toolkit.tls import Tls, TlsError, server_context
+
+NAME = "db.example.test"
+
+
+def issue(ca: trustme.CA, file: Path, *names: str) -> Path:
+    file.with_suffix(".new").write_bytes(ca.issue_cert(*names).private_key_and_cert_chain_pem.bytes())
+    return file.with_suffix(".new").replace(file)
+
+
+async def handshake(server_side: ssl.SSLContext, tls: Tls) -> bytes | None:
+    """The certificate that the server at 127.0.0.1 presents, or None if either side refuses."""
+
+    def greet(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"hello")
+        writer.close()
+
+    async with await asyncio.start_server(greet, "127.0.0.1", 0, ssl=server_side) as server:
+        try:
+            reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname(), ssl=tls.context())
+            try:
+                certificate: bytes = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+                return certificate if await reader.read(5) == b"hello" else None
+            finally:
+                writer.transport.abort()
+        except OSError:
+            return None
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_accepted"),
+    [
+        ({}, False),
+        ({"server_name": NAME}, True),
+        ({"server_name": "192.0.2.1"}, True),
+        ({"server_name": "other.example.test"}, False),
+        ({"server_name": NAME, "ca": None}, False),
+        ({"verify_name": False}, True),
+        ({"verify_name": False, "ca": None}, False),
+        ({"verify_name": False, "server_name": "other.example.test"}, False),
+        ({"verify": False, "ca": None}, True),
+        ({"verify": False, "cert": None}, False),
+    ],
+    ids=str,
+)
+async def test_verification(tmp_path: Path, settings: dict[str, object], is_accepted: bool) -> None:
+    ca = trustme.CA()
+    ca.cert_pem.write_to_path(tmp_path / "ca.pem")
+    own = issue(ca, tmp_path / "server.pem", NAME, "192.0.2.1")
+    tls = replace(Tls(tmp_path / "ca.pem", cert=issue(ca, tmp_path / "client.pem", "client")), **settings)  # type: ignore[arg-type]
+    assert (await handshake(server_context(own, own, tmp_path / "ca.pem"), tls) is not None) is is_accepted
+
+
+async def test_a_ca_without_key_usage_is_accepted_from_inline_data(tmp_path: Path) -> None:
+    """`openssl req -x509` makes such a CA. The default context of Python 3.13 rejects it."""
+    ca = trustme.CA()
+    full, key = x509.load_pem_x509_certificate(ca.cert_pem.bytes()), serialization.load_pem_private_key(ca.private_key_pem.bytes(), None)
+    kept = [each for each in full.extensions if not isinstance(each.value, x509.KeyUsage)]
+    plain = x509.CertificateBuilder(
+        full.issuer, full.subject, full.public_key(), full.serial_number, full.not_valid_before_utc, full.not_valid_after_utc, kept
+    ).sign(key, hashes.SHA256())
+    (tmp_path / "ca.pem").write_bytes(pem := plain.public_bytes(serialization.Encoding.PEM))
+    own, client = issue(ca, tmp_path / "server.pem", "127.0.0.1"), ca.issue_cert("client")
+    tls = Tls(pem, cert=client.cert_chain_pems[0].bytes(), key=client.private_key_pem.bytes())
+    assert await handshake(server_context(own, own, tmp_path / "ca.pem"), tls)
+    assert "PRIVATE" not in repr(tls)
+
+
+async def test_both_sides_reload_their_files_and_survive_a_half_written_one(tmp_path: Path) -> None:
+    old, new, ca_file = trustme.CA(), trustme.CA(), tmp_path / "ca.pem"
+    old.cert_pem.write_to_path(ca_file)
+    own = issue(old, tmp_path / "server.pem", "127.0.0.1")
+    server, tls = server_context(own, own, None), Tls(ca_file)
+    first = await handshake(server, tls)
+    issue(new, own, "127.0.0.1")
+    assert await handshake(server, tls) is None
+    new.cert_pem.write_to_path(ca_file, append=True)
+    second = await handshake(server, tls)
+    assert None is not first != second is not None
+    own.write_bytes(own.read_bytes()[:300])
+    ca_file.unlink()
+    assert await handshake(server, tls) == second
+
+
+@pytest.mark.parametrize(
+    ("field", "fault", "cause"),
+    [
+        ("ca", "missing", "No such file"),
+        ("ca", "text", "no certificate"),
+        ("ca", "pipe", "not a regular file"),
+        ("cert", "text", "PEM"),
+        ("key", "pipe", "not a regular file"),
+        ("key", "other", "does not belong"),
+        ("key", "encrypted", "passphrase"),
+    ],
+)
+def test_an_unusable_file_is_named_with_the_cause(tmp_path: Path, field: str, fault: str, cause: str) -> None:
+    other = trustme.CA().private_key_pem.bytes()
+    encrypted = serialization.load_pem_private_key(other, None).private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.BestAvailableEncryption(b"secret")
+    )
+    bad = tmp_path / "bad"
+    if fault == "pipe":
+        os.mkfifo(bad)
+    elif fault != "missing":
+        bad.write_bytes({"text": b"nonsense", "other": other, "encrypted": encrypted}[fault])
+    with pytest.raises(TlsError, match=f"{bad}: .*{cause}"):
+        replace(Tls(verify=False, cert=issue(trustme.CA(), tmp_path / "own.pem", NAME)), **{field: bad}).context()

@@ -69,11 +69,14 @@ checks:                                # health checks by name; each has a type,
     region: us-east-1                  # the status is unknown if the provider reports another region
     kubeconfig: /etc/quorate/runners-east.kubeconfig   # without it and url: the service account of the agent's own pod
     #context: runners-east             # default: the current context
-    #url: https://192.0.2.50:6443      # instead of a kubeconfig, with the next four keys
+    #url: https://192.0.2.50:6443      # instead of a kubeconfig, with the next seven keys
     #token: secret                     # prefer token_file
     #token_file: /etc/quorate/runners-east.token
     #ca: /etc/quorate/runners-east.ca.pem   # as for http
     verify: true                       # false only with url
+    #cert: /etc/quorate/runners-east.pem    # a client certificate, instead of a token
+    #key: /etc/quorate/runners-east.key
+    #tls_server_name: kubernetes       # the name in the server's certificate, if it differs from the host of url
     provider:                          # the cluster's provider and the expected pool sizes
       type: kubernetes                 # queries only the cluster; the other types are spot and exec
       #pool_label: example.test/pool   # the node label that names the pool; default: the labels of the major providers
@@ -88,6 +91,11 @@ checks:                                # health checks by name; each has a type,
       #api_url: https://spot.rackspace.com
       #login_url: https://login.spot.rackspace.com   # where the refresh token is exchanged, using the public client_id
       #client_id: mwG3lUMV8KyeMqHe4fJ5Bb3nM1vBvRNa
+      #ca: /etc/quorate/tls/ca.pem     # this key and the next four apply to both URLs
+      #verify: true
+      #cert: /etc/quorate/tls/client.pem
+      #key: /etc/quorate/tls/client.key
+      #tls_server_name: spot.example.test
       #notices_file: /var/lib/spot/notices   # the file to which your webhook appends preemption notices
     #provider:                         # a custom command that prints JSON
       #type: exec

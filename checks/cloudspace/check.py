@@ -17,26 +17,28 @@ from pydantic import Field, SecretStr, model_validator
 
 from agent.toolkit.option_types import Duration
 from agent.toolkit.reloading_files import ReloadingFile
+from agent.toolkit.tls import Tls
 from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
-from checks.cloudspace.cluster import ClusterClient, Question, Seen
+from checks.cloudspace.access import Access, in_cluster
+from checks.cloudspace.cluster import ClusterClient, PollSettings, Snapshot
 from checks.cloudspace.credentials import ClusterAuth
 from checks.cloudspace.facts import CloudspaceFacts, pools_of
 from checks.cloudspace.judging import Reading, judge
-from checks.cloudspace.kubeconfig import Access, InlineTrust, in_cluster, read_kubeconfig
+from checks.cloudspace.kubeconfig import read_kubeconfig
 from checks.cloudspace.provider import Known, LastKnown
 from checks.cloudspace.provider_kubernetes import KubernetesOptions
 from checks.cloudspace.providers import AnyProvider
 from checks.http_client import BaseUrl, HttpClient, HttpUrl, StatusCodes
 from checks.network import Failure, ProbeFailed, Progress, Reason, attempt, within
 from checks.secret_file import at_most_one
-from checks.tls_trust import Trust
+from checks.tls_trust import TlsCheckOptions
 
 _SPARE_S = 0.5
 """Every question keeps the deadline itself; this is for what comes after them."""
 
 
-class CloudspaceOptions(CheckOptions):
-    """Options of `type: cloudspace`."""
+class CloudspaceOptions(TlsCheckOptions):
+    """Options of `type: cloudspace`. The TLS keys apply to `url`."""
 
     cloudspace: Annotated[str, Field(pattern=r"^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?$")]
     """The name of the cluster at its provider."""
@@ -49,15 +51,11 @@ class CloudspaceOptions(CheckOptions):
     context: str | None = None
     """The kubeconfig context. Defaults to the current context."""
     url: BaseUrl | None = None
-    """The URL of the API server, such as https://192.0.2.1:6443, instead of a kubeconfig. Use it with token or token_file."""
+    """The URL of the API server, such as https://192.0.2.1:6443, instead of a kubeconfig. Use it with token, token_file or cert."""
     token: SecretStr | None = None
     """The service account token. Prefer token_file."""
     token_file: Path | None = None
     """A file whose first line is the service account token. It is read on every run, so the token can be rotated."""
-    ca: Path | None = None
-    """With `url`: the CA certificates to trust instead of the system's."""
-    verify: bool = True
-    """With `url`: verify the server's certificate."""
     provider: AnyProvider | None = None
     """The cluster's provider and the expected pool sizes. Without it, the expected size is the number of registered nodes."""
     service_url: HttpUrl | None = None
@@ -76,8 +74,8 @@ class CloudspaceOptions(CheckOptions):
         at_most_one("token", self.token, self.token_file)
         if self.url is not None and self.kubeconfig is not None:
             raise ValueError("expected kubeconfig or url, not both")
-        if self.url is None and (self.token is not None or self.token_file is not None or self.ca is not None or not self.verify):
-            raise ValueError("token, token_file, ca and verify require url; a kubeconfig contains its own credentials")
+        if self.url is None and (self.token is not None or self.token_file is not None or self.client_tls != Tls()):
+            raise ValueError("token, token_file and the TLS keys require url; a kubeconfig contains its own credentials")
         if self.url is not None and self.url.endswith(("/api", "/api/v1")):
             raise ValueError("expected url without /api/v1, which the check appends itself")
         if self.kubeconfig is not None and not self.kubeconfig.is_absolute():
@@ -103,11 +101,14 @@ runners:
   region: us-east-1                  # the status is unknown if the provider reports another region
   kubeconfig: /etc/quorate/runners-east.kubeconfig   # without it and url: the service account of the agent's own pod
   #context: runners-east             # default: the current context
-  #url: https://192.0.2.50:6443      # instead of a kubeconfig, with the next four keys
+  #url: https://192.0.2.50:6443      # instead of a kubeconfig, with the next seven keys
   #token: secret                     # prefer token_file
   #token_file: /etc/quorate/runners-east.token
   #ca: /etc/quorate/runners-east.ca.pem   # as for http
   verify: true                       # false only with url
+  #cert: /etc/quorate/runners-east.pem    # a client certificate, instead of a token
+  #key: /etc/quorate/runners-east.key
+  #tls_server_name: kubernetes       # the name in the server's certificate, if it differs from the host of url
   provider:                          # the cluster's provider and the expected pool sizes
     type: kubernetes                 # queries only the cluster; the other types are spot and exec
     #pool_label: example.test/pool   # the node label that names the pool; default: the labels of the major providers
@@ -122,6 +123,11 @@ runners:
     #api_url: https://spot.rackspace.com
     #login_url: https://login.spot.rackspace.com   # where the refresh token is exchanged, using the public client_id
     #client_id: mwG3lUMV8KyeMqHe4fJ5Bb3nM1vBvRNa
+    #ca: /etc/quorate/tls/ca.pem     # this key and the next four apply to both URLs
+    #verify: true
+    #cert: /etc/quorate/tls/client.pem
+    #key: /etc/quorate/tls/client.key
+    #tls_server_name: spot.example.test
     #notices_file: /var/lib/spot/notices   # the file to which your webhook appends preemption notices
   #provider:                         # a custom command that prints JSON
     #type: exec
@@ -141,10 +147,11 @@ runners:
         super().__init__(level, options)
         name = options.cloudspace
         self._target = f"{name}'s cluster API"
-        self._cluster = ClusterClient(name, ClusterAuth(self._target, _finder(options)))
-        self._provider_options = options.provider or KubernetesOptions()
-        self._provider = LastKnown(self._provider_options.connect(name), self._provider_options.ask_every)
-        self._service = HttpClient(options.service_url or "", options.service_url or "", Trust())
+        provider = options.provider or KubernetesOptions()
+        settings = PollSettings(provider.labels, options.pods_wait, options.building_takes, liveness_only=level is Level.LIVENESS)
+        self._cluster = ClusterClient(name, ClusterAuth(self._target, _finder(options)), settings)
+        self._provider = LastKnown(provider.connect(name), provider.ask_every)
+        self._service = HttpClient(options.service_url or "", options.service_url or "", Tls())
         self._was_complete = False
 
     async def probe(self, timeout_s: float, log: RunLog) -> Result:
@@ -153,7 +160,9 @@ runners:
 
     async def _ask(self, timeout_s: float, log: RunLog) -> Result:
         seen, service_failure, known = await asyncio.gather(
-            self._look(timeout_s, Progress(log)), self._ask_service(timeout_s, Progress(log)), self._ask_provider(timeout_s, Progress(log))
+            self._cluster.poll(Progress(log, timeout_s=timeout_s)),
+            self._ask_service(timeout_s, Progress(log)),
+            self._ask_provider(timeout_s, Progress(log)),
         )
         reading = self._reading(seen, service_failure, known)
         status, sentence = judge(reading)
@@ -163,11 +172,6 @@ runners:
         return Result(status, sentence, facts=facts)
 
     # ------------------------------------------------------------ asking
-
-    async def _look(self, timeout_s: float, progress: Progress) -> Seen | Failure:
-        options, only_alive = self.options, self.level is Level.LIVENESS
-        question = Question(self._provider_options.labels, options.pods_wait, options.building_takes, only_alive)
-        return await attempt(self._target, timeout_s, progress, self._cluster.look(progress, question))
 
     async def _ask_service(self, timeout_s: float, progress: Progress) -> Failure | None:
         """Why the service is not well; None: it is, or there is none."""
@@ -191,7 +195,7 @@ runners:
             return None
         return failure is None
 
-    def _reading(self, seen: Seen | Failure, service_failure: Failure | None, known: Known) -> Reading:
+    def _reading(self, seen: Snapshot | Failure, service_failure: Failure | None, known: Known) -> Reading:
         options, found = self.options, None if isinstance(seen, Failure) else seen
         cluster = None if found is None else found.cluster
         facts = CloudspaceFacts(
@@ -199,7 +203,7 @@ runners:
             region=options.region
             or (known.facts.region if known.facts is not None else "")
             or (cluster.region if cluster is not None else ""),
-            api_answers=found is not None or (isinstance(seen, Failure) and seen.reason is Reason.LOGIN),
+            api_answers=self._cluster.has_responded or (isinstance(seen, Failure) and seen.reason is Reason.LOGIN),
             api_latency_s=None if found is None else found.latency_s,
             service_answers=self._service_answers(service_failure),
             pools=() if self.level is Level.LIVENESS else pools_of(known.facts, cluster),
@@ -221,12 +225,15 @@ runners:
 
 
 def _finder(options: CloudspaceOptions) -> Callable[[], Access]:
-    """What says where the cluster is and as whom it is asked; a kubeconfig is read again when it has changed."""
+    """Returns a function that gives the cluster's address and credentials. A kubeconfig is read again when it has changed."""
     if options.kubeconfig is not None:
         return ReloadingFile((options.kubeconfig,), partial(read_kubeconfig, options.kubeconfig, options.context)).get
     if options.url is not None:
-        trust = InlineTrust(options.ca, options.verify)
-        source = "`token`" if options.token_file is None else f"the token in {options.token_file}"
-        given = Access(options.url, trust, token=options.token, token_file=options.token_file, source=source)
+        source = "`token`"
+        if options.token_file is not None:
+            source = f"the token in {options.token_file}"
+        elif options.token is None and options.cert is not None:
+            source = f"the certificate in {options.cert}"
+        given = Access(options.url, options.client_tls, token=options.token, token_file=options.token_file, source=source)
         return lambda: given
     return ReloadingFile((), in_cluster).get

@@ -1,45 +1,40 @@
-"""Read-only requests to the Kubernetes API for nodes and unscheduled pods. They need only the get and list permissions.
-
-Lists are paginated, so a large cluster needs no more memory than a small one. No client library is used: all modules of this check add 2 MB
-to an agent, whereas lightkube alone adds 5 MB, kr8s 23 MB, and the official client 37 MB and 1.5 s of start-up time.
-"""
+"""Polls a cluster for its nodes and its unscheduled pods. This needs only the get and list permissions."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from contextlib import aclosing
+from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import TypeVar
 
 from pydantic import Field, TypeAdapter
 from pydantic.dataclasses import dataclass as parsed
 
 from agent.toolkit.words import clean
-from checks.cloudspace.credentials import ClusterAuth, Credentials
+from checks.cloudspace.api import ApiSession, RejectedError
+from checks.cloudspace.credentials import ClusterAuth
 from checks.cloudspace.facts import Cluster, Node, Waiting
 from checks.cloudspace.listed import Listed, Metadata
-from checks.http_client import HttpResponse, HttpSession, parse_json, time_of
-from checks.network import ProbeFailed, Progress, Reason
+from checks.http_client import time_of
+from checks.network import Failure, ProbeFailed, Progress, Reason, attempt
 
-PAGE = 50
-"""So many nodes or pods come in one answer."""
-PAGES = 40
-"""So many answers about each are read."""
+MAX_NODES = 10_000
+"""Twice the size that Kubernetes supports."""
+MAX_PODS = 2000
+"""Further unscheduled pods are not examined."""
+DEFAULT_SCHEDULER = "default-scheduler"
 REGION_LABEL = "topology.kubernetes.io/region"
 LEAVING_TAINTS = frozenset(
     {
         "aws-node-termination-handler/spot-itn",
         "cloud.google.com/impending-node-termination",
-        "kubernetes.azure.com/scheduled-event",
+        "remediator.kubernetes.azure.com/unschedulable",
     }
 )
-"""What those put on a node who hear that its server is about to be taken away."""
-_KEPT_TAINTS = frozenset({"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"})
-"""Of nodes that are kept for the control plane."""
-_SCALED_AWAY_TAINTS = frozenset({"ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted", "karpenter.sh/disruption"})
-"""Of nodes that are not wanted any more."""
-ItemT = TypeVar("ItemT")
-T = TypeVar("T")
+"""These mark a node whose server the provider is about to reclaim."""
+_CONTROL_PLANE_TAINTS = frozenset({"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"})
+_SCALE_DOWN_TAINTS = frozenset({"ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted", "karpenter.sh/disruption"})
+_UNSCHEDULED = {"fieldSelector": "status.phase=Pending,spec.nodeName="}
 
 
 @parsed(frozen=True)
@@ -75,8 +70,14 @@ class _Node:
 
 
 @parsed(frozen=True)
+class _PodSpec:
+    scheduler: str = Field(default=DEFAULT_SCHEDULER, alias="schedulerName")
+
+
+@parsed(frozen=True)
 class _Pod:
     metadata: Metadata
+    spec: _PodSpec = field(default_factory=_PodSpec)
     status: _Status = field(default_factory=_Status)
 
 
@@ -85,114 +86,103 @@ _PODS = TypeAdapter(Listed[_Pod])
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class Snapshot:
     """The result of one poll: the cluster state, the latency of the first response, and the expiry of credentials that are not renewed."""
 
     cluster: Cluster
     latency_s: float
     access_ends_wall_s: float | None
-    access: str = "the kubeconfig"
-    """What has to be renewed then."""
+    access: str
+    """What has to be renewed before then."""
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
-    """The parameters of one poll."""
+class PollSettings:
+    """What a poll examines."""
 
     pool_labels: tuple[str, ...] = ()
-    """Labels of a node that name its pool; the first that it has counts."""
+    """The node labels that name a pool. The first one that a node has counts."""
     pods_wait_s: float = 300.0
-    """Pods without a node that are younger do not count."""
+    """Younger unscheduled pods are not counted."""
     nodes_join_s: float = 1800.0
-    """Nor do nodes that were never ready and are younger."""
-    only_alive: bool = False
+    """Younger nodes that have never been ready are not counted."""
+    liveness_only: bool = False
 
 
 class ClusterClient:
-    """Polls one cluster. `name` identifies the cloudspace in messages."""
+    """Polls one cluster, one poll at a time. `name` identifies the cloudspace in messages."""
 
-    def __init__(self, name: str, entrance: ClusterAuth) -> None:
+    def __init__(self, name: str, auth: ClusterAuth, settings: PollSettings) -> None:
         self._name = name
-        self._entrance = entrance
+        self._auth = auth
+        self._settings = settings
         self._now_wall_s: float | None = None
+        self._api: ApiSession | None = None
 
-    async def look(self, progress: Progress, question: Question) -> Seen:
-        """One look. Raises ProbeFailed; the caller keeps the deadline."""
+    @property
+    def has_responded(self) -> bool:
+        """Whether the API server served or throttled a request of the last poll."""
+        return self._api is not None and (self._api.first_response is not None or self._api.was_throttled)
+
+    async def poll(self, progress: Progress) -> Snapshot | Failure:
+        """Returns within `progress.timeout_s`. A cluster that is too large to be listed in that time is not down."""
+        self._api, target, timeout_s = None, self._auth.target, progress.timeout_s
+        result = await attempt(target, timeout_s, progress, self._poll_with_valid_credentials(progress))
+        if isinstance(result, Failure) and result.reason is Reason.TIMEOUT and self.has_responded:
+            return Failure(Reason.LOCAL, f"{target} responds, but the check did not finish within {timeout_s:g} s; raise `timeout`")
+        return result
+
+    async def _poll_with_valid_credentials(self, progress: Progress) -> Snapshot:
         try:
-            return await self._look(progress, question)
-        except _RefusedError:
-            if not self._entrance.forget():
+            return await self._poll(progress)
+        except RejectedError:
+            if not self._auth.forget():
                 raise
-        return await self._look(progress, question)
+        return await self._poll(progress)
 
-    async def _look(self, progress: Progress, question: Question) -> Seen:
-        async with self._entrance.open(progress, self._now_wall_s) as (session, key):
-            if question.only_alive:
-                answer = self._well(await session.get("/livez"), session, key, "read /livez")
-                found: tuple[Cluster, float] = Cluster(time_of(answer, session.name)), answer.took_s
+    async def _poll(self, progress: Progress) -> Snapshot:
+        async with self._auth.open(progress, self._now_wall_s) as (http, credentials):
+            api = self._api = ApiSession(self._name, http, credentials)
+            if self._settings.liveness_only:
+                cluster = Cluster(time_of(await api.get("/livez", "read /livez"), http.name))
             else:
-                found = await self._all(session, key, question)
-        self._now_wall_s = found[0].now_wall_s
-        return Seen(*found, key.ends(found[0].now_wall_s), key.source)
+                cluster = await self._add_pods(api, await self._read_nodes(api))
+        assert api.first_response is not None
+        self._now_wall_s = cluster.now_wall_s
+        return Snapshot(cluster, api.first_response.took_s, credentials.ends(cluster.now_wall_s), credentials.source)
 
-    async def _all(self, session: HttpSession, key: Credentials, question: Question) -> tuple[Cluster, float]:
-        nodes, first = await self._listed(session, key, f"/api/v1/nodes?limit={PAGE}", _NODES, lambda one: _node(one, question.pool_labels))
-        now_wall_s = time_of(first, session.name)
-        path = f"/api/v1/pods?fieldSelector=status.phase%3DPending%2Cspec.nodeName%3D&limit={PAGE}"
-        pods, _ = await self._listed(session, key, path, _PODS, lambda one: one)
-        old = [pod for pod in pods if pod.metadata.deleted is None and _age_s(pod, now_wall_s) > question.pods_wait_s]
-        unseen = _waiting((pod for pod in old if _scheduled(pod) is None), now_wall_s)
-        unplaced = _waiting((pod for pod in old if (said := _scheduled(pod)) and said.reason == "Unschedulable"), now_wall_s)
-        wanted = [node for node in nodes if (_KEPT_TAINTS | _SCALED_AWAY_TAINTS).isdisjoint(node.taints)]
-        counted = tuple(node for node in wanted if not _joins(node, now_wall_s, question.nodes_join_s))
-        regions = {node.region for node in wanted}
-        region = regions.pop() if len(regions) == 1 else ""
-        return Cluster(now_wall_s, counted, len(wanted) - len(counted), unseen, unplaced, region), first.took_s
+    async def _read_nodes(self, api: ApiSession) -> Cluster:
+        """Nodes are not read from the server's cache, which would hide a failure of etcd."""
+        nodes: list[Node] = []
+        async with aclosing(api.items("nodes", _NODES, {})) as items:
+            async for item in items:
+                if len(nodes) == MAX_NODES:
+                    raise ProbeFailed(Reason.LOCAL, f"cluster {self._name} has more than {MAX_NODES} nodes, which is the check's limit")
+                nodes.append(_node(item, self._settings.pool_labels))
+        assert api.first_response is not None
+        now_wall_s = time_of(api.first_response, api.http.name)
+        workers = [node for node in nodes if (_CONTROL_PLANE_TAINTS | _SCALE_DOWN_TAINTS).isdisjoint(node.taints)]
+        counted = tuple(node for node in workers if not _is_joining(node, now_wall_s, self._settings.nodes_join_s))
+        regions = {node.region for node in workers}
+        return Cluster(now_wall_s, counted, len(workers) - len(counted), region=regions.pop() if len(regions) == 1 else "")
 
-    async def _listed(
-        self, session: HttpSession, key: Credentials, path: str, adapter: TypeAdapter[Listed[ItemT]], keep: Callable[[ItemT], T]
-    ) -> tuple[list[T], HttpResponse]:
-        """What is kept of each item of all pages, and the first answer."""
-        kept: list[T] = []
-        first, following = None, ""
-        for _ in range(PAGES):
-            what = path.split("?", maxsplit=1)[0].rpartition("/")[2]
-            answer = self._well(await session.get(f"{path}&continue={following}" if following else path), session, key, f"list {what}")
-            first = first or answer
-            page = parse_json(adapter, answer, session.name)
-            kept += map(keep, page.items)
-            following = page.metadata.following
-            if not following:
-                break
-        assert first is not None
-        return kept, first
-
-    def _well(self, answer: HttpResponse, session: HttpSession, key: Credentials, right: str) -> HttpResponse:
-        """The answer, if it is one. Raises ProbeFailed with what its code means."""
-        if answer.code == 200:
-            return answer
-        if answer.code in {401, 403} and key.is_anonymous:
-            raise ProbeFailed(Reason.LOGIN, f"no credentials for cluster {self._name}: {key.source} has no token and no certificate")
-        if answer.code == 401:
-            if key.ends_wall_s is not None and key.ends_wall_s <= time_of(answer, session.name):
-                words = f"the credentials for cluster {self._name} have expired; renew {key.source}"
-            else:
-                words = f"cluster {self._name} rejected the credentials as invalid or revoked; renew {key.source}"
-            raise _RefusedError(Reason.LOGIN, words)
-        if answer.code == 403:
-            raise ProbeFailed(
-                Reason.LOGIN,
-                f"the credentials for cluster {self._name} are not permitted to {right}; bind them to a role with that permission",
-            )
-        if answer.code == 400 and session.url.startswith("http:"):
-            raise ProbeFailed(Reason.LOCAL, f"{session.name} requires TLS; use https:// in its URL")
-        if answer.code == 404 or answer.code < 400:
-            raise ProbeFailed(Reason.LOCAL, f"{session.name} is not a Kubernetes API server: it returned HTTP {answer.code}")
-        raise ProbeFailed(Reason.FAILED, f"{session.name} returned HTTP {answer.code}")
-
-
-class _RefusedError(ProbeFailed):
-    """The credentials are not accepted; new ones may be."""
+    async def _add_pods(self, api: ApiSession, cluster: Cluster) -> Cluster:
+        """Pods are read from the server's cache. Otherwise it would fetch every pod of the cluster from etcd to apply the selector."""
+        pods: list[_Pod] = []
+        async with aclosing(api.items("pods", _PODS, _UNSCHEDULED, from_cache=True)) as items:
+            async for item in items:
+                pods.append(item)
+                if len(pods) == MAX_PODS:
+                    break
+        now_wall_s = cluster.now_wall_s
+        overdue = [pod for pod in pods if pod.metadata.deleted is None and _age_s(pod, now_wall_s) > self._settings.pods_wait_s]
+        ignored = [pod for pod in overdue if _scheduling(pod) is None]
+        return replace(
+            cluster,
+            unseen=_waiting([pod for pod in ignored if pod.spec.scheduler == DEFAULT_SCHEDULER], now_wall_s),
+            other_schedulers=_waiting([pod for pod in ignored if pod.spec.scheduler != DEFAULT_SCHEDULER], now_wall_s),
+            unplaced=_waiting([pod for pod in overdue if (found := _scheduling(pod)) and found.reason == "Unschedulable"], now_wall_s),
+        )
 
 
 def _node(found: _Node, pool_labels: Sequence[str]) -> Node:
@@ -213,23 +203,23 @@ def _node(found: _Node, pool_labels: Sequence[str]) -> Node:
     )
 
 
-def _joins(node: Node, now_wall_s: float, joins_s: float) -> bool:
-    return not node.was_ready and node.created_wall_s is not None and now_wall_s - node.created_wall_s <= joins_s
+def _is_joining(node: Node, now_wall_s: float, join_s: float) -> bool:
+    return not node.was_ready and node.created_wall_s is not None and now_wall_s - node.created_wall_s <= join_s
 
 
 def _age_s(pod: _Pod, now_wall_s: float) -> float:
     return 0.0 if pod.metadata.created is None else now_wall_s - pod.metadata.created.timestamp()
 
 
-def _scheduled(pod: _Pod) -> _Condition | None:
-    """What the scheduler said of it; None: nothing yet."""
+def _scheduling(pod: _Pod) -> _Condition | None:
+    """The scheduler's verdict, or None if it has not examined the pod."""
     return next((each for each in pod.status.conditions if each.type == "PodScheduled"), None)
 
 
-def _waiting(pods: Iterable[_Pod] | Iterator[_Pod], now_wall_s: float) -> Waiting:
-    listed = list(pods)
-    if not listed:
+def _waiting(pods: Sequence[_Pod], now_wall_s: float) -> Waiting:
+    if not pods:
         return Waiting()
-    oldest = max(listed, key=lambda pod: _age_s(pod, now_wall_s))
-    said = _scheduled(oldest)
-    return Waiting(len(listed), _age_s(oldest, now_wall_s), clean(said.message, 160) if said else "")
+    oldest = max(pods, key=lambda pod: _age_s(pod, now_wall_s))
+    verdict = _scheduling(oldest)
+    why = f"schedulerName: {oldest.spec.scheduler}" if verdict is None else verdict.message
+    return Waiting(len(pods), _age_s(oldest, now_wall_s), clean(why, 160), clean(f"{oldest.metadata.namespace}/{oldest.metadata.name}"))

@@ -1,4 +1,4 @@
-"""Cluster credentials, cached between runs: a client certificate, a token, or an exec plugin that is run when needed.
+"""Cluster credentials: a client certificate, a token, or an exec plugin that is run when needed.
 
 Credentials from an exec plugin are cached until they expire by the cluster's clock or the cluster rejects them. Expiry is read from a
 token's `exp` claim and a certificate's notAfter field, without verification. If it cannot be parsed, the expiry is unknown; that is never
@@ -22,21 +22,23 @@ from pydantic import Field, SecretStr, TypeAdapter, ValidationError
 from pydantic.dataclasses import dataclass as parsed
 
 from agent.toolkit.files import open_regular
-from checks.cloudspace.kubeconfig import SIZE_LIMIT_BYTES, Access, CredentialCommand
+from agent.toolkit.tls import Pem
+from checks.cloudspace.access import Access, CredentialCommand
 from checks.command import output_of
 from checks.http_client import HttpClient, HttpSession
 from checks.network import ProbeFailed, Progress, Reason
 from checks.secret_file import secret_of
 
 RENEWED_BEFORE_S = 60.0
-"""So long before their end a command's credentials are made anew."""
+"""A plugin is run again this long before its credentials expire."""
+_CERTIFICATE_LIMIT_BYTES = 1 << 20
 
 
 @parsed(frozen=True)
 class _Status:
-    token: str = field(default="", repr=False)
-    certificate: str = Field(default="", alias="clientCertificateData", repr=False)
-    key: str = Field(default="", alias="clientKeyData", repr=False)
+    token: str | None = field(default=None, repr=False)
+    certificate: str | None = Field(default=None, alias="clientCertificateData", repr=False)
+    key: str | None = Field(default=None, alias="clientKeyData", repr=False)
     ends: datetime | None = Field(default=None, alias="expirationTimestamp")
 
 
@@ -60,87 +62,87 @@ class Credentials:
     is_anonymous: bool = False
 
     def ends(self, now_wall_s: float) -> float | None:
-        """When it ends, if nobody seems to renew it before."""
-        has_no_heir = self.token is not None and is_forgotten(self.token.get_secret_value(), now_wall_s)
-        return self.ends_wall_s if not self.is_renewed or has_no_heir else None
+        """The expiry, unless the credentials appear to be renewed automatically."""
+        is_overdue = self.token is not None and is_forgotten(self.token.get_secret_value(), now_wall_s)
+        return self.ends_wall_s if not self.is_renewed or is_overdue else None
 
 
 class ClusterAuth:
     """Authenticates to one cluster. `find` returns its address and credentials; a different result discards the cached ones."""
 
-    def __init__(self, name: str, find: Callable[[], Access]) -> None:
-        self._name = name
+    def __init__(self, target: str, find: Callable[[], Access]) -> None:
+        self.target = target
+        """The name of the API server in messages."""
         self._find = find
-        self._made: tuple[Access, Credentials] | None = None
+        self._cached: tuple[Access, Credentials] | None = None
 
     @asynccontextmanager
     async def open(self, progress: Progress, now_wall_s: float | None) -> AsyncIterator[tuple[HttpSession, Credentials]]:
-        """A session of one run. `now_wall_s`: the time by the cluster's clock, as far as it is known."""
-        key = await self._key(progress, now_wall_s)
-        headers = {} if key.token is None else {"Authorization": f"Bearer {key.token.get_secret_value()}"}
-        async with key.client.open(progress, headers) as session:
-            yield session, key
+        """The session of one run. `now_wall_s` is the last known time by the cluster's clock."""
+        access = self._find()
+        credentials = await self._credentials(access, progress, now_wall_s)
+        token = "" if credentials.token is None else credentials.token.get_secret_value().strip()
+        if not token.isprintable():
+            raise ProbeFailed(Reason.LOCAL, f"the token for {self.target} contains a line break or a control character")
+        async with credentials.client.open(progress, {"Authorization": f"Bearer {token}"} if token else {}) as http:
+            http.session.headers.extend(access.impersonation)
+            yield http, credentials
 
     def forget(self) -> bool:
-        """The key was refused. Whether there may be another one at once."""
-        has_command = self._made is not None and self._made[0].command is not None
-        self._made = None if has_command else self._made
-        return has_command
+        """Discard rejected credentials if a plugin can provide new ones, and return whether it can."""
+        cached, self._cached = self._cached, None
+        return cached is not None
 
-    async def _key(self, progress: Progress, now_wall_s: float | None) -> Credentials:
-        access = self._find()
-        if self._made is None or self._made[0] is not access or _is_over(self._made[1], now_wall_s):
-            key = (
-                _own_key(self._name, access) if access.command is None else await _printed_key(self._name, access, access.command, progress)
-            )
-            self._made = access, key
-        key = self._made[1]
-        if access.token_file is None:
-            return key
-        token = secret_of("token file", None, access.token_file)
-        return replace(key, token=token, ends_wall_s=end_of_token(token.get_secret_value()) if token else None)
+    async def _credentials(self, access: Access, progress: Progress, now_wall_s: float | None) -> Credentials:
+        if access.command is None:
+            self._cached = None
+            return _static_credentials(self.target, access)
+        if self._cached is None or self._cached[0] is not access or _needs_renewal(self._cached[1], now_wall_s):
+            self._cached = access, await _run_plugin(self.target, access, access.command, progress)
+        return self._cached[1]
 
 
-def _is_over(key: Credentials, now_wall_s: float | None) -> bool:
-    return key.is_renewed and now_wall_s is not None and now_wall_s > (key.ends_wall_s or math.inf) - RENEWED_BEFORE_S
+def _needs_renewal(credentials: Credentials, now_wall_s: float | None) -> bool:
+    return now_wall_s is not None and now_wall_s > (credentials.ends_wall_s or math.inf) - RENEWED_BEFORE_S
 
 
-def _own_key(name: str, access: Access) -> Credentials:
-    of_token = end_of_token(access.token.get_secret_value()) if access.token else None
-    ends = [end for end in (of_token, end_of_certificate(access.trust.cert_data or _content(access.trust.cert))) if end is not None]
-    client = HttpClient(name, access.url, access.trust, access.at)
+def _static_credentials(target: str, access: Access) -> Credentials:
+    """Built for each run, because the files of the token and the certificate may have been renewed."""
+    token = secret_of("token file", access.token, access.token_file)
     is_renewed = access.token_file is not None
-    return Credentials(client, access.token, min(ends, default=None), is_renewed, access.source, access.is_anonymous)
+    of_token = end_of_token(token.get_secret_value()) if token else None
+    of_certificate = None if is_renewed else end_of_certificate(_content(access.tls.cert))
+    ends_wall_s = min((end for end in (of_token, of_certificate) if end is not None), default=None)
+    return Credentials(HttpClient(target, access.url, access.tls), token, ends_wall_s, is_renewed, access.source, access.is_anonymous)
 
 
-def _content(path: Path | None) -> bytes:
-    if path is None:
-        return b""
+def _content(pem: Pem | None) -> bytes:
+    if not isinstance(pem, Path):
+        return pem or b""
     try:
-        with open_regular(path) as file:
-            return file.read(SIZE_LIMIT_BYTES)
-    except OSError:  # whoever uses it says so
+        with open_regular(pem) as file:
+            return file.read(_CERTIFICATE_LIMIT_BYTES)
+    except OSError:  # building the TLS context reports it
         return b""
 
 
-async def _printed_key(name: str, access: Access, command: CredentialCommand, progress: Progress) -> Credentials:
-    """As client-go does: what the command has to know stands in its environment."""
+async def _run_plugin(target: str, access: Access, command: CredentialCommand, progress: Progress) -> Credentials:
+    """The plugin receives its input in an environment variable, as with client-go."""
     spec: dict[str, object] = {"interactive": False} | ({} if command.cluster is None else {"cluster": command.cluster})
-    told = {"apiVersion": command.api_version, "kind": "ExecCredential", "spec": spec}
-    environment = {**command.environment, "KUBERNETES_EXEC_INFO": json.dumps(told)}
+    request = {"apiVersion": command.api_version, "kind": "ExecCredential", "spec": spec}
+    environment = {**command.environment, "KUBERNETES_EXEC_INFO": json.dumps(request)}
     known_as = f"the kubeconfig's command {Path(command.command[0]).name}"
     try:
         status = _EXEC_CREDENTIAL.validate_json(await output_of(known_as, command.command, environment, progress)).status
     except ValidationError:
         raise ProbeFailed(Reason.LOCAL, f"{known_as} did not print an ExecCredential") from None
-    trust = access.trust
+    tls = access.tls
     if status.certificate:
-        trust = replace(trust, cert=None, key=None, cert_data=status.certificate.encode(), key_data=status.key.encode())
+        tls = replace(tls, cert=status.certificate.encode(), key=status.key.encode() if status.key else None)
     elif not status.token:
         raise ProbeFailed(Reason.LOCAL, f"{known_as} printed neither a token nor a certificate")
     ends_wall_s = None if status.ends is None else status.ends.timestamp()
-    client = HttpClient(name, access.url, trust, access.at)
-    return Credentials(client, SecretStr(status.token) if status.token else None, ends_wall_s, is_renewed=True)
+    return Credentials(HttpClient(target, access.url, tls), SecretStr(status.token) if status.token else None, ends_wall_s, is_renewed=True)
 
 
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----")

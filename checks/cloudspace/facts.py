@@ -155,7 +155,9 @@ class Waiting:
     count: int = 0
     longest_s: float = 0.0
     why: str = ""
-    """What the scheduler says of the one that waited longest."""
+    """The scheduler's message about the oldest pod, or the scheduler's name if it has left none."""
+    oldest: str = ""
+    """NAMESPACE/NAME."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,9 +170,11 @@ class Cluster:
     joining: int = 0
     """How many still join."""
     unseen: Waiting = Waiting()
-    """Pods that the scheduler has not even looked at."""
+    """Pods that the default scheduler has not examined."""
+    other_schedulers: Waiting = Waiting()
+    """Pods that name another scheduler, which has not examined them. It may queue them, or not be installed."""
     unplaced: Waiting = Waiting()
-    """Pods for which it finds no place."""
+    """Pods for which a scheduler finds no node."""
     region: str = ""
     """Where its nodes say that they are; empty: nowhere, or not all in one."""
 

@@ -250,11 +250,8 @@ def _of_pods(facts: CloudspaceFacts, cluster: Cluster) -> Iterator[Finding]:
 
 
 def _waited(pods: Waiting) -> str:
-    return (
-        f"1 pod has waited {lasting(pods.longest_s)}"
-        if pods.count == 1
-        else f"{pods.count} pods have waited up to {lasting(pods.longest_s)}"
-    )
+    subject = f"pod {pods.oldest} has waited" if pods.count == 1 else f"pod {pods.oldest} and {pods.count - 1} more have waited up to"
+    return f"{subject} {lasting(pods.longest_s)}"
 
 
 def _of_service(reading: Reading) -> Iterator[Finding]:
@@ -313,6 +310,8 @@ def _deep(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
     if cluster.unplaced.count:
         why = f" ({cluster.unplaced.why})" if cluster.unplaced.why else ""
         yield Status.DEGRADED, f"{facts.name} has unschedulable pods: {_waited(cluster.unplaced)}{why}"
+    if (pods := cluster.other_schedulers).count:
+        yield Status.DEGRADED, f"{facts.name} has pods that another scheduler has not placed: {_waited(pods)} ({pods.why})"
     for node in cluster.nodes:
         if node.is_ready and node.pressure:
             yield Status.DEGRADED, f"{node.name} reports {' and '.join(node.pressure)}"

@@ -1,333 +1,270 @@
-"""Read a cluster's address and credentials from a kubeconfig, or from the service account of the agent's pod.
+"""Reads a cluster's address and credentials from a kubeconfig, with kubectl's rules of precedence.
 
-Accepts what kubectl accepts: certificates and tokens, inline or in files (relative to the kubeconfig's directory), and exec plugins. Every
-problem becomes one message that names the file and never quotes its contents.
+Only the selected context, its cluster and its user are validated. File names are relative to the kubeconfig's directory. Every problem
+becomes one message that names the file and never quotes a secret.
+
+lightkube is not used for this: it ignores tls-server-name, rejects v1 credential plugins, writes inline keys to disk and has no limits.
 """
 
 from __future__ import annotations
 
 import base64
-import binascii
-import os
-import re
-import ssl
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Annotated, Any, TypeVar
+from urllib.parse import quote
 
-import yaml
-from pydantic import Field, SecretStr, TypeAdapter, ValidationError
-from pydantic.dataclasses import dataclass as parsed
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, JsonValue, SecretStr, ValidationError
 from yarl import URL
 
 from agent.toolkit.files import open_regular
-from checks.network import ProbeFailed, Reason
-from checks.tls_trust import Trust
+from agent.toolkit.hosts import is_host
+from agent.toolkit.tls import Pem, Tls
+from agent.toolkit.words import clean
+from checks.cloudspace.access import Access, CredentialCommand
+from checks.cloudspace.kubeconfig_yaml import InvalidKubeconfigError, load_document
+from checks.network import ProbeFailed, Reason, some
 
 SIZE_LIMIT_BYTES = 1 << 20
-MAX_DEPTH = 20
-MAX_VALUES = 100_000
-MAX_ALIASED_VALUES = 20_000
-"""What all aliases together may expand to. A long text counts as one value for every 200 characters."""
-SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+_EXEC_EXTENSION = "client.authentication.k8s.io/exec"
 
 
-@dataclass(frozen=True, slots=True)
-class CredentialCommand:
-    """A command that prints an ExecCredential."""
-
-    command: tuple[str, ...]
-    api_version: str
-    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
-    cluster: Mapping[str, object] | None = field(default=None, repr=False)
-    """What it is told of the cluster, if it wants to be."""
+def _printable(text: str) -> str:
+    if not text.isprintable():
+        raise ValueError("expected one line without control characters")
+    return text
 
 
-@dataclass(frozen=True, slots=True)
-class Access:
-    """The address of one cluster and the credentials for it."""
-
-    url: str
-    trust: InlineTrust
-    at: str | None = None
-    """The host that is asked, where `url` names another one for the sake of its certificate."""
-    token: SecretStr | None = None
-    token_file: Path | None = None
-    command: CredentialCommand | None = None
-    source: str = "the kubeconfig"
-    """What has to be renewed when its credentials end."""
-
-    @property
-    def is_anonymous(self) -> bool:
-        """Whether it says who asks at all."""
-        has_certificate = self.trust.cert is not None or bool(self.trust.cert_data)
-        return self.token is None and self.token_file is None and self.command is None and not has_certificate
+_Line = Annotated[str, AfterValidator(_printable)]
 
 
-@parsed(frozen=True)
-class _Cluster:
-    server: str
-    ca_file: str = Field(default="", alias="certificate-authority")
-    ca_data: str = Field(default="", alias="certificate-authority-data", repr=False)
-    is_insecure: bool = Field(default=False, alias="insecure-skip-tls-verify")
-    tls_server_name: str = Field(default="", alias="tls-server-name")
-    proxy_url: str = Field(default="", alias="proxy-url")
+class _Section(BaseModel):
+    model_config = ConfigDict(
+        frozen=True, defer_build=True, coerce_numbers_to_str=True, alias_generator=lambda name: name.replace("_", "-")
+    )
 
 
-@parsed(frozen=True)
-class _Variable:
+class _Extension(_Section):
+    name: str = ""
+    extension: JsonValue = None
+
+
+class _Cluster(_Section):
+    server: _Line
+    certificate_authority: _Line = ""
+    certificate_authority_data: str = ""
+    insecure_skip_tls_verify: bool = False
+    tls_server_name: str = ""
+    proxy_url: str = ""
+    extensions: tuple[_Extension, ...] = ()
+
+
+class _Variable(_Section):
     name: str
     value: str = ""
 
 
-@parsed(frozen=True)
-class _Exec:
-    command: str
+class _Exec(_Section):
+    command: _Line
     api_version: str = Field(default="client.authentication.k8s.io/v1", alias="apiVersion")
-    args: tuple[str, ...] | None = None
-    env: tuple[_Variable, ...] | None = None
-    wants_cluster: bool = Field(default=False, alias="provideClusterInfo")
+    args: tuple[str, ...] = ()
+    env: tuple[_Variable, ...] = ()
+    provide_cluster_info: bool = Field(default=False, alias="provideClusterInfo")
 
 
-@parsed(frozen=True)
-class _User:
-    certificate_file: str = Field(default="", alias="client-certificate")
-    certificate_data: str = Field(default="", alias="client-certificate-data", repr=False)
-    key_file: str = Field(default="", alias="client-key")
-    key_data: str = Field(default="", alias="client-key-data", repr=False)
-    token: str = Field(default="", repr=False)
-    token_file: str = Field(default="", alias="tokenFile")
+class _AuthProvider(_Section):
+    name: str = ""
+    config: dict[str, Any] = {}
+
+
+class _User(_Section):
+    client_certificate: _Line = ""
+    client_certificate_data: str = ""
+    client_key: _Line = ""
+    client_key_data: str = ""
+    token: str = ""
+    token_file: _Line = Field(default="", alias="tokenFile")
     exec: _Exec | None = None
-    auth_provider: object = Field(default=None, alias="auth-provider", repr=False)
+    auth_provider: _AuthProvider | None = None
+    as_user: _Line = Field(default="", alias="as")
+    as_uid: _Line = ""
+    as_groups: tuple[_Line, ...] = ()
+    as_user_extra: dict[str, tuple[_Line, ...]] = {}
 
 
-@parsed(frozen=True)
-class _Context:
+class _Context(_Section):
     cluster: str
     user: str = ""
 
 
-@parsed(frozen=True)
-class _NamedCluster:
-    name: str
-    cluster: _Cluster
+class _Entry(_Section):
+    """An item of one of the three lists. Its content is validated only if it is selected."""
+
+    name: str = ""
+    cluster: Any = {}
+    context: Any = {}
+    user: Any = {}
 
 
-@parsed(frozen=True)
-class _NamedUser:
-    name: str
-    user: _User | None = None
+class _Kubeconfig(_Section):
+    clusters: tuple[_Entry | None, ...] = ()
+    contexts: tuple[_Entry | None, ...] = ()
+    users: tuple[_Entry | None, ...] = ()
+    current_context: str = ""
 
 
-@parsed(frozen=True)
-class _NamedContext:
-    name: str
-    context: _Context
-
-
-@parsed(frozen=True)
-class _Kubeconfig:
-    clusters: tuple[_NamedCluster, ...] | None
-    contexts: tuple[_NamedContext, ...] | None
-    users: tuple[_NamedUser, ...] | None = None
-    current_context: str = Field(default="", alias="current-context")
-
-
-_KUBECONFIG = TypeAdapter(_Kubeconfig)
-
-
-class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # libyaml is optional
-    """Keeps numbers as text. None is used, and converting one such as 1:1:1:... takes quadratic time."""
-
-
-for _tag in ("int", "float"):
-    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_scalar)
-
-
-def _refuse_oversized(text: bytes, path: Path) -> None:
-    """Measure the document before it is built: nested aliases expand exponentially."""
-    sizes: dict[str | None, int] = {}
-    opened: list[tuple[str | None, int]] = []
-    total = aliased = 0
-    for event in yaml.parse(text, _Loader):
-        if isinstance(event, yaml.AliasEvent):
-            size = sizes.get(event.anchor, 0)
-            total, aliased = total + size, aliased + size
-        elif isinstance(event, yaml.ScalarEvent):
-            sizes[event.anchor] = 1 + len(event.value) // 200
-            total += sizes[event.anchor]
-        elif isinstance(event, yaml.CollectionStartEvent):
-            opened.append((event.anchor, total))
-            sizes[event.anchor] = MAX_ALIASED_VALUES + 1  # an alias inside its own anchor never ends
-            total += 1
-        elif isinstance(event, yaml.CollectionEndEvent):
-            anchor, before = opened.pop()
-            sizes[anchor] = total - before
-        if len(opened) > MAX_DEPTH:
-            raise _wrong(path, f"is nested deeper than {MAX_DEPTH} levels")
-        if aliased > MAX_ALIASED_VALUES:
-            raise _wrong(path, f"has YAML aliases that expand to more than {MAX_ALIASED_VALUES} values; remove them")
-        if total > MAX_VALUES:
-            raise _wrong(path, f"has more than {MAX_VALUES} values; use `kubectl config view --minify --raw` to extract one context")
-
-
-def _has_tab(text: bytes, mark: yaml.Mark | None) -> bool:
-    return mark is not None and b"\t" in b"".join(text.splitlines()[mark.line : mark.line + 1])
+SectionT = TypeVar("SectionT", bound=_Section)
 
 
 def read_kubeconfig(path: Path, context: str | None = None) -> Access:
-    """What the context (that which is current, if none is named) leads to. ProbeFailed(LOCAL) says what is wrong with the file."""
+    """The access of the named context, or of the current one. Raises ProbeFailed(LOCAL)."""
     try:
         with open_regular(path) as file:
             text = file.read(SIZE_LIMIT_BYTES + 1)
     except OSError as error:
-        raise _wrong(path, f"cannot be read: {error.strerror}") from None
-    if len(text) > SIZE_LIMIT_BYTES:
-        raise _wrong(path, f"is too large (limit: {SIZE_LIMIT_BYTES >> 20} MiB)")
+        raise ProbeFailed(Reason.LOCAL, f"kubeconfig {path} cannot be read: {error.strerror}") from None
     return parse_kubeconfig(text, path, context)
 
 
 def parse_kubeconfig(text: bytes, path: Path, context: str | None = None) -> Access:
-    """The same of its text; `path`: from where files in it are named."""
-    if not text.strip():
-        raise _wrong(path, "is empty")
+    """The same for the contents of the file at `path`."""
     try:
-        _refuse_oversized(text, path)
-        whole = _KUBECONFIG.validate_python(yaml.load(text, _Loader))  # noqa: S506 - a safe loader
-    except ValidationError as error:
-        place = ".".join(str(step) for step in error.errors(include_input=False)[0]["loc"])
-        raise _wrong(path, f"is invalid{f' at {place}' if place else ''}") from None
-    except yaml.MarkedYAMLError as error:
-        line = "" if error.problem_mark is None else f" at line {error.problem_mark.line + 1}"
-        tab = "; replace the tab with spaces" if _has_tab(text, error.problem_mark) else ""
-        raise _wrong(path, f"is not valid YAML{line}{tab}") from None
-    except (yaml.YAMLError, ValueError, RecursionError):
-        raise _wrong(path, "is not valid YAML") from None
-    name = context or whole.current_context
+        return _access(path.parent, *_select(text, context))
+    except InvalidKubeconfigError as error:
+        raise ProbeFailed(Reason.LOCAL, f"kubeconfig {path} {error}") from None
+
+
+def _select(text: bytes, context_name: str | None) -> tuple[_Cluster, _User]:
+    if len(text) > SIZE_LIMIT_BYTES:
+        raise InvalidKubeconfigError(f"is too large (limit: {SIZE_LIMIT_BYTES >> 20} MiB)")
+    document = load_document(text)
+    if document is None:
+        raise InvalidKubeconfigError("is empty")
+    config = _validated(_Kubeconfig, document)
+    name = context_name or config.current_context
     if not name:
-        raise _wrong(path, "has no current-context; select one with `context`")
-    contexts = {each.name: each.context for each in whole.contexts or ()}
-    if name not in contexts:
-        raise _wrong(path, f"has no context {name}; it has {_some(contexts)}")
-    clusters = {each.name: each.cluster for each in whole.clusters or ()}
-    cluster = clusters.get(contexts[name].cluster)
-    if cluster is None:
-        raise _wrong(path, f"has no cluster {contexts[name].cluster}, which context {name} refers to")
-    users = {each.name: each.user or _User() for each in whole.users or ()}
-    user = users.get(contexts[name].user)
-    if user is None:
-        raise _wrong(path, f"has no user {contexts[name].user or 'entry'} for context {name}")
-    return _access(path, cluster, user)
+        raise InvalidKubeconfigError("has no current-context; select one with `context`")
+    context = _named(_Context, config.contexts, "context", name)
+    cluster = _named(_Cluster, config.clusters, "cluster", context.cluster)
+    return cluster, _named(_User, config.users, "user", context.user) if context.user else _User()
 
 
-def _access(path: Path, cluster: _Cluster, user: _User) -> Access:
+def _named(model: type[SectionT], entries: tuple[_Entry | None, ...], kind: str, name: str) -> SectionT:
+    found = [(index, entry) for index, entry in enumerate(entries) if entry is not None and entry.name == name]
+    if not found:
+        names = some(entry.name for entry in entries if entry is not None)
+        raise InvalidKubeconfigError(f"has no {kind} {clean(name)}; it has {names or 'none'}")
+    index, entry = found[0]
+    if any(other != entry for _, other in found):
+        raise InvalidKubeconfigError(f"has several {kind}s named {clean(name)}; remove all but one")
+    return _validated(model, getattr(entry, kind), f"{kind}s", index, kind)
+
+
+def _validated(model: type[SectionT], value: object, *place: str | int) -> SectionT:
+    try:
+        return model.model_validate(value)
+    except ValidationError as error:
+        first = error.errors(include_input=False)[0]
+        where = clean(".".join(str(step) for step in (*place, *first["loc"])))
+        expected = {
+            "missing": "the key is missing",
+            "string_type": "expected text",
+            "tuple_type": "expected a list",
+            "model_type": "expected a mapping",
+        }.get(first["type"], first["msg"].removeprefix("Value error, ").replace("Input should be", "expected"))
+        raise InvalidKubeconfigError(f"is invalid{f' at {where}' if where else ''}: {expected}") from None
+
+
+def _access(directory: Path, cluster: _Cluster, user: _User) -> Access:
     if cluster.proxy_url:
-        raise _wrong(path, "sets proxy-url, which is not supported; use an address that this host can reach directly")
-    if user.auth_provider is not None:
-        raise _wrong(path, "uses auth-provider, which Kubernetes no longer supports; use exec, a certificate or a token")
-    url = URL(cluster.server if "://" in cluster.server else f"https://{cluster.server}")
-    if url.scheme not in {"http", "https"} or not url.host:
-        raise _wrong(path, "has an invalid server; expected a URL such as https://192.0.2.1:6443")
-    trust = InlineTrust(
-        ca=_beside(path, "" if cluster.ca_data else cluster.ca_file),
-        verify=not cluster.is_insecure,
-        cert=_beside(path, "" if user.certificate_data else user.certificate_file),
-        key=_beside(path, "" if user.key_data else user.key_file),
-        ca_data=_decoded(path, "certificate-authority-data", cluster.ca_data),
-        cert_data=_decoded(path, "client-certificate-data", user.certificate_data),
-        key_data=_decoded(path, "client-key-data", user.key_data),
-    )
-    address = str(url.with_host(cluster.tls_server_name) if cluster.tls_server_name else url).rstrip("/")
+        raise InvalidKubeconfigError("sets proxy-url, which is not supported; use an address that this host can reach directly")
+    tls = _tls(directory, cluster, user)
+    token, source = user.token.strip(), "the kubeconfig"
+    if user.auth_provider is not None and not token and not user.token_file:
+        token, source = _id_token(user.auth_provider), "the kubeconfig's id-token, which quorate does not refresh"
+    has_own_credentials = bool(token or user.token_file or tls.cert)
     return Access(
-        url=address,
-        trust=trust,
-        at=url.host if cluster.tls_server_name else None,
-        token=SecretStr(user.token.strip()) if user.token.strip() and not user.token_file else None,
-        token_file=_beside(path, user.token_file),
-        command=None if user.exec is None else _command(path, cluster, user.exec),
+        url=_server_url(cluster.server),
+        tls=tls,
+        token=SecretStr(token) if token and not user.token_file else None,
+        token_file=directory / user.token_file if user.token_file else None,
+        command=None if user.exec is None or has_own_credentials else _command(directory, cluster, user.exec),
+        impersonation=tuple((name, value) for name, value in _impersonation(user) if value),
+        source=source,
     )
 
 
-def _command(path: Path, cluster: _Cluster, given: _Exec) -> CredentialCommand:
-    program = str(path.parent / given.command) if "/" in given.command else given.command  # as kubectl does
-    told = {"server": cluster.server, "insecure-skip-tls-verify": cluster.is_insecure, "tls-server-name": cluster.tls_server_name}
-    if cluster.ca_data:
-        told["certificate-authority-data"] = cluster.ca_data
+def _server_url(server: str) -> str:
+    try:
+        url = URL(server if "://" in server else f"https://{server}")
+        is_valid = url.scheme in {"http", "https"} and _is_host(url.raw_host or "") and url.port != 0
+    except (ValueError, IndexError):
+        is_valid = False
+    if not is_valid:
+        raise InvalidKubeconfigError("has an invalid server; expected a URL such as https://192.0.2.1:6443")
+    if url.user or url.password:
+        raise InvalidKubeconfigError("has a user name or password in server, which is not supported; use a token or a certificate")
+    return f"{url.scheme}://{url.raw_authority.rpartition('@')[2]}{url.raw_path.rstrip('/')}"
+
+
+def _is_host(name: str) -> bool:
+    return name.isascii() and is_host(name) and all(len(label) < 64 for label in name.split("."))
+
+
+def _tls(directory: Path, cluster: _Cluster, user: _User) -> Tls:
+    if cluster.tls_server_name and not _is_host(cluster.tls_server_name):
+        raise InvalidKubeconfigError("has an invalid tls-server-name; expected a host name or an IP address")
+    cert = _pem(directory, "client-certificate", user.client_certificate, user.client_certificate_data)
+    key = _pem(directory, "client-key", user.client_key, user.client_key_data)
+    if key is not None and cert is None:
+        raise InvalidKubeconfigError("has a client-key but no client-certificate")
+    ca = _pem(directory, "certificate-authority", cluster.certificate_authority, cluster.certificate_authority_data)
+    return Tls(ca, not cluster.insecure_skip_tls_verify, cert, key, cluster.tls_server_name or None)
+
+
+def _pem(directory: Path, key: str, file: str, data: str) -> Pem | None:
+    """Inline data takes precedence over a file."""
+    if not data:
+        return directory / file if file else None
+    if data in {"DATA+OMITTED", "REDACTED"}:
+        raise InvalidKubeconfigError(f"has a placeholder in {key}-data; export it with `kubectl config view --raw`")
+    try:
+        return base64.b64decode("".join(data.split()), validate=True)
+    except ValueError:
+        raise InvalidKubeconfigError(f"has {key}-data that is not valid base64") from None
+
+
+def _id_token(provider: _AuthProvider) -> str:
+    token = provider.config.get("id-token")
+    if provider.name != "oidc":
+        problem = f"uses the auth-provider {clean(provider.name)}, which is not supported"
+    elif not isinstance(token, str) or not token.strip():
+        problem = "uses the auth-provider oidc without an id-token, and quorate does not log in to the issuer"
+    else:
+        return token.strip()
+    raise InvalidKubeconfigError(f"{problem}; use exec, a certificate or a token")
+
+
+def _impersonation(user: _User) -> Iterator[tuple[str, str]]:
+    yield "Impersonate-User", user.as_user
+    yield "Impersonate-Uid", user.as_uid
+    yield from (("Impersonate-Group", group) for group in user.as_groups)
+    for key, values in user.as_user_extra.items():
+        yield from ((f"Impersonate-Extra-{quote(key, safe='')}", value) for value in values)
+
+
+def _command(directory: Path, cluster: _Cluster, plugin: _Exec) -> CredentialCommand:
+    program = str(directory / plugin.command) if "/" in plugin.command else plugin.command
+    description = {
+        "server": cluster.server,
+        "insecure-skip-tls-verify": cluster.insecure_skip_tls_verify,
+        "tls-server-name": cluster.tls_server_name,
+        "certificate-authority-data": "".join(cluster.certificate_authority_data.split()),
+        "config": next((each.extension for each in cluster.extensions if each.name == _EXEC_EXTENSION), None),
+    }
     return CredentialCommand(
-        command=(program, *(given.args or ())),
-        api_version=given.api_version,
-        environment={each.name: each.value for each in given.env or ()},
-        cluster=told if given.wants_cluster else None,
+        command=(program, *plugin.args),
+        api_version=plugin.api_version,
+        environment={each.name: each.value for each in plugin.env},
+        cluster={key: value for key, value in description.items() if value} if plugin.provide_cluster_info else None,
     )
-
-
-def in_cluster() -> Access:
-    """The service account of this pod. ProbeFailed(LOCAL) when the agent runs in none."""
-    folder = SERVICE_ACCOUNT
-    host, port = os.environ.get("KUBERNETES_SERVICE_HOST"), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
-    if not host or not (folder / "token").exists():
-        raise ProbeFailed(Reason.LOCAL, "the agent is not running in a pod with a service account; set `kubeconfig` or `url`")
-    return Access(f"https://{f'[{host}]' if ':' in host else host}:{port}", InlineTrust(ca=folder / "ca.crt"), token_file=folder / "token")
-
-
-def _beside(path: Path, name: str) -> Path | None:
-    return path.parent / name if name else None
-
-
-def _decoded(path: Path, key: str, text: str) -> bytes:
-    try:
-        return base64.b64decode("".join(text.split()), validate=True)
-    except (ValueError, binascii.Error):
-        raise _wrong(path, f"has {key} that is not valid base64") from None
-
-
-def _some(names: Mapping[str, object]) -> str:
-    return ", ".join(list(names)[:5]) + (", ..." if len(names) > 5 else "") if names else "none"
-
-
-def _wrong(path: Path, what: str) -> ProbeFailed:
-    return ProbeFailed(Reason.LOCAL, f"kubeconfig {path} {what}")
-
-
-_IN_MEMORY = re.compile(r"/proc/self/fd/[0-9]+")
-
-
-@dataclass(frozen=True, slots=True)
-class InlineTrust(Trust):
-    """TLS settings that may be inline in a kubeconfig. OpenSSL reads keys only from files, so they are passed as in-memory files.
-
-    An empty field means that the value is in a file or is not set.
-    """
-
-    ca_data: bytes = field(default=b"", repr=False)
-    cert_data: bytes = field(default=b"", repr=False)
-    key_data: bytes = field(default=b"", repr=False)
-
-    def context(self) -> ssl.SSLContext:
-        """As Trust's."""
-        if self.cert is None and not self.cert_data and (self.key is not None or self.key_data):
-            raise ProbeFailed(Reason.TLS, "the kubeconfig has a client-key but no client-certificate")
-        with ExitStack() as held:
-
-            def file_of(path: Path | None, data: bytes) -> Path | None:
-                return held.enter_context(_in_memory(data)) if data else path
-
-            ca, cert, key = file_of(self.ca, self.ca_data), file_of(self.cert, self.cert_data), file_of(self.key, self.key_data)
-            try:
-                return Trust(ca, self.verify, cert, key).context()
-            except ProbeFailed as failed:
-                words = _IN_MEMORY.sub("the kubeconfig", failed.failure.sentence)
-                raise ProbeFailed(failed.failure.reason, words) from None
-
-
-@contextmanager
-def _in_memory(data: bytes) -> Iterator[Path]:
-    """A file that no disk ever sees."""
-    handle = os.memfd_create("quorate")
-    try:
-        with os.fdopen(os.dup(handle), "wb") as file:
-            file.write(data)
-        yield Path(f"/proc/self/fd/{handle}")
-    finally:
-        os.close(handle)

@@ -17,6 +17,7 @@ class Metadata:
     """The metadata of one object."""
 
     name: str = ""
+    namespace: str = ""
     labels: dict[str, str] = field(default_factory=dict)
     created: datetime | None = Field(default=None, alias="creationTimestamp")
     deleted: datetime | None = Field(default=None, alias="deletionTimestamp")

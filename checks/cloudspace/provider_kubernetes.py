@@ -41,7 +41,7 @@ class KubernetesOptions(ProviderOptions):
         "kubernetes.azure.com/agentpool",
         "doks.digitalocean.com/node-pool",
         "karpenter.sh/nodepool",
-        "node.cluster.x-k8s.io/pool",
+        "node.cluster.x-k8s.io/pool",  # Cluster API does not set it, but copies it from a machine template to the nodes
     )
 
     type: Literal["kubernetes"] = "kubernetes"

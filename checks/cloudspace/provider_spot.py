@@ -22,7 +22,7 @@ from checks.cloudspace.provider import Provider, ProviderOptions
 from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json, time_of
 from checks.network import ProbeFailed, Progress, Reason
 from checks.secret_file import at_most_one, secret_of
-from checks.tls_trust import Trust
+from checks.tls_trust import TlsCheckOptions
 
 PAGES = 20
 NOTICE_S = 360.0
@@ -34,7 +34,7 @@ NOTICES_BYTES = 64 << 10
 _NAMESPACED = "/apis/ngpc.rxt.io/v1/namespaces"
 
 
-class SpotOptions(ProviderOptions):
+class SpotOptions(TlsCheckOptions, ProviderOptions):
     """Rackspace Spot."""
 
     pool_labels: ClassVar[tuple[str, ...]] = ("nodepool.ngpc.rxt.io/name",)
@@ -181,8 +181,8 @@ class Spot(Provider):
     def __init__(self, cloudspace: str, options: SpotOptions) -> None:
         self._cloudspace = cloudspace
         self._options = options
-        self._api = HttpClient(self.target, options.api_url, Trust())
-        self._login = HttpClient("the provider's login service", options.login_url, Trust())
+        self._api = HttpClient(self.target, options.api_url, options.client_tls)
+        self._login = HttpClient("the provider's login service", options.login_url, options.client_tls)
         self._exchanged: tuple[str, str] | None = None
         """The refresh token, and what it was exchanged for."""
         self._namespace = ""

@@ -1,5 +1,5 @@
 # Apply this directory with `kubectl apply -k`. Remove the resources that you do not need, and set the image name for your registry.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [consul.yaml, postgres.yaml, haproxy.yaml, account.yaml, nodes.yaml]
+resources: [consul.yaml, postgres.yaml, haproxy.yaml, nodes.yaml, account.yaml, cluster.yaml]
 images: [{name: quorate, newName: quorate, newTag: local}]

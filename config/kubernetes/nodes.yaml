@@ -1,4 +1,4 @@
-# An agent on each node for checks and metrics only. It performs no failover, needs no Consul, and uses the account of account.yaml.
+# An agent on each node for checks and metrics only. It performs no failover, and needs neither Consul nor the Kubernetes API.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: quorate-nodes, namespace: kube-system}
@@ -12,7 +12,6 @@ data:
       kubelet: {type: tcp, address: "${HOST_IP}:10250"}
       cluster-dns: {type: dns, name: kubernetes.default.svc.cluster.local}
       disk: {type: storage, level: deep, path: /var/lib/quorate, every: 1m}   # an emptyDir is on the kubelet's disk
-      cluster: {type: cloudspace, level: readiness, cloudspace: this-cluster, every: 1m, timeout: 10s}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -22,7 +21,7 @@ spec:
   template:
     metadata: {labels: {app: quorate}}
     spec:
-      serviceAccountName: quorate
+      automountServiceAccountToken: false
       tolerations: [{operator: Exists}]
       securityContext: {runAsNonRoot: true, runAsUser: 999, runAsGroup: 999, seccompProfile: {type: RuntimeDefault}}
       containers:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 import sys
 import time
 from datetime import UTC, datetime, timedelta
@@ -16,7 +17,7 @@ from checks.cloudspace.check import CloudspaceCheck, CloudspaceOptions
 from checks.cloudspace.facts import CloudspaceFacts
 from tests.polling import eventually, eventually_async
 from tests.servers.http_answers import answering_http
-from tests.servers.kubernetes import POOL, READER, STRANGER, KubernetesServer
+from tests.servers.kubernetes import ADMIN, POOL, READER, STRANGER, KubernetesServer
 from tests.servers.misbehaving import refused
 
 pytestmark = pytest.mark.slow
@@ -70,7 +71,7 @@ async def test_a_scheduler_that_is_stuck(kubernetes: KubernetesServer) -> None:
         kubernetes.add_pod("canary")
         assert (await probe(check)).status is Status.HEALTHY, "a pod may wait a moment"
         result = await eventually_async(lambda: _when(check, Status.UNHEALTHY))
-        assert result.sentence.startswith("alpha-east has ready nodes but cannot start new pods: 1 pod has waited ")
+        assert result.sentence.startswith("alpha-east has ready nodes but cannot start new pods: pod default/canary has waited ")
         assert result.sentence.endswith(" s without being scheduled")
         assert facts_of(result).parts == {"runners": Status.HEALTHY}
     finally:
@@ -90,9 +91,17 @@ async def test_pods_without_a_place_are_no_stuck_scheduler(kubernetes: Kubernete
     kubernetes.add_pod("gated", schedulingGates=[{"name": "example.test/later"}])
     deep, ready = make(kubernetes, Level.DEEP, pods_wait=0.5), make(kubernetes, pods_wait=0.5)
     result = await eventually_async(lambda: _when(deep, Status.DEGRADED))
-    assert result.sentence.startswith("alpha-east has unschedulable pods: 1 pod has waited ")
+    assert result.sentence.startswith("alpha-east has unschedulable pods: pod default/picky has waited ")
     assert "0/3 nodes are available" in result.sentence
     assert (await probe(ready)).status is Status.HEALTHY
+
+
+async def test_a_pod_of_another_scheduler_is_not_a_failure_of_the_cluster(kubernetes: KubernetesServer) -> None:
+    add_nodes(kubernetes, 3)
+    kubernetes.add_pod("batch", schedulerName="not-installed")
+    result = await eventually_async(lambda: _when(make(kubernetes, Level.DEEP, pods_wait=0.5), Status.DEGRADED))
+    assert re.fullmatch(r"alpha-east has .*: pod default/batch has waited \d+ s \(schedulerName: not-installed\)", result.sentence)
+    assert (await probe(make(kubernetes, pods_wait=0.5))).status is Status.HEALTHY
 
 
 async def test_cordoned_nodes_start_nothing_either(kubernetes: KubernetesServer) -> None:
@@ -142,9 +151,10 @@ async def test_a_node_that_is_gone_and_all_that_are(kubernetes: KubernetesServer
     assert facts_of(result).parts == {"runners": Status.UNHEALTHY}
 
 
-async def test_a_server_that_is_about_to_be_taken_away(kubernetes: KubernetesServer) -> None:
+@pytest.mark.parametrize("taint", ["aws-node-termination-handler/spot-itn", "remediator.kubernetes.azure.com/unschedulable"])
+async def test_a_server_that_is_about_to_be_taken_away(kubernetes: KubernetesServer, taint: str) -> None:
     add_nodes(kubernetes, 2)
-    kubernetes.add_node("node-2", "runners", taints=[{"key": "aws-node-termination-handler/spot-itn", "effect": "NoSchedule"}])
+    kubernetes.add_node("node-2", "runners", taints=[{"key": taint, "effect": "NoSchedule"}])
     words = "alpha-east will lose node node-2 soon (the provider is reclaiming the server)"
     assert said(await probe(make(kubernetes))) == (Status.DEGRADED, words)
 
@@ -166,9 +176,22 @@ async def test_a_command_speaks_for_a_provider(kubernetes: KubernetesServer) -> 
 
 
 async def test_more_nodes_than_one_page_holds(kubernetes: KubernetesServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("checks.cloudspace.cluster.PAGE", 2)
+    monkeypatch.setattr("checks.cloudspace.api.PAGE_SIZE", 2)
     add_nodes(kubernetes, 5)
     assert said(await probe(make(kubernetes))) == (Status.HEALTHY, "alpha-east is ready: 5 of 5 nodes")
+    monkeypatch.setattr("checks.cloudspace.cluster.MAX_NODES", 4)
+    assert said(await probe(make(kubernetes))) == (Status.UNKNOWN, "cluster alpha-east has more than 4 nodes, which is the check's limit")
+
+
+async def test_pods_are_listed_from_the_api_servers_cache(kubernetes: KubernetesServer) -> None:
+    """To answer from etcd, the server reads every pod of the cluster, whatever the field selector."""
+    kubernetes.add_pod("running", nodeName="node-0")
+    eventually(lambda: kubernetes.ask("GET", "/api/v1/pods?resourceVersion=0")["items"])
+    before = kubernetes.pods_read_from_etcd()
+    await probe(make(kubernetes))
+    assert kubernetes.pods_read_from_etcd() == before
+    kubernetes.ask("GET", "/api/v1/pods?fieldSelector=spec.nodeName%3D&limit=50")
+    assert kubernetes.pods_read_from_etcd() == before + 1
 
 
 # ------------------------------------------------------------ the service beside it
@@ -191,12 +214,18 @@ async def test_what_a_silent_cluster_api_means_the_service_says(kubernetes: Kube
 
 
 async def test_big_pods_fit_into_an_answer(kubernetes: KubernetesServer) -> None:
-    """Of an answer only so much is read: one that is cut off would be a cluster that talks nonsense."""
+    """The server's cache ignores `limit`, and these pods together exceed the size limit of a response."""
     add_nodes(kubernetes, 3)
     for number in range(100):
         kubernetes.add_pod(f"big-{number}", schedulerName="nobody", hostname="a", nodeSelector={f"key-{n}": "x" * 60 for n in range(900)})
-    result = await probe(make(kubernetes))
-    assert said(result) == (Status.HEALTHY, "alpha-east is ready: 3 of 3 nodes")
+
+    async def all_are_counted() -> bool:
+        result = await probe(make(kubernetes, pods_wait=0.001))
+        assert said(result) == (Status.HEALTHY, "alpha-east is ready: 3 of 3 nodes")
+        cluster = facts_of(result).cluster
+        return cluster is not None and cluster.other_schedulers.count == 100
+
+    await eventually_async(all_are_counted)
 
 
 async def test_a_cluster_api_that_hangs_takes_nothing_from_the_service(kubernetes: KubernetesServer) -> None:
@@ -344,11 +373,26 @@ async def test_the_name_in_the_certificate_may_be_another_than_the_address(kuber
     assert "certificate" in result.sentence
 
 
+async def test_impersonation(kubernetes: KubernetesServer) -> None:
+    add_nodes(kubernetes, 3)
+    for groups, status in (([], Status.UNKNOWN), (["first", "system:masters", "last"], Status.HEALTHY)):
+        path = kubernetes.kubeconfig("as.yaml", {"token": ADMIN, "as": "stranger", "as-groups": groups, "as-user-extra": {"a/b": ["c"]}})
+        assert (await probe(make(kubernetes, kubeconfig=path))).status is status
+
+
+async def test_url_with_a_client_certificate(kubernetes: KubernetesServer, tmp_path: Path) -> None:
+    add_nodes(kubernetes, 3)
+    (tmp_path / "me.pem").write_bytes(b"".join(certificate(kubernetes, datetime.now(UTC) + timedelta(hours=5, minutes=1))))
+    check = make(kubernetes, Level.DEEP, token=None, cert=tmp_path / "me.pem", tls_server_name="cluster.example.test")
+    words = f"the credentials for cluster alpha-east expire in 5 h (warn_before_expiry: 12 h); renew the certificate in {tmp_path}/me.pem"
+    assert said(await probe(check)) == (Status.DEGRADED, words)
+
+
 async def test_the_service_account_of_a_pod(kubernetes: KubernetesServer, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     add_nodes(kubernetes, 3)
     (tmp_path / "token").write_text(READER, encoding="utf-8")
     (tmp_path / "ca.crt").write_bytes(kubernetes.ca_file.read_bytes())
-    monkeypatch.setattr("checks.cloudspace.kubeconfig.SERVICE_ACCOUNT", tmp_path)
+    monkeypatch.setattr("checks.cloudspace.access.SERVICE_ACCOUNT", tmp_path)
     own = CloudspaceOptions.model_validate({"cloudspace": "alpha-east"})
     outside = await probe(CloudspaceCheck(Level.READINESS, own))
     assert outside.status is Status.UNKNOWN

@@ -124,10 +124,10 @@ async def after_preemption(scene: Scene) -> None:
 
 
 async def scheduler_stuck(scene: Scene) -> None:
-    """What a scheduler does that is alive and stuck, test_check_cloudspace.py shows; here nobody schedules what names another one."""
     await all_good(scene)
     scene.options["pods_wait"] = 0.5
-    scene.kubernetes.add_pod("canary", schedulerName="nobody")
+    scene.kubernetes.scheduler.freeze()
+    scene.kubernetes.add_pod("canary")
 
     async def is_seen() -> bool:
         return "cannot start new pods" in (await scene.look()).sentence
@@ -248,7 +248,7 @@ SITUATIONS: list[tuple[Callable[[Scene], Awaitable[None]], str, str]] = [
     (
         scheduler_stuck,
         "unhealthy",
-        "alpha-east has ready nodes but cannot start new pods: 1 pod has waited {a_moment} without being scheduled",
+        "alpha-east has ready nodes but cannot start new pods: pod default/canary has waited {a_moment} without being scheduled",
     ),
     (cluster_api_down, "degraded", "alpha-east's cluster API is not responding, but the service is still available"),
     (region_down, "unhealthy", "alpha-east is down: neither its cluster API nor the service responds"),
@@ -272,8 +272,11 @@ SITUATIONS: list[tuple[Callable[[Scene], Awaitable[None]], str, str]] = [
     ("arrange", "status", "sentence"), SITUATIONS, ids=[f"{n:02}-{row[0].__name__}" for n, row in enumerate(SITUATIONS, 1)]
 )
 async def test_situation(scene: Scene, arrange: Callable[[Scene], Awaitable[None]], status: str, sentence: str) -> None:
-    await arrange(scene)
-    result = await scene.look()
+    try:
+        await arrange(scene)
+        result = await scene.look()
+    finally:
+        scene.kubernetes.scheduler.thaw()
     around = [f"{datetime.now(UTC) + timedelta(minutes=5, seconds=shift):%H:%M}" for shift in (-2, 0)]
     said = result.sentence
     wanted = [sentence.format(in_5_min=each, a_moment=said.partition("waited ")[2].partition(" without")[0]) for each in around]

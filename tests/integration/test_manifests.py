@@ -48,8 +48,13 @@ def test_an_api_server_takes_them_and_their_pods(kubernetes: KubernetesServer) -
 
 
 def test_what_they_hold_for_quorate_and_prometheus_is_right(tmp_path: Path) -> None:
-    files = [thing["data"]["quorate.yaml"] for thing in manifests("postgres.yaml", "nodes.yaml") if thing["kind"] == "ConfigMap"]
-    assert [[*parse(text, "quorate.yaml", {"HOST_IP": "192.0.2.11"}).nodes] for text in files] == [["pg-0", "pg-1", "pg-2"], ["node"]]
+    maps = [thing for thing in manifests("postgres.yaml", "nodes.yaml", "cluster.yaml") if thing["kind"] == "ConfigMap"]
+    parsed = [parse(thing["data"]["quorate.yaml"], "quorate.yaml", {"HOST_IP": "192.0.2.11"}) for thing in maps]
+    assert [([*each.nodes], [*each.checks]) for each in parsed] == [
+        (["pg-0", "pg-1", "pg-2"], ["postgres"]),
+        (["node"], ["kubelet", "cluster-dns", "disk"]),
+        (["cluster"], ["cluster"]),
+    ]
     scrape = yaml.safe_load((MANIFESTS / "prometheus.yml").read_text())
     del scrape["scrape_configs"][0]["kubernetes_sd_configs"]  # Debian builds Prometheus without it
     (tmp_path / "prometheus.yml").write_text(yaml.safe_dump(scrape))

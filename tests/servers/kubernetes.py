@@ -10,6 +10,7 @@ Nobody runs pods, so a pod that was placed stays Pending, and nobody but the tes
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import ssl
 import tempfile
@@ -136,12 +137,19 @@ class KubernetesServer:
 
     def ask(self, method: str, path: str, body: object = None) -> Any:
         """One request as admin. Raises urllib's HTTPError for a refusal."""
-        data = None if body is None else json.dumps(body).encode()
+        return json.loads(self._request(method, path, None if body is None else json.dumps(body).encode()))
+
+    def pods_read_from_etcd(self) -> int:
+        """How many pods the API server has fetched from etcd in order to answer list requests."""
+        metrics = self._request("GET", "/metrics", None).decode()
+        return sum(map(int, re.findall(r'^apiserver_storage_list_fetched_objects_total\{.*"pods".*\} (\d+)$', metrics, re.MULTILINE)))
+
+    def _request(self, method: str, path: str, data: bytes | None) -> bytes:
         headers = {"Authorization": f"Bearer {ADMIN}", "Content-Type": "application/json"}
         request = urllib.request.Request(f"{self.url}{path}", data, headers, method=method)  # noqa: S310 (it is our own)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self._context))
         with opener.open(request, timeout=240) as answer:
-            return json.load(answer)
+            return bytes(answer.read())
 
     def clear(self) -> None:
         """No nodes and no pods."""

@@ -17,6 +17,7 @@ def options_at(host: str, port: int) -> dict[str, object]:
         ({"kubeconfig": "/a", "url": "https://x"}, "expected kubeconfig or url, not both"),
         ({"url": "https://x", "token": "a", "token_file": "/a"}, "expected token or token_file, not both"),
         ({"kubeconfig": "/a", "token_file": "/a"}, "require url"),
+        ({"kubeconfig": "/a", "cert": "/a"}, "require url"),
         ({"context": "a"}, "context requires kubeconfig"),
         ({"provider": {"type": "kubernets"}}, "kubernetes"),
         ({"cloudspace": "a b"}, "cloudspace"),

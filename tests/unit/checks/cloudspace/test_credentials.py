@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from checks.base import RunLog
+from checks.cloudspace.access import Access, CredentialCommand
 from checks.cloudspace.credentials import ClusterAuth
-from checks.cloudspace.kubeconfig import Access, CredentialCommand, InlineTrust
 from checks.network import ProbeFailed, Progress
 
 API = "client.authentication.k8s.io/v1"
@@ -23,7 +23,7 @@ print(sys.argv[2])
 
 def entrance(runs: Path, said: object) -> ClusterAuth:
     command = CredentialCommand((sys.executable, "-c", COUNTS, str(runs), json.dumps(said)), API, {}, {"server": "here"})
-    access = Access("http://127.0.0.1:1", InlineTrust(), command=command)
+    access = Access("http://127.0.0.1:1", command=command)
     return ClusterAuth("its API", lambda: access)
 
 
@@ -46,7 +46,12 @@ async def test_a_commands_credentials_are_kept_until_a_minute_before_their_end(t
 
 
 @pytest.mark.parametrize(
-    ("said", "sentence"), [({}, "did not print an ExecCredential"), ({"status": {}}, "neither a token nor a certificate")]
+    ("said", "sentence"),
+    [
+        ({}, "did not print an ExecCredential"),
+        ({"status": {"clientKeyData": None}}, "neither a token nor a certificate"),
+        ({"status": {"token": "a\nb"}}, "contains a line break"),
+    ],
 )
 async def test_a_command_that_prints_something_else(said: object, sentence: str, tmp_path: Path) -> None:
     with pytest.raises(ProbeFailed, match=sentence):

@@ -41,7 +41,7 @@ def nodes(count: int, **waiting: Waiting) -> Cluster:
 
 
 LOST_NODE = replace(THREE, nodes=(*THREE.nodes[:2], Node("node-2", "runners", is_ready=False, reports=False, since_wall_s=NOW - 11 * MIN)))
-WAITS = nodes(3, unseen=Waiting(1, 14 * MIN))
+WAITS = nodes(3, unseen=Waiting(2, 14 * MIN, oldest="ci/job-7"))
 SITUATIONS = [
     (reading(), "healthy", "alpha-east is ready: 3 of 3 nodes"),
     (
@@ -83,7 +83,7 @@ SITUATIONS = [
     (
         reading(cluster=WAITS),
         "unhealthy",
-        "alpha-east has ready nodes but cannot start new pods: 1 pod has waited 14 min without being scheduled",
+        "alpha-east has ready nodes but cannot start new pods: pod ci/job-7 and 1 more have waited up to 14 min without being scheduled",
     ),
     (reading(cluster=None, service=True), "degraded", "alpha-east's cluster API is not responding, but the service is still available"),
     (reading(cluster=None, service=False), "unhealthy", "alpha-east is down: neither its cluster API nor the service responds"),

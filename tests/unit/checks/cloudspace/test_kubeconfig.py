@@ -1,91 +1,186 @@
 from __future__ import annotations
 
+import json
 import os
+import ssl
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
+import trustme
 import yaml
-from hypothesis import given
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import SecretStr
+from yarl import URL
 
-from checks.cloudspace.kubeconfig import SIZE_LIMIT_BYTES, Access, in_cluster, parse_kubeconfig, read_kubeconfig
+from agent.toolkit.tls import Tls
+from checks.base import Level, RunLog, Status
+from checks.cloudspace.access import Access, CredentialCommand, in_cluster
+from checks.cloudspace.check import CloudspaceCheck, CloudspaceOptions
+from checks.cloudspace.kubeconfig import SIZE_LIMIT_BYTES, parse_kubeconfig, read_kubeconfig
 from checks.cloudspace.provider_spot import read_notices
 from checks.network import ProbeFailed
-from checks.secret_file import secret_of
-from checks.tls_trust import Trust
 from tests.servers.kubernetes import kubeconfig
 
 PATH = Path("/etc/quorate/east.kubeconfig")
+SERVER, TOKEN = "https://192.0.2.1:6443", SecretStr("hunter2")
+SEEDED = settings(derandomize=True, database=None)
+PLAIN: dict[str, Any] = kubeconfig(SERVER, {"token": "hunter2"})
+TEXT = yaml.safe_dump(PLAIN)
 
 
 def parse(user: dict[str, object] | None = None, context: str | None = None, **cluster: object) -> Access:
-    text = yaml.safe_dump({**kubeconfig("https://192.0.2.1:6443/", user or {"token": "hunter2"}, **cluster), "preferences": {}})
-    return parse_kubeconfig(text.encode(), PATH, context)
+    document = kubeconfig(str(cluster.pop("server", SERVER)), {"token": "hunter2"} if user is None else user, **cluster)
+    return parse_kubeconfig(yaml.safe_dump(document).encode(), PATH, context)
 
 
-def test_an_ordinary_one() -> None:
-    access = parse(**{"certificate-authority": "ca.pem"})
-    assert (access.url, access.at, access.trust.ca) == ("https://192.0.2.1:6443", None, PATH.parent / "ca.pem")
-    assert access.token is not None
-    assert access.token.get_secret_value() == "hunter2"
+def with_entry(key: str, entry: object) -> bytes:
+    return yaml.safe_dump({**PLAIN, key: [entry, *PLAIN[key]]}).encode()
+
+
+SAME_MEANING = {
+    "plain": TEXT.encode(),
+    "CRLF": TEXT.replace("\n", "\r\n").encode(),
+    "byte order mark": TEXT.encode("utf-8-sig"),
+    "UTF-16": TEXT.replace("\n", "\r\n").encode("utf-16"),
+    "blank lines": ("\n" + TEXT.replace("\n", "  \n\n")).encode(),
+    "JSON with tabs": json.dumps(PLAIN, indent="\t").encode(),
+    "document markers": f"---\n{TEXT}---\n".encode(),
+    "second document": f"{TEXT}---\ncurrent-context: other\n".encode(),
+    "nulls": yaml.safe_dump(kubeconfig(SERVER, {"token": "hunter2", "tokenFile": None}, **{"insecure-skip-tls-verify": None})).encode(),
+    "date as a name": TEXT.replace("here", "2026-01-01").encode(),
+    "number as a name": TEXT.replace("here", "010").replace(": it", ": 7").encode(),
+    "other YAML types": f"{TEXT}unused: [=, 2026-13-45, !own a, !!bool b]".encode(),
+    "incomplete other cluster": with_entry("clusters", {"name": "other", "cluster": {}}),
+    "incomplete other context": with_entry("contexts", {"name": "other", "context": None}),
+    "incomplete other user": with_entry("users", {"user": {"exec": {}}}),
+    "empty entry": with_entry("users", None),
+    "repeated entry": with_entry("users", PLAIN["users"][0]),
+    "slash and query": TEXT.replace(SERVER, f"{SERVER}/?a=b").encode(),
+    "no scheme": TEXT.replace("https://", "").encode(),
+}
+
+
+@pytest.mark.parametrize("form", SAME_MEANING)
+def test_forms_of_the_same_kubeconfig(form: str) -> None:
+    assert parse_kubeconfig(SAME_MEANING[form], PATH) == Access(SERVER, token=TOKEN)
+
+
+@pytest.mark.parametrize(
+    ("user", "expected"),
+    [
+        ({}, Access(SERVER)),
+        ({"token": "old", "tokenFile": "t"}, Access(SERVER, token_file=PATH.parent / "t")),
+        ({"token": "hunter2", "exec": {"command": "login"}}, Access(SERVER, token=TOKEN)),
+        (
+            {"client-certificate": "me.pem", "client-certificate-data": "YQ==", "client-key": "me.key", "exec": {"command": "login"}},
+            Access(SERVER, Tls(cert=b"a", key=PATH.parent / "me.key")),
+        ),
+        (
+            {"exec": {"command": "aws", "args": ["eks", 1], "apiVersion": "v"}},
+            Access(SERVER, command=CredentialCommand(("aws", "eks", "1"), "v")),
+        ),
+        (
+            {"auth-provider": {"name": "oidc", "config": {"id-token": "hunter2"}}},
+            Access(SERVER, token=TOKEN, source="the kubeconfig's id-token, which quorate does not refresh"),
+        ),
+        (
+            {"as": "ro", "as-uid": "7", "as-user-extra": {"a/b": ["c"]}},
+            Access(SERVER, impersonation=(("Impersonate-User", "ro"), ("Impersonate-Uid", "7"), ("Impersonate-Extra-a%2Fb", "c"))),
+        ),
+    ],
+)
+def test_credentials_and_their_precedence(user: dict[str, object], expected: Access) -> None:
+    access = parse(user)
+    assert access == expected
     assert "hunter2" not in repr(access)
 
 
-def test_what_stands_inside_counts_more_than_files_and_a_tokens_file_more_than_the_token() -> None:
-    """As for kubectl."""
-    user = {"client-certificate-data": "YQ==", "client-certificate": "me.pem", "client-key-data": "Yg==", "tokenFile": "t", "token": "old"}
-    access = parse(user, **{"insecure-skip-tls-verify": True})
-    assert (access.trust.cert, access.trust.cert_data, access.trust.key_data, access.trust.verify) == (None, b"a", b"b", False)
-    assert (access.token, access.token_file) == (None, PATH.parent / "t")
+def test_cluster_settings() -> None:
+    cluster = {"certificate-authority": "ca.pem", "insecure-skip-tls-verify": True, "server": "https://[2001:db8::1]:1/k8s/c-1/"}
+    assert parse(None, None, **cluster) == Access("https://[2001:db8::1]:1/k8s/c-1", Tls(PATH.parent / "ca.pem", verify=False), TOKEN)
 
 
-def test_a_command_is_found_as_kubectl_finds_it() -> None:
-    asked = {"command": "./bin/login", "args": None, "env": [{"name": "PROFILE", "value": "ops"}], "provideClusterInfo": True}
-    command = parse({"exec": asked}).command
-    assert command is not None
-    assert command.command == (str(PATH.parent / "bin/login"),)
-    assert command.environment == {"PROFILE": "ops"}
-    assert command.cluster is not None
-    assert command.cluster["server"] == "https://192.0.2.1:6443/"
-    plain = parse({"exec": {"command": "aws", "args": ["eks", "get-token"]}}).command
-    assert plain is not None
-    assert plain.command == ("aws", "eks", "get-token")
+def test_a_context_needs_no_user() -> None:
+    """As with `kubectl proxy`."""
+    assert parse_kubeconfig(TEXT.replace("    user: me\n", "").encode(), PATH) == Access(SERVER)
+
+
+def test_a_plugin_gets_its_environment_and_the_clusters_extension() -> None:
+    plugin = {"command": "./bin/login", "apiVersion": "v", "args": None, "env": [{"name": "A", "value": "b"}], "provideClusterInfo": True}
+    config = {"audience": "east", "port": 443, "cache": True}
+    extensions = [{"name": "other", "extension": {}}, {"name": "client.authentication.k8s.io/exec", "extension": config}]
+    expected = CredentialCommand((str(PATH.parent / "bin/login"),), "v", {"A": "b"}, {"server": SERVER, "config": config})
+    assert parse({"exec": plugin}, extensions=extensions).command == expected
+
+
+@pytest.mark.parametrize(("name", "status"), [("127.0.0.3", Status.HEALTHY), ("k.example.test", Status.HEALTHY), ("", Status.UNKNOWN)])
+async def test_tls_server_name_is_verified_but_not_connected_to(name: str, status: Status, tmp_path: Path) -> None:
+    authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority.issue_cert("127.0.0.3", "k.example.test").configure_cert(context)
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+
+    async def respond(_: web.BaseRequest) -> web.Response:
+        return web.Response()
+
+    server = RawTestServer(respond)
+    await server.start_server(ssl=context)
+    async with server:
+        cluster = {"certificate-authority": "ca.pem", "tls-server-name": name}
+        (tmp_path / "config").write_text(json.dumps(kubeconfig(str(server.make_url("")), {}, **cluster)))
+        check = CloudspaceCheck(Level.LIVENESS, CloudspaceOptions(cloudspace="east", kubeconfig=tmp_path / "config"))
+        assert (await check.probe(30.0, RunLog())).status is status
 
 
 @pytest.mark.parametrize(
-    ("user", "cluster", "sentence"),
+    ("user", "cluster", "problem"),
     [
-        ({}, {"proxy-url": "http://192.0.2.9"}, "proxy-url"),
-        ({"auth-provider": {"name": "gcp"}}, {}, "use exec, a certificate or a token"),
-        ({"client-certificate-data": "hunter2!"}, {}, "has client-certificate-data that is not valid base64"),
-        ({"token": ["hunter2"]}, {}, r"is invalid at users\.0\.user\.token$"),
+        ({}, {"proxy-url": "http://192.0.2.9"}, "sets proxy-url"),
+        ({"auth-provider": {"name": "gcp"}}, {}, "auth-provider gcp, which is not supported"),
+        ({"auth-provider": {"name": "oidc", "config": {"refresh-token": "hunter2"}}}, {}, "oidc without an id-token"),
+        ({"client-certificate-data": "hunter2!"}, {}, "client-certificate-data that is not valid base64"),
+        ({"client-key-data": "YQ=="}, {}, "a client-key but no client-certificate"),
+        ({}, {"certificate-authority-data": "DATA+OMITTED"}, "placeholder in certificate-authority-data"),
+        ({"token": ["hunter2"]}, {}, r"invalid at users\.0\.user\.token: expected text$"),
+        ({"tokenFile": "a\0b"}, {}, r"user\.tokenFile: expected one line"),
+        ({"as": "a\r\nb: c"}, {}, r"user\.as: expected one line"),
+        ({"exec": {}}, {}, r"user\.exec\.command: the key is missing"),
         ({}, {"server": "ftp://x"}, "invalid server"),
+        ({}, {"server": "https://192.0.2.1:PORT"}, "invalid server"),
+        ({}, {"server": "https://${HOST}:6443"}, "invalid server"),
+        ({}, {"server": "https://me:hunter2@x"}, "user name or password in server"),
+        ({}, {"tls-server-name": "a b"}, "invalid tls-server-name"),
     ],
 )
-def test_what_cannot_be_used(user: dict[str, object], cluster: dict[str, object], sentence: str) -> None:
-    made = kubeconfig("https://x", user)
-    made["clusters"][0]["cluster"].update(cluster)  # type: ignore[index]
-    with pytest.raises(ProbeFailed, match=sentence) as caught:
-        parse_kubeconfig(yaml.safe_dump(made).encode(), PATH)
+def test_unusable_settings(user: dict[str, object], cluster: dict[str, object], problem: str) -> None:
+    with pytest.raises(ProbeFailed, match=f"^kubeconfig {PATH} .*{problem}") as caught:
+        parse(user, None, **cluster)
     assert "hunter2" not in str(caught.value)
-    assert str(PATH) in str(caught.value)
 
 
 @pytest.mark.parametrize(
-    ("change", "sentence"),
+    ("change", "problem"),
     [
         ({"current-context": ""}, "has no current-context"),
-        ({"current-context": "there"}, "has no context there; it has here"),
-        ({"clusters": []}, "has no cluster it, which context here refers to"),
-        ({"users": None}, "has no user me for context here"),
-        ({"contexts": None}, "has no context here; it has none"),
+        ({"current-context": "th\x1bere"}, "has no context th ere; it has here"),
+        ({"clusters": []}, "has no cluster it; it has none"),
+        ({"users": None}, "has no user me; it has none"),
+        ({"users": [{"name": "me"}, *PLAIN["users"]]}, "has several users named me"),
     ],
 )
-def test_names_that_lead_nowhere(change: dict[str, object], sentence: str) -> None:
-    with pytest.raises(ProbeFailed, match=sentence):
-        parse_kubeconfig(yaml.safe_dump({**kubeconfig("https://x", {}), **change}).encode(), PATH)
+def test_missing_and_ambiguous_entries(change: dict[str, object], problem: str) -> None:
+    with pytest.raises(ProbeFailed, match=problem):
+        parse_kubeconfig(yaml.safe_dump({**PLAIN, **change}).encode(), PATH)
+
+
+@pytest.mark.parametrize(("encoding", "line"), [("cp1252", 2), ("utf-16-le", 1)])
+def test_another_encoding_is_named_as_the_cause(encoding: str, line: int) -> None:
+    with pytest.raises(ProbeFailed, match=f"at line {line}; save it as UTF-8"):
+        parse_kubeconfig(f"# east\n# Zürich\n{TEXT}".encode(encoding), PATH)
 
 
 def test_another_context_may_be_named() -> None:
@@ -102,10 +197,43 @@ def test_files_that_are_none(tmp_path: Path) -> None:
         read_kubeconfig(tmp_path / "long")
 
 
-@given(st.one_of(st.binary(max_size=80), st.text(alphabet="[]{}:,-&*! \n\tab1~|>", max_size=80).map(str.encode)))
-def test_garbage_is_no_kubeconfig(text: bytes) -> None:
-    with pytest.raises(ProbeFailed, match=r"is invalid|is not valid YAML|is empty"):
-        parse_kubeconfig(text, PATH)
+def assert_usable_or_explained(text: bytes) -> None:
+    try:
+        access = parse_kubeconfig(text, PATH)
+    except ProbeFailed as error:
+        message = str(error)
+    else:
+        assert URL(access.url).raw_host
+        json.dumps(access.command and access.command.cluster)
+        return
+    assert message.isprintable()
+    assert "hunter2" not in message
+
+
+@SEEDED
+@given(
+    st.integers(0, len(TEXT)), st.lists(st.sampled_from([*"[]{}:,-&*!%\"'\\ \n\t~|>\0é", "<<: ", "!!int ", "---", "&a ", "*a"]), max_size=8)
+)
+def test_damaged_text_is_read_or_explained(position: int, damage: list[str]) -> None:
+    assert_usable_or_explained((TEXT[:position] + "".join(damage) + TEXT[position:]).encode())
+
+
+KEYS = st.sampled_from(
+    "server tls-server-name certificate-authority-data extensions token tokenFile client-key exec command env provideClusterInfo "  # noqa: SIM905
+    "auth-provider name config as as-groups as-user-extra".split()
+)
+VALUES = st.recursive(
+    st.none() | st.booleans() | st.integers() | st.text("a1.:/@[]%= \0é", max_size=8),
+    lambda inner: st.lists(inner, max_size=2) | st.dictionaries(KEYS, inner, max_size=2),
+    max_leaves=4,
+)
+
+
+@SEEDED
+@given(st.dictionaries(KEYS, VALUES, max_size=3))
+def test_any_value_of_a_known_key_is_read_or_explained(values: dict[str, object]) -> None:
+    document = {**kubeconfig(SERVER, values), "clusters": [{"name": "it", "cluster": {"server": SERVER, **values}}]}
+    assert_usable_or_explained(yaml.safe_dump(document).encode())
 
 
 def test_outside_of_a_pod_there_is_no_account(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -146,17 +274,8 @@ def test_ordinary_aliases_and_thousands_of_entries_are_read() -> None:
     assert (access.url, access.token) == ("https://192.0.2.1", SecretStr("t4999"))
 
 
-@pytest.mark.parametrize(
-    ("read", "problem"),
-    [
-        (read_kubeconfig, "not a regular file"),
-        (read_notices, "not a regular file"),
-        (lambda path: Trust(ca=path).context(), "not a regular file"),
-        (lambda path: Trust(cert=path).context(), "not a regular file"),
-        (lambda path: secret_of("token_file", None, path), "is empty"),
-    ],
-)
-def test_a_named_pipe_in_place_of_a_file_does_not_block(read: Callable[[Path], object], problem: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("read", [read_kubeconfig, read_notices])
+def test_a_named_pipe_in_place_of_a_file_does_not_block(read: Callable[[Path], object], tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
-    with pytest.raises(ProbeFailed, match=problem):
+    with pytest.raises(ProbeFailed, match="not a regular file"):
         read(tmp_path / "pipe")

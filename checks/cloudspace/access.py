@@ -1,0 +1,55 @@
+"""The address of a cluster and the source of its credentials, whether they come from a kubeconfig, the options or the agent's pod."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from pydantic import SecretStr
+
+from agent.toolkit.tls import Tls
+from checks.network import ProbeFailed, Reason
+
+SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+
+
+@dataclass(frozen=True, slots=True)
+class CredentialCommand:
+    """A credential plugin: a command that prints an ExecCredential."""
+
+    command: tuple[str, ...]
+    api_version: str
+    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
+    cluster: Mapping[str, object] | None = field(default=None, repr=False)
+    """The description of the cluster, if the plugin asks for it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """How to reach one cluster."""
+
+    url: str
+    tls: Tls = field(default_factory=Tls)
+    token: SecretStr | None = None
+    token_file: Path | None = None
+    command: CredentialCommand | None = None
+    impersonation: tuple[tuple[str, str], ...] = ()
+    """Request headers. A name may occur several times."""
+    source: str = "the kubeconfig"
+    """What the operator has to renew when the credentials expire."""
+
+    @property
+    def is_anonymous(self) -> bool:
+        return self.token is None and self.token_file is None and self.command is None and self.tls.cert is None
+
+
+def in_cluster() -> Access:
+    """The service account of the agent's pod. Raises ProbeFailed(LOCAL) outside a pod."""
+    token_file = SERVICE_ACCOUNT / "token"
+    host, port = os.environ.get("KUBERNETES_SERVICE_HOST"), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
+    if not host or not token_file.exists():
+        raise ProbeFailed(Reason.LOCAL, "the agent is not running in a pod with a service account; set `kubeconfig` or `url`")
+    url = f"https://{f'[{host}]' if ':' in host else host}:{port}"
+    return Access(url, Tls(ca=SERVICE_ACCOUNT / "ca.crt"), token_file=token_file, source="the pod's service account token")

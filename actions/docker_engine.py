@@ -16,6 +16,7 @@ from urllib.parse import quote
 
 from actions.base import ActionError
 from actions.http_exchange import GOOD, HttpResponse, Request, exchange
+from agent.toolkit.tls import Tls
 from agent.toolkit.words import quoted
 
 NOT_MODIFIED = 304
@@ -72,12 +73,13 @@ class Container:
 
 
 class DockerEngine:
-    """The client for one Docker Engine. `timeout_s` is the default timeout of a request."""
+    """The client for one Docker Engine. `timeout_s` is the default timeout of a request. Any TLS setting enables TLS."""
 
-    def __init__(self, host: str, timeout_s: float) -> None:
+    def __init__(self, host: str, timeout_s: float, tls: Tls | None = None) -> None:
+        self._tls = tls or Tls()
         scheme, _, rest = host.partition("://")
         self._socket = rest if scheme == "unix" else None
-        self._base = "http://docker" if scheme == "unix" else f"http://{rest}"
+        self._base = "http://docker" if scheme == "unix" else f"{'http' if self._tls == Tls() else 'https'}://{rest}"
         self._timeout_s = timeout_s
         self._version: str | None = None
         """What each path begins with; None: the engine was not asked yet."""
@@ -142,7 +144,9 @@ class DockerEngine:
         return f"/v{version}" if re.fullmatch(r"\d+\.\d+", version) else ""
 
     async def _send(self, method: str, path: str, timeout_s: float | None = None) -> HttpResponse:
-        return await exchange("Docker", Request(method, f"{self._base}{path}"), {}, timeout_s or self._timeout_s, self._socket)
+        return await exchange(
+            "Docker", Request(method, f"{self._base}{path}", tls=self._tls), {}, timeout_s or self._timeout_s, self._socket
+        )
 
 
 def _path(name: str) -> str:

@@ -15,7 +15,9 @@ from pathlib import Path
 import aiohttp
 
 from actions.base import ActionError, ActionTimeout
+from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.http_session import open_session, read_body
+from agent.toolkit.secrets import read_small_file
 from agent.toolkit.threads import in_thread
 from agent.toolkit.tls import Tls, TlsError
 from agent.toolkit.words import quoted, reason_of
@@ -47,6 +49,7 @@ class Request:
     body: str = field(default="", repr=False)
     headers_file: Path | None = None
     tls: Tls = field(default_factory=Tls)
+    proxy: str | None = field(default=None, repr=False)
 
 
 async def send(whom: str, request: Request, timeout_s: float) -> str:
@@ -71,7 +74,13 @@ async def ask(session: aiohttp.ClientSession, whom: str, request: Request, heade
     async with _failures_named(whom, timeout_s):
         context = await in_thread(request.tls.context, "tls") if request.url.lower().startswith("https:") else None
         async with session.request(
-            request.method, request.url, data=request.body.encode() or None, headers=headers, allow_redirects=False, ssl=context or True
+            request.method,
+            request.url,
+            data=request.body.encode() or None,
+            headers=headers,
+            allow_redirects=False,
+            ssl=context or True,
+            proxy=request.proxy,
         ) as response:
             body = await read_body(response, ANSWER_LIMIT_BYTES)
             return HttpResponse(response.status, body.decode("utf-8", "replace"), response.headers, not response.content.at_eof())
@@ -90,6 +99,10 @@ async def _failures_named(whom: str, timeout_s: float) -> AsyncIterator[None]:
     except aiohttp.ClientConnectorCertificateError as error:
         reason = getattr(error.certificate_error, "verify_message", "it is not trusted")
         raise ActionError(f"the certificate of {whom} failed verification{quoted(reason)}") from None
+    except aiohttp.ClientHttpProxyError as error:
+        raise ActionError(f"the proxy for {whom} returned HTTP {error.status}") from None
+    except aiohttp.ClientProxyConnectionError as error:
+        raise ActionError(f"the proxy for {whom} is unreachable: {reason_of(error.os_error)}") from None
     except aiohttp.ClientConnectorError as error:
         raise ActionError(f"{whom} is unreachable: {reason_of(error.os_error)}") from None
     except (aiohttp.ClientError, ValueError) as error:  # a ValueError: what stands in a headers file is no header
@@ -101,10 +114,9 @@ def headers_of(path: Path | None) -> Mapping[str, str]:
     if path is None:
         return {}
     try:
-        with path.open(encoding="utf-8-sig") as file:
-            lines = file.read(HEADERS_LIMIT_BYTES).splitlines()
-    except (OSError, UnicodeDecodeError) as error:
-        raise ActionError(f"cannot read {path}: {getattr(error, 'strerror', None) or 'not a text file'}") from None
+        lines = read_small_file(path, HEADERS_LIMIT_BYTES, "expected lines of `Name: value`").splitlines()
+    except ConfigurationError as error:
+        raise ActionError(str(error)) from None
     pairs = [line.partition(":") for line in lines if line.strip()]
     if any(not colon or HEADER_NAME.fullmatch(name.strip()) is None or not value.strip().isprintable() for name, colon, value in pairs):
         raise ActionError(f"{path}: expected lines of `Name: value`")

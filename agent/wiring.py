@@ -11,7 +11,6 @@ from agent.coordination.peers.keys import KnownKeys
 from agent.followers.hooks import HookSpec
 from agent.group.tools import RemoteFence as Means
 from agent.toolkit.clock import Clock
-from agent.toolkit.tls import Tls
 
 if TYPE_CHECKING:
     from agent.coordination.peers.client import PeerClient
@@ -65,6 +64,6 @@ async def open_coordinator(configuration: Configuration, clock: Clock) -> Coordi
         prefix=given.consul.prefix,
         token=None if token is None else token.get_secret_value(),
         token_file=given.consul.token_file,
-        tls=Tls(given.consul.ca_file, cert=given.consul.cert, key=given.consul.key, server_name=given.consul.tls_server_name),
+        tls=given.consul.client_tls,
     )
     return ConsulCoordinator(place, Access(place), clock)

@@ -23,7 +23,7 @@ from checks.base import CheckOptions, Facts, Level, Result, Status
 from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 from checks.secret_file import at_most_one, secret_of
-from checks.tls_trust import Trust
+from checks.tls_trust import TlsCheckOptions
 
 SLOW_RAFT_MULTIPLIER = 5
 """Consul's default: made for small machines; an election then takes seconds. Production is 1."""
@@ -32,11 +32,11 @@ _HEARTBEAT_S = 1.0
 T = TypeVar("T")
 
 
-class ConsulOptions(CheckOptions):
+class ConsulOptions(TlsCheckOptions):
     """Options of `type: consul`."""
 
-    url: BaseUrl
-    """The URL of one server (or agent), such as http://127.0.0.1:8500."""
+    url: BaseUrl = "http://127.0.0.1:8500"
+    """The URL of one server or agent. Default: the first URL of `coordination.consul`, with its token and TLS settings."""
     token: SecretStr | None = None
     """The ACL token. Prefer token_file. deep needs operator:read, key:read for `read_key`, and agent:read to see raft_multiplier."""
     token_file: Path | None = None
@@ -49,20 +49,10 @@ class ConsulOptions(CheckOptions):
     """deep: report degraded if the read takes longer than this."""
     slow_raft: bool = False
     """Accept a raft_multiplier of 5 (Consul's default) or more without reporting degraded."""
-    ca: Path | None = None
-    """The CA certificates to trust instead of the system's."""
-    verify: bool = True
-    """Verify the server's certificate."""
-    cert: Path | None = None
-    """The client certificate, if the server requires one."""
-    key: Path | None = None
-    """The private key of `cert`, if it is in a separate file."""
 
     @model_validator(mode="after")
     def _fits_together(self) -> ConsulOptions:
         at_most_one("token", self.token, self.token_file)
-        if self.key is not None and self.cert is None:
-            raise ValueError("key requires cert")
         return self
 
 
@@ -131,23 +121,19 @@ class ConsulCheck(TargetCheck[ConsulOptions]):
 consul:
   type: consul
   level: deep
-  url: http://127.0.0.1:8500         # define one check for each server, so that a partitioned server is detected
+  url: http://127.0.0.1:8500         # one check for each server detects a partitioned one; default: as in coordination.consul
   #token: secret                     # prefer token_file; deep needs operator:read, agent:read and key:read for read_key
   #token_file: /etc/quorate/consul-check.token
   #peers: 3                          # readiness: the expected number of servers
   read_key: quorate/check            # deep: the key for a consistent read; it does not have to exist
   slow_after: 500ms                  # deep: degraded if the read takes longer
   slow_raft: false                   # deep: true accepts a raft_multiplier of 5 (Consul's default) or more
-  #ca: /etc/quorate/tls/ca.pem       # as for http
-  verify: true
-  #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
-  #key: /etc/quorate/tls/client.key
+  #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http
 """
 
     def __init__(self, level: Level, options: ConsulOptions) -> None:
         super().__init__(level, options, f"Consul at {options.url}")
-        trust = Trust(options.ca, options.verify, options.cert, options.key)
-        self._client = HttpClient(self._target_name, options.url, trust)
+        self._client = HttpClient(self._target_name, options.url, options.client_tls)
 
     async def _ask(self, progress: Progress) -> Result:
         token = secret_of("token_file", self.options.token, self.options.token_file)

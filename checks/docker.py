@@ -17,6 +17,7 @@ from actions.docker_engine import Container, ContainerState, DockerEngine
 from agent.toolkit.words import clean
 from checks.base import CheckOptions, Facts, Level, Result, Status
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
+from checks.tls_trust import TlsCheckOptions
 
 
 def _engine(value: str) -> str:
@@ -25,7 +26,7 @@ def _engine(value: str) -> str:
     return value
 
 
-class DockerOptions(CheckOptions):
+class DockerOptions(TlsCheckOptions):
     """Options of `type: docker`."""
 
     container: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
@@ -58,6 +59,7 @@ shop-container:
   type: docker                       # liveness: running; readiness: its health check passes; deep: no restarts, expected image
   container: shop
   host: unix:///var/run/docker.sock  # or tcp://HOST:PORT
+  #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS over tcp://
   #image: shop:2                     # deep: the expected image, as `docker ps` shows it
 """
 
@@ -68,7 +70,7 @@ shop-container:
     async def _ask(self, progress: Progress) -> Result:
         progress.enter(f"querying {self.options.host}", ours=Reason.LOCAL)
         try:
-            found = await DockerEngine(self.options.host, progress.timeout_s).look(self.options.container)
+            found = await DockerEngine(self.options.host, progress.timeout_s, self.options.client_tls).look(self.options.container)
         except ActionError as error:
             raise ProbeFailed(Reason.LOCAL, clean(str(error))) from None
         before = found.restarts if self._restarts is None else self._restarts

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, Field, SecretStr
@@ -15,7 +14,7 @@ from pydantic import AfterValidator, Field, SecretStr
 from checks.base import CheckOptions, Facts, Level, Result, Status
 from checks.http_client import HEADER_NAME, HttpClient, HttpUrl, StatusCodes
 from checks.network import Progress, TargetCheck
-from checks.tls_trust import Trust
+from checks.tls_trust import TlsCheckOptions
 
 BODY_LIMIT_BYTES = 1 << 20
 """How much of an answer is searched for `expect_text`; the rest is not read."""
@@ -28,7 +27,7 @@ def _header_names(value: Mapping[str, SecretStr]) -> Mapping[str, SecretStr]:
     return value
 
 
-class HttpOptions(CheckOptions):
+class HttpOptions(TlsCheckOptions):
     """Options of `type: http`."""
 
     url: HttpUrl
@@ -40,10 +39,6 @@ class HttpOptions(CheckOptions):
     """Text that must occur in the first MiB of the body."""
     headers: Annotated[dict[str, SecretStr], AfterValidator(_header_names)] = Field(default_factory=dict)
     """Request headers. Their values are treated as secrets."""
-    ca: Path | None = None
-    """The CA certificates to trust instead of the system's."""
-    verify: bool = True
-    """Verify the server's certificate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,11 +67,14 @@ web:
   #headers: {Authorization: "Bearer secret"}   # request headers; their values are treated as secrets
   #ca: /etc/quorate/tls/ca.pem       # CA certificates to trust instead of the system's
   verify: true                       # verify the server's certificate
+  #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
+  #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
+  #tls_server_name: web.example.test # name to verify in the server's certificate; default: the host in url
 """
 
     def __init__(self, level: Level, options: HttpOptions) -> None:
         super().__init__(level, options, options.url)
-        self._client = HttpClient(options.url, options.url, Trust(options.ca, options.verify))
+        self._client = HttpClient(options.url, options.url, options.client_tls)
 
     async def _ask(self, progress: Progress) -> Result:
         options = self.options

@@ -9,38 +9,41 @@ from __future__ import annotations
 import asyncio
 import ssl
 import struct
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from pathlib import Path
+from dataclasses import dataclass, replace
 from time import time
-from typing import ClassVar, Literal
+from typing import Any, ClassVar, Literal, NamedTuple, Self
+
+from pydantic import model_validator
 
 from agent.toolkit.option_types import Duration
 from agent.toolkit.words import clean
 from checks.base import CheckOptions, Facts, Level, Result, Status
 from checks.network import RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, abort, split_address
-from checks.tls_trust import DAY_S, EXPIRED, OTHER_NAMES, Trust, time_left
+from checks.tls_trust import DAY_S, EXPIRED, OTHER_NAMES, TlsCheckOptions, context_for, time_left
 
 WANTS_TLS = struct.pack("!ii", 8, 80877103)
 """What a client of Postgres says first."""
 
 
-class TlsOptions(CheckOptions):
+class TlsOptions(TlsCheckOptions):
     """Options of `type: tls`."""
 
     address: HostPort
     """HOST:PORT."""
     names: tuple[str, ...] = ()
-    """The names for which the server must have a valid certificate. Defaults to the host in `address`."""
+    """The names for which the server must have a valid certificate. Defaults to `tls_server_name`, or the host in `address`."""
     protocol: Literal["tls", "postgres"] = "tls"
     """`tls` for a direct handshake, or `postgres` to negotiate TLS as a PostgreSQL client does."""
-    ca: Path | None = None
-    """The CA certificates to trust instead of the system's."""
     degraded_before_expiry: Duration = 14 * DAY_S
     """Report degraded this long before a certificate expires."""
     unhealthy_before_expiry: Duration = 3 * DAY_S
     """Report unhealthy this long before a certificate expires."""
+
+    @model_validator(mode="after")
+    def _verifies(self) -> Self:
+        if not self.verify:
+            raise ValueError("this check requires verify: true; use `ca` to trust a private CA or a self-signed certificate")
+        return self
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +52,14 @@ class TlsFacts(Facts):
 
     name: str
     expires_wall_s: float
+
+
+class Expiry(NamedTuple):
+    """The first expiry in the chain for `name`. `ca` names the CA, unless the server's own certificate is the first to expire."""
+
+    name: str
+    wall_s: float
+    ca: str
 
 
 class TlsCheck(TargetCheck[TlsOptions]):
@@ -65,7 +76,7 @@ certificate:
   address: db.example.test:5432
   #names: [db.example.test]            # the names that need a valid certificate; default: the host in address
   protocol: postgres                   # postgres negotiates TLS as a PostgreSQL client does; tls is a direct handshake
-  #ca: /etc/quorate/tls/ca.pem         # CA certificates to trust instead of the system's
+  #ca: /etc/quorate/tls/ca.pem         # and the other TLS keys, as for http, except verify
   degraded_before_expiry: 336h         # degraded this long before the certificate expires
   unhealthy_before_expiry: 72h
 """
@@ -79,29 +90,30 @@ certificate:
         """One handshake for each name."""
         if self._context is None:
             progress.enter("loading the CA certificates", ours=Reason.LOCAL)
-            self._context = await asyncio.to_thread(Trust(ca=self.options.ca).lasting_context)
+            self._context = await asyncio.to_thread(context_for, replace(self.options.client_tls, server_name=None))
         progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
         address = (await RESOLVER.resolve(self._host))[0]
-        ends = {name: await self._end_of(name, address, self._context, progress) for name in self.options.names or (self._host,)}
-        name = min(ends, key=lambda each: ends[each])
-        return Result(*judge(self.options, name, ends[name] - time()), facts=TlsFacts(name, ends[name]))
+        names = self.options.names or (self.options.tls_server_name or self._host,)
+        first = min([await self._expiry_of(name, address, self._context, progress) for name in names], key=lambda each: each.wall_s)
+        return Result(*judge(self.options, first.name, first.wall_s - time(), first.ca), facts=TlsFacts(first.name, first.wall_s))
 
-    async def _end_of(self, name: str, address: str, context: ssl.SSLContext, progress: Progress) -> float:
-        """Until when the certificate for this name is good. ProbeFailed says why clients would refuse it."""
+    async def _expiry_of(self, name: str, address: str, context: ssl.SSLContext, progress: Progress) -> Expiry:
+        """When the chain for this name stops being valid. ProbeFailed says why clients would refuse it now."""
         progress.enter(f"connecting to {address} port {self._port} for the certificate of {name}")
         try:
-            async with self._shown(name, address, context) as found:
-                return float(ssl.cert_time_to_seconds(str(found["notAfter"])))
+            chain = await self._verified_chain(name, address, context)
         except ssl.SSLCertVerificationError as error:
-            known = {OTHER_NAMES: "is not valid for this name", EXPIRED: "has expired"}
+            known = {OTHER_NAMES: "is not valid for this name", EXPIRED: "has expired, or a CA certificate in its chain has"}
             words = known.get(error.verify_code, f"is not trusted: {clean(error.verify_message)}")
             raise ProbeFailed(Reason.FAILED, f"the certificate of {name} {words}") from None
         except ssl.SSLError as error:
             said = clean((error.reason or "").replace("_", " ").lower())
             raise ProbeFailed(Reason.GARBAGE, f"{self.options.address} did not send a valid TLS response: {said}") from None
+        first = min(chain, key=_not_after)
+        subject = ", ".join(value for part in first["subject"] for _, value in part)
+        return Expiry(name, _not_after(first), "" if first is chain[0] else f'"{clean(subject, 80)}"')
 
-    @asynccontextmanager
-    async def _shown(self, name: str, address: str, context: ssl.SSLContext) -> AsyncIterator[dict[str, object]]:
+    async def _verified_chain(self, name: str, address: str, context: ssl.SSLContext) -> list[dict[str, Any]]:
         reader, writer = await asyncio.open_connection(address, self._port)
         try:
             if self.options.protocol == "postgres":
@@ -111,14 +123,20 @@ certificate:
                     what = "does not support TLS (ssl = off)" if said == b"N" else "did not send a valid Postgres response"
                     raise ProbeFailed(Reason.FAILED, f"{self.options.address} {what}")
             await writer.start_tls(context, server_hostname=name)
-            yield dict(writer.get_extra_info("ssl_object").getpeercert() or {})
+            chain = writer.get_extra_info("ssl_object")._sslobj.get_verified_chain()  # noqa: SLF001 - the public method (3.13) gives only DER
+            return [certificate.get_info() for certificate in chain]
         finally:
             abort(writer.transport)
 
 
-def judge(options: TlsOptions, name: str, left_s: float) -> tuple[Status, str]:
-    """What is left of it. Pure."""
-    sentence = f"the certificate of {name} expires in {time_left(left_s)}"
+def _not_after(certificate: dict[str, Any]) -> float:
+    return float(ssl.cert_time_to_seconds(certificate["notAfter"]))
+
+
+def judge(options: TlsOptions, name: str, left_s: float, ca: str = "") -> tuple[Status, str]:
+    """The status for a certificate that expires in `left_s`. Pure."""
+    subject = f"the CA certificate {ca} in the chain of {name}" if ca else f"the certificate of {name}"
+    sentence = f"{subject} expires in {time_left(left_s)}"
     if left_s < options.unhealthy_before_expiry:
         return Status.UNHEALTHY, f"{sentence} (unhealthy_before_expiry: {time_left(options.unhealthy_before_expiry)})"
     if left_s < options.degraded_before_expiry:

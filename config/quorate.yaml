@@ -16,7 +16,9 @@ coordination:                          # stores the leases and the shared state;
     #token: secret                     # ACL token; prefer token_file
     #token_file: /etc/quorate/consul.token   # reloaded when it changes; for the ACL policy see config/consul/policy.hcl
     #prefix: quorate                   # prefix of all keys in the KV store
-    #ca_file: /etc/quorate/tls/consul-ca.pem   # https: CA certificates; default: the system trust store
+    #ca: /etc/quorate/tls/consul-ca.pem   # https: CA certificates; default: the system trust store
+    #ca_file: /etc/quorate/tls/consul-ca.pem   # an earlier name of ca
+    #verify: true                      # https: verify the server certificates
     #cert: /etc/quorate/tls/consul-client.pem  # https: client certificate, if Consul requires one
     #key: /etc/quorate/tls/consul-client.key
     #tls_server_name: server.dc1.consul   # https: name to verify in the server certificates; default: the address
@@ -112,17 +114,14 @@ checks:                                # health checks by name; each has a type,
   consul:
     type: consul
     level: deep
-    url: http://127.0.0.1:8500         # define one check for each server, so that a partitioned server is detected
+    url: http://127.0.0.1:8500         # one check for each server detects a partitioned one; default: as in coordination.consul
     #token: secret                     # prefer token_file; deep needs operator:read, agent:read and key:read for read_key
     #token_file: /etc/quorate/consul-check.token
     #peers: 3                          # readiness: the expected number of servers
     read_key: quorate/check            # deep: the key for a consistent read; it does not have to exist
     slow_after: 500ms                  # deep: degraded if the read takes longer
     slow_raft: false                   # deep: true accepts a raft_multiplier of 5 (Consul's default) or more
-    #ca: /etc/quorate/tls/ca.pem       # as for http
-    verify: true
-    #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
-    #key: /etc/quorate/tls/client.key
+    #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http
   db-name:
     type: dns                            # needs the Python package dnspython: pip install 'quorate[dns]'
     name: db.example.test
@@ -133,6 +132,7 @@ checks:                                # health checks by name; each has a type,
     type: docker                       # liveness: running; readiness: its health check passes; deep: no restarts, expected image
     container: shop
     host: unix:///var/run/docker.sock  # or tcp://HOST:PORT
+    #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS over tcp://
     #image: shop:2                     # deep: the expected image, as `docker ps` shows it
   disk:
     type: exec                         # a custom command, such as a Nagios plugin: exit code 0 healthy, 1 degraded, 2 unhealthy, 3 unknown
@@ -148,6 +148,9 @@ checks:                                # health checks by name; each has a type,
     #headers: {Authorization: "Bearer secret"}   # request headers; their values are treated as secrets
     #ca: /etc/quorate/tls/ca.pem       # CA certificates to trust instead of the system's
     verify: true                       # verify the server's certificate
+    #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
+    #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
+    #tls_server_name: web.example.test # name to verify in the server's certificate; default: the host in url
   pg-lag:
     type: postgres
     level: deep
@@ -170,10 +173,7 @@ checks:                                # health checks by name; each has a type,
     #user: quorate                     # default: the user named default
     #password: secret                  # prefer password_file
     #password_file: /etc/quorate/redis.password
-    #ca: /etc/quorate/tls/ca.pem       # as for http
-    verify: true
-    #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
-    #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
+    #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http
     role: any                          # readiness: master, replica or any
     min_replicas: 0                    # readiness: degraded if a primary has fewer replicas online
     max_lag: 16MiB                     # deep: degraded if a replica's replication lag is larger
@@ -190,10 +190,7 @@ checks:                                # health checks by name; each has a type,
     #user: quorate                     # default: the user named default
     #password: secret                  # prefer password_file
     #password_file: /etc/quorate/sentinel.password
-    #ca: /etc/quorate/tls/ca.pem       # as for http
-    verify: true
-    #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
-    #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
+    #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http
   shared-files:
     type: storage                        # a data disk or a network share
     level: deep
@@ -212,7 +209,7 @@ checks:                                # health checks by name; each has a type,
     address: db.example.test:5432
     #names: [db.example.test]            # the names that need a valid certificate; default: the host in address
     protocol: postgres                   # postgres negotiates TLS as a PostgreSQL client does; tls is a direct handshake
-    #ca: /etc/quorate/tls/ca.pem         # CA certificates to trust instead of the system's
+    #ca: /etc/quorate/tls/ca.pem         # and the other TLS keys, as for http, except verify
     degraded_before_expiry: 336h         # degraded this long before the certificate expires
     unhealthy_before_expiry: 72h
   edge:
@@ -238,8 +235,7 @@ checks:                                # health checks by name; each has a type,
     #config_files: [/etc/traefik/dynamic]   # the file provider's files and directories; a change must cause a reload.
                                        # Replace files with a rename: Traefik may load a partly written file
     reload_within: 10s                 # how long that reload may take
-    #ca: /etc/quorate/tls/ca.pem       # as for http; for requests and certificates, too
-    verify: true
+    #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; all but tls_server_name apply to requests and certificates
   # written:end
 
 groups:                                # failover groups, each with one lease and one leader
@@ -282,12 +278,14 @@ groups:                                # failover groups, each with one lease an
       #docker:                         # kill its container
         #engine: unix:///var/run/docker.sock   # or tcp://{address}:2375
         #containers: {pg1: postgres-1, pg2: postgres-2}   # container name of each member
+        #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check; any of them enables TLS over tcp://
       #exec: [/usr/local/bin/power-off, "{node}", "{address}", "{epoch}"]   # run a program (no shell); exit code 0 means fenced
       #http:                           # send an HTTP request; status 2xx means fenced
         #url: https://power.example.test/off/{node}
         #method: POST                  # or PUT, PATCH, DELETE
         #body: '{"epoch": {epoch}}'
         #headers_file: /etc/quorate/power.headers   # `Name: value` lines with secret headers
+        #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check
       #timeout: 10s                    # an attempt that takes longer is aborted and retried
     #follows_leader:                   # client routing and hooks that follow the leader; one per list entry
       #- vip:                          # a virtual IP address (needs CAP_NET_ADMIN, CAP_NET_RAW and pip install 'quorate[net]')
@@ -339,7 +337,7 @@ groups:                                # failover groups, each with one lease an
           #name: db                    # this key, and those below without a comment, work as for rfc2136
           #ttl: 5                      # the TTL of NAME.query.consul
           #addresses: {}
-          #url: http://127.0.0.1:8500
+          #url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
           #token_file: /etc/quorate/consul-dns.token   # or CONSUL_HTTP_TOKEN; needs write on node quorate, service and query NAME
       #- dns:
           #provider: powerdns          # the HTTP API of PowerDNS
@@ -348,6 +346,7 @@ groups:                                # failover groups, each with one lease an
           #ttl: 5
           #addresses: {}
           #url: http://192.0.2.53:8081
+          #ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
           #server_id: localhost
           #api_key_file: /etc/quorate/powerdns.key   # default: the variable PDNS_API_KEY
       #- dns:                          # a DNS record for the leader; checked and corrected every 10 s, and never delays a failover
@@ -373,9 +372,9 @@ groups:                                # failover groups, each with one lease an
       #- consul_service:               # a Consul service whose only instance is the leader: NAME.service.consul
           #name: pg-main
           #port: 5432                  # default: the port of the group's service
-          #url: http://127.0.0.1:8500
+          #url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
           #token_file: /etc/quorate/consul-signposts.token   # config/consul/signposts.hcl lists the permissions
-          #ca: /etc/quorate/consul-ca.pem
+          #ca: /etc/quorate/consul-ca.pem   # and the other TLS keys, as for the http check
           #timeout: 2s                 # a server that does not respond in time is retried at the next poll
       #- haproxy:                      # enables only the leader's server, through the runtime socket
           #sockets: [/run/haproxy/admin.sock, "192.0.2.13:9999"]   # one for every HAProxy that clients use, with `level admin`
@@ -400,6 +399,7 @@ groups:                                # failover groups, each with one lease an
           #consoles: ["192.0.2.13:6432"]   # the admin console of every PgBouncer that clients use
           #user: quorate               # one of its admin_users
           #password_file: /etc/quorate/pgbouncer.password
+          #tls: {mode: verify-full, ca: /etc/quorate/tls/ca.pem}   # as for postgres.tls
           #databases: [app]            # as named in PgBouncer's configuration
           #prepared: /etc/pgbouncer/leader-{node}.ini   # PgBouncer's configuration for each leader; or, if it runs on the leader's host:
           #include: /etc/pgbouncer/databases.ini        # a file that its configuration includes
@@ -413,9 +413,9 @@ groups:                                # failover groups, each with one lease an
           #port: 5432
           #root: traefik               # Traefik's providers.consul.rootKey
           #epoch_root: quorate-signposts   # where the epoch is stored; must be outside the keys that Traefik reads
-          #url: http://127.0.0.1:8500
+          #url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
           #token_file: /etc/quorate/consul-signposts.token
-          #ca: /etc/quorate/consul-ca.pem
+          #ca: /etc/quorate/consul-ca.pem   # and the other TLS keys, as for the http check
           #timeout: 2s
       #- traefik_file:                 # the same through a file on the leader's host, or in a directory that all hosts share
           #service: pg-main
@@ -474,9 +474,7 @@ groups:                                # failover groups, each with one lease an
       #port: 6379
       #published_port: 16379           # as for postgres
       #tls:                            # if the port uses TLS; replication uses Redis' own tls-replication setting
-        #ca: /etc/quorate/tls/ca.pem
-        #cert: /etc/quorate/tls/client.pem
-        #key: /etc/quorate/tls/client.key
+        #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check
       #os_user: redis                  # system user that runs Redis; default: the agent's user
       #control: valkey-server          # server executable; default: redis-server, or valkey-server if only that is installed
       #admin:                          # ACL user with all permissions, used by the local agent
@@ -542,10 +540,7 @@ groups:                                # failover groups, each with one lease an
       #password: secret                # prefer password_file
       #password_file: /etc/quorate/sentinel.password
       #tls:                            # default: plain TCP
-        #ca: /etc/quorate/tls/ca.pem   # CA certificates; default: the system trust store
-        #verify: true
-        #cert: /etc/quorate/tls/client.pem   # client certificate, if the Sentinels require one
-        #key: /etc/quorate/tls/client.key
+        #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check
       #every: 1s                       # polling interval; events that the Sentinels publish are handled immediately
       #hold: 5s                        # how long a VIP stays after the Sentinels become unreachable; more than twice `every`
     #follows_leader:                   # as above
@@ -569,6 +564,8 @@ gates:                                 # conditions that a deployment, a CI job 
 
 #alerts:                                # Alertmanager sends alerts to POST /api/v1/alerts, with a token of the role `alerts`
   #alertmanagers: ["http://192.0.2.41:9093"]   # queried before each step to confirm the alert; a URL in an alert is never used
+  #headers_file: /etc/quorate/alertmanager.headers   # `Name: value` lines for these queries, such as Authorization
+  #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check
   #valid_for: 10m                       # a remediation that cannot start within this time after its alert is dropped
   #mode: dry_run                        # default mode: dry_run only reports, ask waits for approval, act runs the steps
   #at_once: 1                           # maximum number of runs that execute a step at the same time, across all nodes
@@ -586,8 +583,11 @@ gates:                                 # conditions that a deployment, a CI job 
       #- restart: {unit: shop.service}
       #- command: {run: [/usr/local/bin/drop-old-dumps, --keep, "3"], timeout: 2m}   # no shell; alert labels are never passed
       #- switchover: pg-main            # switch the group over if the target node is its leader
-      #- webhook: {url: "https://power.example.test/cycle/{node}", method: POST, headers_file: /etc/quorate/power.headers}   # sent by
-                                                # another node
+      #- webhook:                       # sent by another node
+          #url: "https://power.example.test/cycle/{node}"
+          #method: POST
+          #headers_file: /etc/quorate/power.headers
+          #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check
     #settle: 1m                         # time to wait after a step before the checks are evaluated again
     #cooldown: 15m                      # minimum time until the next run on this node; doubles after each unsuccessful run
     #budget: {runs: 3, within: 24h}     # limit per node
@@ -599,6 +599,8 @@ gates:                                 # conditions that a deployment, a CI job 
       #url: "https://hooks.example.test/services/T0/B0/secret"   # treated as a secret; can contain {node}
       #url_file: /etc/quorate/ops.url   # or a file that contains the URL
       #headers_file: /etc/quorate/ops.headers   # `Name: value` lines
+      #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check
+    #proxy: http://proxy.example.test:3128   # HTTP proxy for this channel; can contain USER:PASSWORD@
     #events: [group.*, leader.changed, check.changed, gate.changed, remediation.asks, remediation.ended, notification.failed]
     #after: 10s                         # report a write outage after this long, and other conditions after six times as long
     #repeat: 4h                         # interval between reminders while a condition lasts

@@ -18,11 +18,12 @@ from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordT
 from actions.proxies.options import BaseUrl
 from actions.secret_file import secret_of
 from agent.toolkit.option_types import AbsolutePath
+from agent.toolkit.tls_options import TlsOptions
 
 AUTOMATIC_TTL = 1
 
 
-class CloudflareOptions(ZonedOptions):
+class CloudflareOptions(ZonedOptions, TlsOptions):
     """Options for Cloudflare DNS."""
 
     provider: Literal["cloudflare"]
@@ -60,7 +61,7 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
     def __init__(self, options: CloudflareOptions) -> None:
         super().__init__(options)
         self._records = f"/zones/{options.zone_id}/dns_records"
-        self._api = HttpApi("Cloudflare", options.url, self._headers)
+        self._api = HttpApi("Cloudflare", options.url, self._headers, options.client_tls)
 
     def _headers(self) -> Mapping[str, str]:
         token = secret_of("token_file", self._options.token_file, "CLOUDFLARE_API_TOKEN")

@@ -18,9 +18,8 @@ from actions.dns.http_api import HttpApi
 from actions.dns.options import DnsOptions
 from actions.dns.zone import addresses_of
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Overtaken
-from actions.proxies.options import BaseUrl
-from actions.secret_file import secret_of
-from agent.toolkit.option_types import AbsolutePath
+from actions.proxies.consul_client import token_header
+from actions.proxies.options import ConsulAccess
 
 NODE = "quorate"
 NODE_ADDRESS = "127.0.0.1"
@@ -32,14 +31,10 @@ EPOCH, LEADER = "quorate-epoch", "quorate-node"
 CONFLICT = 409
 
 
-class ConsulOptions(DnsOptions):
+class ConsulOptions(DnsOptions, ConsulAccess):
     """Options for a service and a prepared query in Consul's catalogue: NAME.query.consul and NAME.service.consul."""
 
     provider: Literal["consul"]
-    url: BaseUrl = "http://127.0.0.1:8500"
-    """The URL of a Consul agent or server."""
-    token_file: AbsolutePath | None = None
-    """A file that contains an ACL token. Defaults to the variable CONSUL_HTTP_TOKEN."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,17 +61,13 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
     name: db                    # this key, and those below without a comment, work as for rfc2136
     ttl: 5                      # the TTL of NAME.query.consul
     addresses: {}
-    url: http://127.0.0.1:8500
+    url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
     token_file: /etc/quorate/consul-dns.token   # or CONSUL_HTTP_TOKEN; needs write on node quorate, service and query NAME
 """
 
     def __init__(self, options: ConsulOptions) -> None:
         super().__init__(options)
-        self._api = HttpApi("Consul", options.url, self._headers)
-
-    def _headers(self) -> Mapping[str, str]:
-        token = secret_of("token_file", self._options.token_file, "CONSUL_HTTP_TOKEN")
-        return {} if token is None else {"X-Consul-Token": token}
+        self._api = HttpApi("Consul", options.url, lambda: token_header(options, "CONSUL_HTTP_TOKEN"), options.client_tls)
 
     @property
     def name(self) -> str:

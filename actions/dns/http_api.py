@@ -13,10 +13,13 @@ from urllib.parse import urlencode
 
 from actions.base import ActionError
 from actions.endpoint import AskedToWait
+from actions.url_rotation import UrlRotation
 from agent.toolkit.words import quoted
 
 if TYPE_CHECKING:
     import aiohttp
+
+    from agent.toolkit.tls import Tls
 
 ASK_WITHIN_S = 10.0
 """Whoever looks or turns gives up sooner."""
@@ -38,22 +41,24 @@ class JsonResponse:
 class HttpApi:
     """The API at `url`. `headers` returns the current headers, including secrets; `name` identifies the API in messages."""
 
-    def __init__(self, name: str, url: str, headers: Callable[[], Mapping[str, str]]) -> None:
+    def __init__(self, name: str, url: str | tuple[str, ...], headers: Callable[[], Mapping[str, str]], tls: Tls) -> None:
         self.name = name
-        self._url = url
+        self._urls = UrlRotation(url)
+        self._tls = tls
         self._headers = headers
         self._session: aiohttp.ClientSession | None = None
 
     async def ask(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> JsonResponse:
         """The answer, whatever its status; but raises ActionError without an answer, or where access is denied, and AskedToWait."""
-        from actions import http_exchange  # noqa: PLC0415 - whoever judges a file imports this one, and speaks to nobody
+        from actions.http_exchange import Request, ask  # noqa: PLC0415 - validating a configuration must not import aiohttp
         from agent.toolkit.http_session import open_session  # noqa: PLC0415 - the same
 
         headers = {**self._headers(), **({} if body is None else {"Content-Type": "application/json"})}
-        url = f"{self._url}{path}{'?' if query else ''}{urlencode(query or {})}"
-        self._session = self._session or open_session()
-        request = http_exchange.Request(method, url, "" if body is None else json.dumps(body))
-        answer = await http_exchange.ask(self._session, self.name, request, headers, ASK_WITHIN_S)
+        target, text = f"{path}{'?' if query else ''}{urlencode(query or {})}", "" if body is None else json.dumps(body)
+        session = self._session = self._session or open_session()
+        answer = await self._urls.send(
+            lambda url: ask(session, self.name, Request(method, f"{url}{target}", text, tls=self._tls), headers, ASK_WITHIN_S)
+        )
         status, retry_after = answer.status, answer.headers.get("Retry-After", "")
         if status == TOO_MANY:
             wait_s = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else WAIT_S

@@ -18,6 +18,7 @@ from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordT
 from actions.proxies.options import BaseUrl
 from actions.secret_file import secret_of
 from agent.toolkit.option_types import AbsolutePath
+from agent.toolkit.tls_options import TlsOptions
 
 NOT_FOUND = 404
 PRIMARY = frozenset({"Master", "Primary"})
@@ -26,7 +27,7 @@ BY_HAND = frozenset({None, "", "OFF"})
 """Values of SOA-EDIT-API with which the server leaves the serial as it is."""
 
 
-class PowerDnsOptions(ZonedOptions):
+class PowerDnsOptions(ZonedOptions, TlsOptions):
     """Options for the HTTP API of a PowerDNS Authoritative Server."""
 
     provider: Literal["powerdns"]
@@ -52,13 +53,14 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
     ttl: 5
     addresses: {}
     url: http://192.0.2.53:8081
+    ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
     server_id: localhost
     api_key_file: /etc/quorate/powerdns.key   # default: the variable PDNS_API_KEY
 """
 
     def __init__(self, options: PowerDnsOptions) -> None:
         super().__init__(options)
-        self._api = HttpApi("PowerDNS", f"{options.url}/api/v1/servers/{options.server_id}", self._headers)
+        self._api = HttpApi("PowerDNS", f"{options.url}/api/v1/servers/{options.server_id}", self._headers, options.client_tls)
 
     def _headers(self) -> Mapping[str, str]:
         key = secret_of("api_key_file", self._options.api_key_file, "PDNS_API_KEY")

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
 
 from actions.base import ActionError
-from actions.proxies.options import ConsulConfig
+from actions.proxies.options import ConsulAccess, ConsulConfig
 from actions.secret_file import secret_of
-from agent.toolkit.tls import Tls
+from actions.url_rotation import UrlRotation
 from agent.toolkit.words import clean
 
 if TYPE_CHECKING:
@@ -59,7 +59,9 @@ class ConsulClient:
 
     def __init__(self, options: ConsulConfig) -> None:
         self._options = options
-        self._name = f"Consul at {options.url}"
+        self._urls = UrlRotation(options.url)
+        self._name = "Consul"
+        """With the URL of the last request."""
 
     async def read(self, path: str) -> Any:
         """What is there now, as the cluster's leader knows it."""
@@ -96,10 +98,21 @@ class ConsulClient:
     async def _ask(self, method: str, path: str, body: object) -> HttpResponse:
         from actions.http_exchange import Request, exchange  # noqa: PLC0415 - validating a configuration must not import aiohttp
 
-        options = self._options
-        token = secret_of("token_file", options.token_file)
-        request = Request(method, f"{options.url}{path}", "" if body is None else json.dumps(body), tls=Tls(options.ca))
-        return await exchange(self._name, request, {} if token is None else {"X-Consul-Token": token}, options.timeout)
+        options, text = self._options, "" if body is None else json.dumps(body)
+
+        async def send(url: str) -> HttpResponse:
+            self._name = f"Consul at {url}"
+            return await exchange(
+                self._name, Request(method, f"{url}{path}", text, tls=options.client_tls), token_header(options), options.timeout
+            )
+
+        return await self._urls.send(send)
+
+
+def token_header(options: ConsulAccess, variable: str = "") -> dict[str, str]:
+    """The header with the current token. Without one in the options, it is taken from the environment variable. Raises ActionError."""
+    token = secret_of("token_file", options.token_file, variable) if options.token is None else options.token.get_secret_value()
+    return {} if token is None else {"X-Consul-Token": token}
 
 
 async def insist(turn: Callable[[], Awaitable[T]], what: str) -> T:

@@ -1,11 +1,11 @@
 """Option types shared by the client routing entries of `follows_leader`. Each type's own options are defined beside its class.
 
-Options never contain secrets: they name a file, which is read on every use.
+A file that contains a secret is read on every use.
 """
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Self
 from urllib.parse import urlsplit
 
 from pydantic import (
@@ -13,9 +13,12 @@ from pydantic import (
     BaseModel,
     ConfigDict,
     Field,
+    SecretStr,
+    model_validator,
 )
 
 from agent.toolkit.option_types import AbsolutePath, Duration
+from agent.toolkit.tls_options import TlsOptions
 
 
 def _socket(value: str) -> str:
@@ -63,12 +66,22 @@ class EndpointOptions(BaseModel):
     """The timeout for each server. One that does not respond in time is retried at the next poll."""
 
 
-class ConsulConfig(EndpointOptions):
-    """The options for connecting to Consul."""
+class ConsulAccess(TlsOptions):
+    """The options for connecting to Consul. The configuration loader fills in their defaults from `coordination.consul`."""
 
-    url: BaseUrl = "http://127.0.0.1:8500"
-    """The URL of Consul's HTTP API, usually the agent on this host."""
+    url: BaseUrl | Annotated[tuple[BaseUrl, ...], Field(min_length=1)] = "http://127.0.0.1:8500"
+    """The URL of a Consul agent or server, or a list. Default: that of `coordination.consul`, with its token and TLS settings."""
+    token: SecretStr | None = None
+    """The ACL token. Prefer token_file."""
     token_file: AbsolutePath | None = None
     """A file whose first line is the ACL token. It is read on every use. config/consul/signposts.hcl lists the required permissions."""
-    ca: AbsolutePath | None = None
-    """The CA certificates to trust instead of the system's."""
+
+    @model_validator(mode="after")
+    def _one_token(self) -> Self:
+        if self.token is not None and self.token_file is not None:
+            raise ValueError("token and token_file are mutually exclusive")
+        return self
+
+
+class ConsulConfig(EndpointOptions, ConsulAccess):
+    """The options of a proxy type that is updated through Consul."""

@@ -27,6 +27,7 @@ from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.options import EndpointOptions, Port, Socket, Word
 from actions.proxies.parts import MarkedFile, addresses_of, join_address, look_at_all, look_until, port_of, turn_all
 from agent.toolkit.option_types import AbsolutePath, Duration
+from agent.toolkit.tls_options import PostgresTls
 
 if TYPE_CHECKING:
     from actions.proxies.pgbouncer_console import Console
@@ -43,6 +44,8 @@ class PgBouncerOptions(EndpointOptions):
     """One of PgBouncer's `admin_users`."""
     password_file: AbsolutePath | None = None
     """A file whose first line is the user's password. It is read on every use, so the password can be rotated."""
+    tls: PostgresTls | None = None
+    """TLS settings for the consoles. By default libpq uses TLS if it is offered, without verification."""
     databases: Annotated[tuple[Word, ...], Field(min_length=1)]
     """The PgBouncer databases that are routed to the leader."""
     prepared: Annotated[str, Field(pattern=r"^/[A-Za-z0-9_./-]*\{node\}[A-Za-z0-9_./-]*$")] | None = None
@@ -104,6 +107,7 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
     consoles: ["192.0.2.13:6432"]   # the admin console of every PgBouncer that clients use
     user: quorate               # one of its admin_users
     password_file: /etc/quorate/pgbouncer.password
+    tls: {mode: verify-full, ca: /etc/quorate/tls/ca.pem}   # as for postgres.tls
     databases: [app]            # as named in PgBouncer's configuration
     prepared: /etc/pgbouncer/leader-{node}.ini   # PgBouncer's configuration for each leader; or, if it runs on the leader's host:
     include: /etc/pgbouncer/databases.ini        # a file that its configuration includes

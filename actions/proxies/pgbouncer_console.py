@@ -10,6 +10,7 @@ from typing import Any, LiteralString
 
 import psycopg
 from psycopg import sql
+from psycopg.conninfo import make_conninfo
 
 from actions.base import ActionError
 from actions.postgres.session import Connection, within, words_of
@@ -74,7 +75,14 @@ async def console_of(options: PgBouncerOptions, socket: str) -> AsyncIterator[Co
     try:
         async with asking(name, options.timeout):
             connection = await psycopg.AsyncConnection.connect(
-                host=host, port=port, user=options.user, password=password, dbname="pgbouncer", autocommit=True, prepare_threshold=None
+                make_conninfo(**({} if options.tls is None else options.tls.parameters)),
+                host=host,
+                port=port,
+                user=options.user,
+                password=password,
+                dbname="pgbouncer",
+                autocommit=True,
+                prepare_threshold=None,
             )
     except psycopg.Error as error:
         raise ActionError(f"cannot connect to {name} as {options.user}: {clean(words_of(error))}") from None

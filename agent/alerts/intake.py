@@ -9,21 +9,18 @@ limit, and the event loop runs between alerts.
 from __future__ import annotations
 
 import asyncio
-import json
 import signal
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
 from itertools import islice
 from types import FrameType
 
-from actions.base import ActionError
 from agent.configuration.model import Configuration
 from agent.configuration.remediations import places_of, remediation_specs
 from agent.coordination.coordinator import Committed, Coordinator
 from agent.coordination.remediation_runs import FOLDER, StoredRun, opened, runs_in, writing
 from agent.decision.alert_calls import MatchedAlerts, calls_of, shown
-from agent.decision.alert_message import AlertMessage
+from agent.decision.alert_message import TRUNCATED, AlertMessage
 from agent.decision.event_kind import EventKind
 from agent.decision.remediation import RemediationSpec
 from agent.decision.transaction import Operation
@@ -58,6 +55,8 @@ class AlertIntake:
         """Record what the firing alerts call for. Raises CoordinationError when that is not sure within RECORD_S."""
         firing = (alert.labels for alert in message.alerts if alert.is_firing)
         calls = await calls_in_turns(self._clock, self._specs, self._places, firing)
+        if message.is_cut:
+            calls = MatchedAlerts(calls.wanted, (TRUNCATED, *calls.lost))
         for sentence in calls.lost[:MOST_TOLD]:
             self._audit.note(EventKind.ALERT_IGNORED, None, None, sentence)
         if calls.wanted:
@@ -130,49 +129,3 @@ def _at_most(seconds: float) -> Iterator[None]:
         yield
     finally:
         signal.setitimer(signal.ITIMER_VIRTUAL, 0)
-
-
-TIMEOUT_S = 3.0
-GOOD = 200
-
-Labels = Mapping[str, str]
-
-
-@dataclass(frozen=True, slots=True)
-class OpenAlerts:
-    """The labels of the active alerts. `suppressed` are those that are silenced or inhibited."""
-
-    firing: tuple[Labels, ...]
-    suppressed: tuple[Labels, ...] = ()
-
-
-async def ask_open_alerts(urls: Iterable[str]) -> OpenAlerts | None:
-    """What those that answer say together; None: nobody does. A message may be old, or about what was silenced since; this is not."""
-    answers = await asyncio.gather(*(_ask(url) for url in urls))
-    heard = [answer for answer in answers if answer is not None]
-    if not heard:
-        return None
-    return OpenAlerts(tuple(each for one in heard for each in one.firing), tuple(each for one in heard for each in one.suppressed))
-
-
-async def _ask(url: str) -> OpenAlerts | None:
-    from actions.http_exchange import Request, exchange  # noqa: PLC0415 - a client library: nobody loads it who asks no Alertmanager
-
-    try:
-        answer = await exchange("Alertmanager", Request("GET", f"{url}/api/v2/alerts"), {}, TIMEOUT_S)
-    except ActionError:
-        return None
-    return read_alerts(answer.text) if answer.status == GOOD else None
-
-
-def read_alerts(text: str) -> OpenAlerts | None:
-    """The answer of one; None: it is none, or longer than is read."""
-    try:
-        given = json.loads(text)
-        said = [(each["status"]["state"], {str(name): str(value) for name, value in each["labels"].items()}) for each in given]
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        return None
-    if not isinstance(given, list):
-        return None
-    suppressed = tuple(labels for state, labels in said if state == "suppressed")
-    return OpenAlerts(tuple(labels for state, labels in said if state != "suppressed"), suppressed)

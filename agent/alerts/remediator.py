@@ -14,10 +14,11 @@ from dataclasses import replace
 from functools import partial
 
 from actions.base import ActionError
-from agent.alerts.intake import ask_open_alerts, calls_in_turns
+from agent.alerts.alertmanagers import ask_open_alerts
+from agent.alerts.intake import calls_in_turns
 from agent.alerts.steps import take_step
 from agent.configuration.model import Configuration
-from agent.configuration.remediations import AGENT, ALL, Remediation, Step, limits_of, places_of, remediation_specs, way_of
+from agent.configuration.remediations import AGENT, ALL, Alerts, Remediation, Step, limits_of, places_of, remediation_specs, way_of
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.health_report import ReportedCheck
 from agent.coordination.remediation_runs import FOLDER, MAX_SENTENCE, KeptRun, StoredPast, StoredRun, pause_in, runs_in, writing
@@ -71,7 +72,9 @@ class Remediator:
         self.status = RemediationsStatus("", ())
         """What is under way, as of the last look."""
         self._limits = Limits()
-        self._alertmanagers: tuple[str, ...] = ()
+        self._alerts = Alerts()
+        self._alertmanager_failures = ""
+        self._alertmanager_warning = RepeatedWarning("remediations.alertmanager_failed", "", clock)
         self._places: Mapping[str, frozenset[str]] = {}
         self.dated: dict[str, Instant] = {}
         """When this node first saw a run, or a run's next step: it counts by no other clock."""
@@ -85,7 +88,7 @@ class Remediator:
         self._given = configuration.remediations
         self._specs = {spec.name: spec for spec in remediation_specs(configuration)}
         self._limits, self._places = limits_of(configuration), places_of(configuration)
-        self._alertmanagers = configuration.alerts.alertmanagers
+        self._alerts = configuration.alerts
         self._able = {name: frozenset({*group.members, *group.witnesses}) for name, group in configuration.groups.items()}
         self._able = {ALL: frozenset.intersection(*self._able.values()) if self._able else frozenset(), **self._able}
         if self._specs and self._life is None:
@@ -153,7 +156,12 @@ class Remediator:
 
     async def _open_calls(self) -> tuple[MatchedAlerts, MatchedAlerts] | None:
         """What open alerts call for, and what silenced ones do; None: no Alertmanager answers."""
-        found = await ask_open_alerts(self._alertmanagers)
+        found, failures = await ask_open_alerts(self._alerts, (spec.matchers for spec in self._specs.values()))
+        self._alertmanager_failures = "; ".join(failures)
+        if failures:
+            self._alertmanager_warning.tell(self._alertmanager_failures)
+        else:
+            self._alertmanager_warning.over()
         if found is None:
             return None
         calls = partial(calls_in_turns, self._clock, tuple(self._specs.values()), self._places)
@@ -231,6 +239,7 @@ class Remediator:
             paused=self.status.paused,
             busy=self._groups.busy(node),
             past=past,
+            why_unknown=self._alertmanager_failures if calls is None else "",
         )
         state = Run(node, self.dated[run.identity], run.next_step, began, bool(run.approved_by))
         return RemediationInput(self._specs[name], self._limits, state, seen, self._clock.now())

@@ -52,5 +52,5 @@ async def _restart(given: Restart) -> str:
 
 
 async def _call(given: Call, node: str) -> str:
-    request = Request(given.method, given.url.replace("{node}", node), headers_file=given.headers_file)
+    request = Request(given.method, given.url.replace("{node}", node), headers_file=given.headers_file, tls=given.client_tls)
     return await send("the webhook", request, ASK_S)

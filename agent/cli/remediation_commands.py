@@ -105,12 +105,18 @@ def try_message(
 
     Example: quorate remediation try alert.json
     """
-    from agent.configuration.remediations import places_of, remediation_specs  # noqa: PLC0415 - it imports the configuration
-    from agent.decision.alert_calls import calls_of  # noqa: PLC0415 - the same
+    import asyncio  # noqa: PLC0415 - only this command needs these
 
-    configuration = load_configuration(config)
-    firing = [alert.labels for alert in _message(file).alerts if alert.is_firing]
-    calls = calls_of(remediation_specs(configuration), places_of(configuration), firing)
+    from agent.alerts.intake import calls_in_turns  # noqa: PLC0415
+    from agent.configuration.remediations import places_of, remediation_specs  # noqa: PLC0415
+    from agent.decision.alert_message import TRUNCATED  # noqa: PLC0415
+    from agent.toolkit.clock import SystemClock  # noqa: PLC0415
+
+    configuration, message = load_configuration(config), _message(file)
+    firing = [alert.labels for alert in message.alerts if alert.is_firing]
+    calls = asyncio.run(calls_in_turns(SystemClock(), remediation_specs(configuration), places_of(configuration), firing))
+    if message.is_cut:
+        say(TRUNCATED)
     for (name, node), alert in calls.wanted.items():
         say(f"{alert} would trigger {name} on {node}")
     for sentence in calls.lost:
@@ -124,10 +130,10 @@ def _message(file: Path) -> AlertMessage:
 
     try:
         if str(file) == "-":
-            text = sys.stdin.buffer.read(MAX_BYTES)
+            text = sys.stdin.buffer.read(MAX_BYTES + 1)
         else:
             with file.open("rb") as opened:
-                text = opened.read(MAX_BYTES)
+                text = opened.read(MAX_BYTES + 1)
         return parse_message(text)
     except OSError as error:
         raise UsageError(f"cannot read {file}: {error.strerror}") from None

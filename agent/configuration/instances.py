@@ -15,6 +15,7 @@ from agent.configuration.address import docker_address
 from agent.configuration.model import Host, HostPort, Text
 from agent.configuration.section import Name, Secret, Section
 from agent.toolkit.option_types import AbsolutePath, Duration
+from agent.toolkit.tls_options import PostgresTls, TlsOptions
 
 Port = Annotated[int, Field(ge=1, le=65535)]
 
@@ -77,25 +78,6 @@ class Login(Section):
         return self
 
 
-class PostgresTls(Section):
-    """libpq TLS settings for connections between nodes: replication, base backups, pg_rewind and monitoring."""
-
-    mode: Literal["disable", "allow", "prefer", "require", "verify-ca", "verify-full"] = "verify-full"
-    """libpq's sslmode. With verify-full, each server's certificate must include the `address` of its node."""
-    ca: AbsolutePath | None = None
-    """CA certificates for verifying servers, in PEM format (sslrootcert)."""
-    cert: AbsolutePath | None = None
-    """Client certificate, if the servers require one (sslcert)."""
-    key: AbsolutePath | None = None
-    """Private key of the client certificate (sslkey)."""
-
-    @property
-    def parameters(self) -> dict[str, str]:
-        """As words of a connection string."""
-        files = {"sslrootcert": self.ca, "sslcert": self.cert, "sslkey": self.key}
-        return {"sslmode": self.mode, **{name: str(file) for name, file in files.items() if file is not None}}
-
-
 class Postgres(Instance):
     """Settings of one Postgres instance: the group's `postgres` section merged with the member's overrides."""
 
@@ -139,15 +121,8 @@ class Postgres(Instance):
         return self.data_dir
 
 
-class RedisTls(Section):
+class RedisTls(TlsOptions):
     """TLS settings for quorate's connections to Redis. Replication uses Redis' own settings (tls-replication and others)."""
-
-    ca: AbsolutePath
-    """CA certificates for verifying servers, in PEM format."""
-    cert: AbsolutePath | None = None
-    """Client certificate, if the servers require one."""
-    key: AbsolutePath | None = None
-    """Private key of the client certificate, if it is in a separate file."""
 
 
 class Redis(Instance):
@@ -269,25 +244,6 @@ class Service(Instance):
         return self.preempt_after if self.preempt else None
 
 
-class SentinelTls(Section):
-    """TLS settings for connections to the Sentinels."""
-
-    ca: AbsolutePath | None = None
-    """CA certificates for verifying the Sentinels, in PEM format. Default: the system trust store."""
-    verify: bool = True
-    """Verify the Sentinels' certificates."""
-    cert: AbsolutePath | None = None
-    """Client certificate in PEM format, if the Sentinels require one. Requires `key`."""
-    key: AbsolutePath | None = None
-    """Private key of the client certificate, in PEM format, without a passphrase."""
-
-    @model_validator(mode="after")
-    def _whole(self) -> Self:
-        if (self.cert is None) != (self.key is None):
-            raise ValueError("cert and key must be set together")
-        return self
-
-
 class Sentinel(Instance):
     """Settings of a Redis that Sentinel fails over. quorate queries the Sentinels for the primary and updates client routing."""
 
@@ -305,7 +261,7 @@ class Sentinel(Instance):
     """Password. Prefer password_file."""
     password_file: AbsolutePath | None = None
     """File that contains only the password."""
-    tls: SentinelTls | None = None
+    tls: TlsOptions | None = None
     """TLS settings. Default: plain TCP."""
     every: Duration = 1.0
     """Polling interval for each Sentinel. Events that they publish are handled immediately."""

@@ -12,6 +12,7 @@ import stat
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from agent.configuration.consul_defaults import with_consul_defaults
 from agent.configuration.document import Document, Problem, UnreadableDocument, dotted, read_document
 from agent.configuration.document import Path as Place
 from agent.configuration.model import Configuration
@@ -45,7 +46,7 @@ def _judged(text: str, name: str, environment: Mapping[str, str], *, skip_plugin
         document = read_document(text, environment)
     except UnreadableDocument as error:
         raise ConfigurationError((f"{name}:{error.line}: {error.sentence}",)) from None
-    validated = validate(Configuration, document.values, Section(document.spots))
+    validated = validate(Configuration, with_consul_defaults(document.values, environment), Section(document.spots))
     filled = document.unsaid.intersection(validated.filled)
     said_nothing = document.blanks - filled
     blanks = Places(said_nothing)

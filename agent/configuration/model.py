@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -31,6 +32,8 @@ from agent.configuration.section import SHOWN_SECRET, Name, Secret, Section
 from agent.decision.group import Durability, FenceLayer, OnCrash
 from agent.toolkit.hosts import is_host
 from agent.toolkit.option_types import AbsolutePath, Duration, Size
+from agent.toolkit.tls import Tls
+from agent.toolkit.tls_options import TlsOptions
 from checks.base import CheckOptions, Level
 from checks.network import as_written, host_alone
 
@@ -80,7 +83,7 @@ class OpenSection(Section):
         yield from ((name, SHOWN_SECRET) for name in self.others)
 
 
-class Consul(Section):
+class Consul(TlsOptions):
     """Connection to Consul, which stores the leases and the shared state."""
 
     url: ConsulUrl | tuple[ConsulUrl, ...] = "http://127.0.0.1:8500"
@@ -92,13 +95,11 @@ class Consul(Section):
     prefix: Annotated[str, AfterValidator(key_folder), Field(max_length=200)] = "quorate"
     """Prefix of all keys in the KV store, without a trailing slash."""
     ca_file: AbsolutePath | None = None
-    """CA certificates for verifying Consul (https), in PEM format. Default: the system trust store."""
-    cert: AbsolutePath | None = None
-    """Client certificate (https), in PEM format. Requires `key`. All TLS files are reloaded when they change."""
-    key: AbsolutePath | None = None
-    """Private key of the client certificate, in PEM format, without a passphrase."""
-    tls_server_name: Text | None = None
-    """Name to verify in the server certificates (https) instead of the address. Consul's own use server.DATACENTER.consul."""
+    """An earlier name of `ca`."""
+
+    @property
+    def client_tls(self) -> Tls:
+        return replace(super().client_tls, ca=self.ca or self.ca_file)
 
     @property
     def urls(self) -> tuple[str, ...]:
@@ -238,16 +239,16 @@ class Quorum(Section):
     """Maximum number of forced takeovers per hour. After that, none happens until an operator resumes the group."""
 
 
-class DockerFence(Section):
+class DockerFence(TlsOptions):
     """Fence the old primary by killing its container."""
 
     engine: Text = "unix:///var/run/docker.sock"
-    """Address of the old primary's Docker Engine: unix:///path or tcp://HOST:PORT. HOST can be {address}."""
+    """Address of the old primary's Docker Engine: unix:///path or tcp://HOST:PORT. HOST can be {address}. Any TLS key enables TLS."""
     containers: dict[Name, Text]
     """Container name of each member."""
 
 
-class HttpFence(Section):
+class HttpFence(TlsOptions):
     """Fence the old primary with an HTTP request. A 2xx status confirms that it is fenced."""
 
     url: Text

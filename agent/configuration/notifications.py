@@ -17,6 +17,7 @@ from agent.configuration.section import Secret, Section
 from agent.configuration.wording import nearest
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.toolkit.option_types import AbsolutePath, Duration
+from agent.toolkit.tls_options import TlsOptions
 
 if TYPE_CHECKING:
     from agent.configuration.model import Configuration
@@ -27,7 +28,7 @@ DEFAULT_EVENTS = (
 )
 
 
-class Webhook(Section):
+class Webhook(TlsOptions):
     """Sends each notification as one JSON request. The URL is treated as a secret."""
 
     url: Secret | None = None
@@ -54,6 +55,8 @@ class Channel(Section):
     """Send JSON requests. Requires no extra package."""
     urls_file: AbsolutePath | None = None
     """File of Apprise URLs, one per line. Requires pip install 'quorate[notify]'."""
+    proxy: Secret | None = None
+    """HTTP proxy for this channel: http://HOST:PORT, optionally with USER:PASSWORD@. Proxy variables are ignored."""
     events: Annotated[tuple[Annotated[str, Field(min_length=1, max_length=100)], ...], Field(min_length=1, max_length=100)] = DEFAULT_EVENTS
     """Events to notify about. Patterns such as group.* are allowed."""
     after: Duration = 10.0
@@ -70,6 +73,7 @@ EVENTS = tuple(sorted({*(kind.value for kind in EventKind), *(kind.value for kin
 SHORTEST_PULSE_S = 1.0
 NOT_OF_A_PULSE = ("urls_file", "events", "after", "repeat", "at_most")
 _URL = re.compile(r"https?://[^\s/@?#{}]+([/?][^\s{}]*)?", re.ASCII)
+_PROXY = re.compile(r"http://([^\s/@?#]+@)?(\[[0-9A-Fa-f:.]+\]|[\w.-]+)(:[0-9]{1,5})?/?", re.ASCII)
 
 
 def judge_notifications(configuration: Configuration) -> Iterator[Problem]:
@@ -80,6 +84,8 @@ def judge_notifications(configuration: Configuration) -> Iterator[Problem]:
             yield Problem(at, "expected exactly one of webhook and urls_file")
         if channel.webhook is not None:
             yield from _webhook((*at, "webhook"), channel.webhook)
+        if channel.proxy is not None and _PROXY.fullmatch(channel.proxy.get_secret_value()) is None:
+            yield Problem((*at, "proxy"), "expected http://HOST:PORT or http://USER:PASSWORD@HOST:PORT")
         if channel.every is not None:
             yield from _pulse(at, channel, channel.every)
         for number, pattern in enumerate(channel.events):

@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import ssl
+from dataclasses import replace
 
 from agent.configuration.instances import Redis
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.tls import Tls, TlsError
+from agent.toolkit.tls import TlsError
 
 
 def redis_context(instance: Redis) -> ssl.SSLContext | None:
-    """The client side's context; None without TLS. It follows its files when they change.
+    """The client context, or None without TLS. Raises ConfigurationError if a file cannot be used.
 
-    As between Redis servers, the authority counts and the name does not: members are known by their addresses. Raises ConfigurationError
-    with one line when a file cannot be used now.
+    As between Redis servers, a certificate signed by `ca` is accepted for any name, because members are known by their addresses.
     """
     tls = instance.tls
     if tls is None:
         return None
     try:
-        return Tls(tls.ca, cert=tls.cert, key=tls.key, verify_name=False).context()
+        return replace(tls.client_tls, verify_name=tls.ca is None).context()
     except TlsError as error:
         raise ConfigurationError((f"redis.tls: {error}",)) from None

@@ -81,11 +81,10 @@ def _consul(base: Path, consul: Consul) -> Iterator[Problem]:
             )
     if consul.token is not None and consul.token_file is not None:
         yield Problem((*base, "token"), "token and token_file are mutually exclusive")
-    if (consul.cert is None) != (consul.key is None):
-        given, missing = ("cert", "key") if consul.key is None else ("key", "cert")
-        yield Problem((*base, given), f"{given} requires {missing}", ((*base, missing),))
+    if consul.ca is not None and consul.ca_file is not None:
+        yield Problem((*base, "ca_file"), "ca_file is an earlier name of ca; set only one of them")
     if all(url.startswith("http:") for url in consul.urls):
-        for name in ("ca_file", "cert", "key"):
+        for name in ("ca", "ca_file", "cert", "key"):
             if getattr(consul, name) is not None:
                 yield Problem((*base, name), "this key requires an https URL", ((*base, "url"),))
 

@@ -17,7 +17,8 @@ from agent.configuration.wording import nearest
 from agent.decision.matchers import parse_matcher
 from agent.decision.remediation import THERE, Budget, Limits, Mode, RemediationSpec
 from agent.decision.remediation_turn import StepKind
-from agent.toolkit.option_types import Duration
+from agent.toolkit.option_types import AbsolutePath, Duration
+from agent.toolkit.tls_options import TlsOptions
 from checks.network import as_written
 
 if TYPE_CHECKING:
@@ -65,11 +66,13 @@ class RunBudget(Section):
     """Time window of the limit."""
 
 
-class Alerts(Section):
+class Alerts(TlsOptions):
     """Handling of Alertmanager's alerts, and limits for all remediations together."""
 
     alertmanagers: tuple[Annotated[str, AfterValidator(address)], ...] = ()
     """Alertmanager URLs, queried before each step to confirm that the alert still fires. A URL in an alert is never used."""
+    headers_file: AbsolutePath | None = None
+    """File of `Name: value` lines with secret headers for the Alertmanagers, such as Authorization."""
     valid_for: Duration = 600.0
     """A remediation that cannot start within this time after its alert is dropped."""
     mode: Mode = Mode.DRY_RUN
@@ -102,7 +105,7 @@ class FixedCommand(Section):
     """A command that takes longer is killed, with its child processes."""
 
 
-class Call(Section):
+class Call(TlsOptions):
     """An HTTP request sent from another node, for example to a power switch or a provider's API."""
 
     url: Annotated[str, Field(min_length=8, max_length=1000)]

@@ -1,21 +1,24 @@
 """Parses Alertmanager's webhook payload (version 4). Unknown fields are ignored and missing ones are empty. Pure.
 
-An alert is a hint, not evidence. Its texts are limited in length and are never interpreted.
+An alert is a hint, not evidence. Its texts are never interpreted, and never truncated, because that could change what they match.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
+
+from agent.toolkit.words import clean, size_text
 
 MAX_BYTES = 1 << 20
 """Of one message: some 1,600 alerts."""
-MOST_ALERTS = 2000
-"""Of one message; its sender may cut it shorter."""
-MOST_LABELS = 64
-LONGEST = 1024
-"""Characters of one label's value."""
+MOST_ALERTS = 10_000
+"""In one message. Alertmanager cannot fit that many into MAX_BYTES."""
+TOO_LONG = (
+    f"the payload exceeds {size_text(MAX_BYTES)}; set group_by: ['...'] in Alertmanager's route, or max_alerts in its webhook_configs"
+)
+TRUNCATED = "Alertmanager left alerts out of the payload; raise max_alerts in its webhook_configs, or set group_by: ['...'] in its route"
 
 
 class BadMessage(ValueError):
@@ -28,7 +31,6 @@ class Alert:
 
     labels: Mapping[str, str]
     is_firing: bool
-    fingerprint: str = ""
 
     @property
     def name(self) -> str:
@@ -41,12 +43,12 @@ class AlertMessage:
 
     alerts: tuple[Alert, ...]
     is_cut: bool = False
-    sender: str = ""
-    """Alertmanager's own address, as it says; for people, never to be asked."""
 
 
 def parse_message(body: bytes) -> AlertMessage:
     """The message. Raises BadMessage with one sentence."""
+    if len(body) > MAX_BYTES:
+        raise BadMessage(TOO_LONG)
     try:
         said = json.loads(body)
     except (ValueError, RecursionError):
@@ -55,16 +57,18 @@ def parse_message(body: bytes) -> AlertMessage:
     if not isinstance(given, list):
         raise BadMessage("expected an Alertmanager webhook payload (an object with `alerts`)")
     version = said.get("version")
-    if version not in {"4", 4, None}:
-        raise BadMessage(f"expected version 4 of the Alertmanager webhook payload, not {str(version)[:20]}")
-    is_cut = bool(said.get("truncatedAlerts")) or len(given) > MOST_ALERTS
-    return AlertMessage(tuple(_alerts(given[:MOST_ALERTS])), is_cut, str(said.get("externalURL") or "")[:LONGEST])
+    if version not in ("4", 4, None):
+        shown = "a list or an object" if isinstance(version, list | dict) else clean(str(version), 20)
+        raise BadMessage(f"expected version 4 of the Alertmanager webhook payload, not {shown}")
+    if len(given) > MOST_ALERTS:
+        raise BadMessage(f"the payload has {len(given):,} alerts; expected at most {MOST_ALERTS:,}")
+    return AlertMessage(tuple(map(_alert, given)), bool(said.get("truncatedAlerts")))
 
 
-def _alerts(given: list[object]) -> Iterator[Alert]:
-    for each in given:
-        labels = each.get("labels") if isinstance(each, dict) else None
-        if not isinstance(each, dict) or not isinstance(labels, dict):
-            raise BadMessage("expected every alert to have `labels`")
-        known = {str(name)[:LONGEST]: str(value)[:LONGEST] for name, value in list(labels.items())[:MOST_LABELS]}
-        yield Alert(known, each.get("status") != "resolved", str(each.get("fingerprint") or "")[:64])
+def _alert(given: object) -> Alert:
+    labels = given.get("labels") if isinstance(given, dict) else None
+    if not isinstance(given, dict) or not isinstance(labels, dict):
+        raise BadMessage("expected every alert to have `labels`")
+    if any(isinstance(value, list | dict) for value in labels.values()):
+        raise BadMessage("expected the value of every label to be text")
+    return Alert({name: str(value) for name, value in labels.items()}, given.get("status") != "resolved")

@@ -12,6 +12,7 @@ from enum import StrEnum
 
 from agent.decision.matchers import Matcher
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.words import quoted
 
 THERE = 0
 """In `confirm`: the node itself must find the check unhealthy."""
@@ -110,6 +111,8 @@ class Evidence:
     busy: str = ""
     """Why a group of the node must not be disturbed now: paused, changing its leader."""
     past: tuple[PastRun, ...] = ()
+    why_unknown: str = ""
+    """Why `is_active` is unknown."""
 
 
 class Verdict(StrEnum):
@@ -225,7 +228,7 @@ ROWS: tuple[Row, ...] = (
     Row(
         Verdict.GIVE_UP,
         lambda c: _is_first(c) and _is_late(c),
-        lambda c: f"the run could not start within {c.limits.valid_s:g} s",
+        lambda c: f"the run could not start within {c.limits.valid_s:g} s{quoted(c.seen.why_unknown)}",
     ),
     Row(
         Verdict.GIVE_UP,

@@ -16,6 +16,8 @@ from contextvars import ContextVar
 AT_ONCE = 8
 KINDS = {"bad": "failure", "fair": "warning", "good": "success"}
 STATUS = re.compile(r"error=(\d{3})\b")
+CAUSES = {"CERTIFICATE_VERIFY_FAILED": "the server's certificate failed verification", "ProxyError": "the proxy failed or refused"}
+"""Apprise logs why a connection failed only at the debug level."""
 
 
 COMPLAINTS: ContextVar[list[str]] = ContextVar("complaints")
@@ -28,7 +30,9 @@ class LogCapture(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         words = record.getMessage()
         status = STATUS.search(words)
-        if status is not None:
+        if record.levelno < logging.WARNING:
+            COMPLAINTS.get([])[:0] = [cause for mark, cause in CAUSES.items() if mark in words]
+        elif status is not None:
             COMPLAINTS.get([]).append(f"HTTP {status[1]}")
         elif "onnection error" in words:
             COMPLAINTS.get([]).append("connection failed")
@@ -42,7 +46,8 @@ def main() -> int:
         return _answer({"missing": True})
     given = json.load(sys.stdin)
     logger = logging.getLogger("apprise")
-    logger.handlers, logger.propagate = [LogCapture(logging.WARNING)], False
+    logger.handlers, logger.propagate = [LogCapture()], False
+    logger.setLevel(logging.DEBUG)
 
     def send(address: str) -> dict[str, object]:
         complaints: list[str] = []

@@ -9,6 +9,7 @@ import hashlib
 import json
 import os
 import re
+import ssl
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -44,11 +45,12 @@ class DeliveryResult:
 
 
 def way_of(channel: Channel, node: str) -> Transport:
-    """As the file says it."""
+    """The transport that the channel configures."""
+    proxy = None if channel.proxy is None else channel.proxy.get_secret_value()
     if channel.webhook is not None:
-        return WebhookTransport(channel.webhook, node)
+        return WebhookTransport(channel.webhook, node, proxy)
     assert channel.urls_file is not None, "a channel has one of the two"
-    return AppriseTransport(channel.urls_file)
+    return AppriseTransport(channel.urls_file, proxy)
 
 
 # ------------------------------------------------------------------ one request
@@ -57,7 +59,8 @@ def way_of(channel: Channel, node: str) -> Transport:
 class WebhookTransport:
     """Delivers a notification as one JSON request."""
 
-    def __init__(self, given: Webhook, node: str) -> None:
+    def __init__(self, given: Webhook, node: str, proxy: str | None = None) -> None:
+        self._proxy = proxy
         self._given = given
         self._node = node
 
@@ -71,7 +74,9 @@ class WebhookTransport:
             url = self._address()
             known_as = f"webhook at {urlsplit(url).netloc}"
             headers = {"Content-Type": "application/json", **headers_of(self._given.headers_file)}
-            answer = await exchange("the webhook", Request("POST", url, json.dumps(body)), headers, timeout_s)
+            answer = await exchange(
+                "the webhook", Request("POST", url, json.dumps(body), tls=self._given.client_tls, proxy=self._proxy), headers, timeout_s
+            )
         except ActionError as error:
             return DeliveryResult(known_as, is_taken=False, sentence=str(error))
         except ConfigurationError as error:
@@ -98,7 +103,8 @@ def _tells(answer: str, url: str) -> bool:
 class AppriseTransport:
     """Delivers a notification to all URLs in a file, using one child process."""
 
-    def __init__(self, file: Path) -> None:
+    def __init__(self, file: Path, proxy: str | None = None) -> None:
+        self._proxy = proxy
         self._file = file
 
     async def send(self, message: Message, wall_s: float, done: frozenset[str] = frozenset()) -> tuple[DeliveryResult, ...]:
@@ -110,7 +116,7 @@ class AppriseTransport:
             return ()
         given = {"addresses": [address for _, address in addresses], "title": title_of(message), "body": text_of(message, wall_s)}
         try:
-            told = await _ask_child({**given, "level": str(body_of(message, wall_s)["level"])})
+            told = await _ask_child({**given, "level": str(body_of(message, wall_s)["level"])}, _child_environment(self._proxy))
         except ActionError as error:
             return (DeliveryResult("Apprise", is_taken=False, sentence=str(error)),)
         pairs = zip(addresses, told, strict=True)
@@ -130,14 +136,25 @@ def _known_as(line: int, address: str) -> str:
     return f"{service if re.fullmatch(r'[a-z0-9]{1,20}', service) else 'address'} (line {line})"
 
 
-async def _ask_child(given: dict[str, object]) -> list[tuple[bool, str]]:
+def _child_environment(proxy: str | None) -> dict[str, str]:
+    """Makes Apprise trust the system's CA certificates, as webhooks do. Its HTTP library would otherwise use a list of its own."""
+    environment, system = kept_environment(), ssl.get_default_verify_paths()
+    trust = {
+        "SSL_CERT_FILE": system.cafile,
+        "SSL_CERT_DIR": system.capath,
+        "REQUESTS_CA_BUNDLE": os.environ.get("REQUESTS_CA_BUNDLE") or system.cafile,
+    }
+    return environment | {name: value for name, value in {**trust, "http_proxy": proxy, "https_proxy": proxy}.items() if value}
+
+
+async def _ask_child(given: dict[str, object], environment: dict[str, str]) -> list[tuple[bool, str]]:
     """By address, whether it took the message, and what it said. Raises ActionError."""
     said, stdin = Tail(MOST_ANSWER_BYTES), os.memfd_create("quorate-notice")
     try:
         with os.fdopen(os.dup(stdin), "w", encoding="utf-8") as file:
             json.dump(given, file)
         os.lseek(stdin, 0, os.SEEK_SET)
-        await run_to_end((sys.executable, "-P", str(CHILD)), kept_environment(), APPRISE_S, said, stdin=stdin)
+        await run_to_end((sys.executable, "-P", str(CHILD)), environment, APPRISE_S, said, stdin=stdin)
         answer = json.loads(next(line for line in reversed(said.text.splitlines()) if line.startswith("{")))
         if "missing" in answer:
             raise ActionError("the Python package apprise is not installed. Run: pip install 'quorate[notify]'")

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
-from typing import Annotated, ClassVar, Self
+from typing import TYPE_CHECKING, Annotated, ClassVar, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, field_validator, model_validator
 
-from agent.toolkit.option_types import absolute
-from agent.toolkit.tls import Tls
+from agent.toolkit.hosts import is_host
+from agent.toolkit.option_types import AbsolutePath, absolute
+
+if TYPE_CHECKING:
+    from agent.toolkit.tls import Tls
 
 
 def _server_name(name: str) -> str:
-    if re.fullmatch(r"[\w:-]{1,63}(\.[\w-]{1,63})*\.?", name) is None:
+    if not is_host(name):
         raise ValueError("expected a host name or an IP address, such as server.dc1.consul")
     return name
 
@@ -48,4 +50,27 @@ class TlsOptions(BaseModel):
 
     @property
     def client_tls(self) -> Tls:
+        from agent.toolkit.tls import Tls  # noqa: PLC0415 - validating options does not need OpenSSL
+
         return Tls(self.ca, self.verify, self.cert, self.key, self.tls_server_name)
+
+
+class PostgresTls(BaseModel):
+    """TLS settings for connections that libpq makes."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
+
+    mode: Literal["disable", "allow", "prefer", "require", "verify-ca", "verify-full"] = "verify-full"
+    """libpq's sslmode. With verify-full, each server's certificate must include the address that is connected to."""
+    ca: AbsolutePath | None = None
+    """CA certificates for verifying servers, in PEM format (sslrootcert)."""
+    cert: AbsolutePath | None = None
+    """Client certificate, if the servers require one (sslcert)."""
+    key: AbsolutePath | None = None
+    """Private key of the client certificate (sslkey)."""
+
+    @property
+    def parameters(self) -> dict[str, str]:
+        """As connection string parameters."""
+        files = {"sslrootcert": self.ca, "sslcert": self.cert, "sslkey": self.key}
+        return {"sslmode": self.mode, **{name: str(file) for name, file in files.items() if file is not None}}

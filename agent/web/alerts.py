@@ -10,9 +10,8 @@ import asyncio
 from aiohttp import web
 from pydantic import BaseModel, ConfigDict, Field
 
-from agent.decision.alert_message import MAX_BYTES, BadMessage, parse_message
+from agent.decision.alert_message import MAX_BYTES, TOO_LONG, BadMessage, parse_message
 from agent.toolkit.errors import CoordinationError
-from agent.toolkit.words import size_text
 from agent.web.api import ASK_S, MAX_WHO, OperatorRequest, answer, body_as, who_asks
 from agent.web.source import StatusSource
 
@@ -21,7 +20,6 @@ WAIT_S = 8.0
 """Alertmanager waits for 10 s and longer, and sends again what got a 503."""
 MOST_IGNORED = 100
 """Sentences in one answer."""
-TOO_LONG = f"the payload exceeds {size_text(MAX_BYTES)}; set max_alerts in Alertmanager's webhook_configs"
 
 
 class Approval(BaseModel):

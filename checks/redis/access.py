@@ -9,14 +9,14 @@ from typing import TypeVar
 
 from pydantic import SecretStr, model_validator
 
-from checks.base import CheckOptions, Level
+from checks.base import Level
 from checks.network import Progress, TargetCheck
 from checks.redis.client import Login, Session, Target, connected
 from checks.secret_file import at_most_one, secret_of
-from checks.tls_trust import Trust
+from checks.tls_trust import TlsCheckOptions, context_for
 
 
-class AccessOptions(CheckOptions):
+class AccessOptions(TlsCheckOptions):
     """Authentication and TLS options."""
 
     user: str | None = None
@@ -25,22 +25,12 @@ class AccessOptions(CheckOptions):
     """The password. Prefer password_file."""
     password_file: Path | None = None
     """A file whose first line is the password. It is read on every run, so the password can be rotated."""
-    ca: Path | None = None
-    """The CA certificates to trust instead of the system's."""
-    verify: bool = True
-    """Verify the server's certificate."""
-    cert: Path | None = None
-    """The client certificate, if the server requires one."""
-    key: Path | None = None
-    """The private key of `cert`, if it is in a separate file."""
 
     @model_validator(mode="after")
     def _login_is_whole(self) -> AccessOptions:
         at_most_one("password", self.password, self.password_file)
         if self.user is not None and self.password is None and self.password_file is None:
             raise ValueError("user requires password or password_file")
-        if self.key is not None and self.cert is None:
-            raise ValueError("key requires cert")
         return self
 
 
@@ -59,6 +49,6 @@ class AccessCheck(TargetCheck[AccessT]):
         """Logged in. Raises ProbeFailed."""
         options = self.options
         if self._target.tls and self._context is None:
-            self._context = Trust(options.ca, options.verify, options.cert, options.key).lasting_context()
+            self._context = context_for(options.client_tls)
         login = Login(options.user, secret_of("password_file", options.password, options.password_file))
         return connected(self._target, login, self._context, progress)

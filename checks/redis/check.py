@@ -78,10 +78,7 @@ cache:
   #user: quorate                     # default: the user named default
   #password: secret                  # prefer password_file
   #password_file: /etc/quorate/redis.password
-  #ca: /etc/quorate/tls/ca.pem       # as for http
-  verify: true
-  #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
-  #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
+  #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http
   role: any                          # readiness: master, replica or any
   min_replicas: 0                    # readiness: degraded if a primary has fewer replicas online
   max_lag: 16MiB                     # deep: degraded if a replica's replication lag is larger

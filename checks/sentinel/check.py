@@ -48,10 +48,7 @@ cache-sentinel:
   #user: quorate                     # default: the user named default
   #password: secret                  # prefer password_file
   #password_file: /etc/quorate/sentinel.password
-  #ca: /etc/quorate/tls/ca.pem       # as for http
-  verify: true
-  #cert: /etc/quorate/tls/client.pem # client certificate, if the server requires one
-  #key: /etc/quorate/tls/client.key  # its private key, if it is in a separate file
+  #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http
 """
 
     def __init__(self, level: Level, options: SentinelOptions) -> None:

@@ -23,7 +23,7 @@ from checks.base import CheckOptions, Level, Result, Status
 from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, HttpUrl, time_of
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck, host_alone, some
 from checks.secret_file import at_most_one, secret_of
-from checks.tls_trust import Trust
+from checks.tls_trust import TlsCheckOptions
 from checks.traefik.api import listed, of_named, of_servers, parse, refused
 from checks.traefik.clients import RequestOptions, all_served, ask, expiring, server_name
 from checks.traefik.facts import Finding, Named, Overview, Router, Service, TraefikFacts, found
@@ -43,7 +43,7 @@ def _server_names(value: tuple[str, ...]) -> tuple[str, ...]:
     return value
 
 
-class TraefikOptions(CheckOptions):
+class TraefikOptions(TlsCheckOptions):
     """Options of `type: traefik`."""
 
     url: BaseUrl
@@ -78,10 +78,6 @@ class TraefikOptions(CheckOptions):
     """deep: the local files and directories of the file provider. The metrics must show a reload after their last change."""
     reload_within: Duration = 10.0
     """How long Traefik may take to reload after such a change."""
-    ca: Path | None = None
-    """The CA certificates to trust instead of the system's."""
-    verify: bool = True
-    """Verify the server's certificate."""
 
     @model_validator(mode="after")
     def _fits_together(self) -> TraefikOptions:
@@ -136,18 +132,17 @@ edge:
   #config_files: [/etc/traefik/dynamic]   # the file provider's files and directories; a change must cause a reload.
                                      # Replace files with a rename: Traefik may load a partly written file
   reload_within: 10s                 # how long that reload may take
-  #ca: /etc/quorate/tls/ca.pem       # as for http; for requests and certificates, too
-  verify: true
+  #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; all but tls_server_name apply to requests and certificates
 """
 
     def __init__(self, level: Level, options: TraefikOptions) -> None:
         super().__init__(level, options, f"Traefik at {options.url}")
-        trust = Trust(options.ca, options.verify)
-        self._client = HttpClient(self._target_name, options.url, trust)
+        tls = options.client_tls
+        self._client = HttpClient(self._target_name, options.url, tls)
         entry_host = options.entry_host or URL(options.url).host
         scheme = "https" if options.certificates or any(each.url.startswith("https") for each in options.requests) else "http"
-        self._entry = HttpClient(f"the entry point at {entry_host}", f"{scheme}:", trust, at=entry_host)
-        self._metrics = HttpClient(options.metrics_url or "", options.metrics_url or "", trust)
+        self._entry = HttpClient(f"the entry point at {entry_host}", f"{scheme}:", replace(tls, server_name=None), at=entry_host)
+        self._metrics = HttpClient(options.metrics_url or "", options.metrics_url or "", tls)
 
     async def _ask(self, progress: Progress) -> Result:
         password = secret_of("password_file", self.options.password, self.options.password_file)

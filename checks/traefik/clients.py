@@ -9,14 +9,14 @@ import asyncio
 import math
 import ssl
 from collections.abc import Iterable, Iterator
-from functools import cache
 
 from yarl import URL
 
+from agent.toolkit.tls import Tls
 from checks.base import CheckOptions, Status
 from checks.http_client import HttpClient, HttpResponse, HttpUrl, StatusCodes
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, abort, explain_os_error, split_address
-from checks.tls_trust import OTHER_NAMES, Trust, explain_certificate, explain_handshake, time_left
+from checks.tls_trust import OTHER_NAMES, explain_certificate, explain_handshake, time_left
 from checks.traefik.facts import Certificate, Finding
 
 DEFAULT_NAME = b"TRAEFIK DEFAULT CERT"
@@ -41,7 +41,7 @@ async def served(name: str, port: int, client: HttpClient, progress: Progress) -
     except ssl.SSLCertVerificationError as error:
         if error.verify_code == OTHER_NAMES:
             raise ProbeFailed(Reason.FAILED, f"the certificate served for {name} is not valid for this name") from None
-        if DEFAULT_NAME in (await _shown(address, name, port, _unverified()))[1]:
+        if DEFAULT_NAME in (await _shown(address, name, port, Tls(verify=False).context()))[1]:
             raise ProbeFailed(Reason.FAILED, f"there is no certificate for {name}, so Traefik serves its default certificate") from None
         raise explain_certificate(error, name).error from None
     except ssl.SSLError as error:
@@ -74,12 +74,6 @@ async def _shown(address: str, name: str, port: int, context: ssl.SSLContext) ->
         return dict(tls.getpeercert() or {}), tls.getpeercert(binary_form=True) or b""
     finally:
         abort(writer.transport)
-
-
-@cache
-def _unverified() -> ssl.SSLContext:
-    """To look at a certificate that is not accepted; nothing is sent over it."""
-    return Trust(verify=False).context()
 
 
 def expiring(

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 import signal
+import subprocess
 import sys
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -11,11 +13,14 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import pytest
 import yaml
 
-from agent.alerts.intake import OpenAlerts, ask_open_alerts
+from agent.alerts.alertmanagers import OpenAlerts, ask_open_alerts
+from agent.configuration.remediations import Alerts
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.remediation_runs import FOLDER, StoredRun, runs_in
+from agent.decision.matchers import match_all, parse_matcher
 from agent.decision.remediation import Verdict
 from agent.demo import client
 from agent.demo.supervisor import Program, Supervisor
@@ -44,11 +49,56 @@ async def test_a_real_one_says_what_fires_and_what_was_silenced() -> None:
         await eventually_async(lambda: _says(asked, OpenAlerts((DISK,), (SHOP,))))
         alertmanager.tell(DISK, is_over=True)
         await eventually_async(lambda: _says(asked, OpenAlerts((), (SHOP,))))
-    assert await ask_open_alerts(asked) is None
+    assert (await ask_open_alerts(Alerts(alertmanagers=asked), [[]]))[0] is None
+
+
+async def test_unrelated_alerts_are_filtered_out_and_no_matching_one_is() -> None:
+    odd = {"alertname": 'Disk "a", b\\ \u00e4\n(c)', "severity": "page"}
+    remediations = [
+        ["alertname=ShopDown", "team!=db"],
+        ["alertname=~Disk.*|Other", "instance=~pg\\d"],
+        [f"alertname={json.dumps(odd['alertname'], ensure_ascii=False)}", "severity=~page|", "team="],
+        ["severity=~critical|page"],
+    ]
+    matchers = [[parse_matcher(text) for text in each] for each in remediations]
+    with Alertmanager(require_part("Alertmanager")) as alertmanager:
+        alertmanager.start()
+        for labels in (SHOP, DISK, odd, *({"alertname": f"Noise{number}", "text": "x" * (1 << 20)} for number in range(5))):
+            alertmanager.tell(labels)
+        settings = Alerts(alertmanagers=(alertmanager.url,))
+        for asked in (matchers, *([each] for each in matchers)):
+            found, failures = await ask_open_alerts(settings, asked)
+            assert found is not None, failures
+            wanted = [labels for labels in (SHOP, DISK, odd) if any(match_all(each, labels) for each in asked)]
+            assert wanted
+            assert [labels for labels in wanted if labels not in found.firing] == []
+        assert (await ask_open_alerts(settings, [[]]))[0] is None
+
+
+@pytest.mark.parametrize("severity", ["warning", "critical"])
+@pytest.mark.parametrize(
+    "existing", ["route: {receiver: pager}\nreceivers: [{name: pager}]", "alerts/alertmanager.yml"], ids=["plain", "ours"]
+)
+def test_the_route_in_the_manual_takes_no_alert_from_another_receiver(tmp_path: Path, existing: str, severity: str) -> None:
+    amtool, root = require_part("Alertmanager").with_name("amtool"), Path(__file__).parents[2]
+
+    def receivers(configuration: object) -> list[str]:
+        (tmp_path / "am.yml").write_text(json.dumps(configuration), encoding="utf-8")
+        command = (amtool, "config", "routes", "test", f"--config.file={tmp_path}/am.yml", f"severity={severity}")
+        return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout.strip().split(",")
+
+    merged = yaml.safe_load((root / existing).read_text(encoding="utf-8") if existing.endswith(".yml") else existing)
+    before = receivers(merged)
+    (example,) = re.findall(r"(?s)```yaml\n(route:.*?)```", (root / "docs/remediations.md").read_text(encoding="utf-8"))
+    added = yaml.safe_load(example)
+    first, *last = added["route"]["routes"]
+    merged["route"]["routes"] = [first, *merged["route"].get("routes", ()), *last]
+    merged["receivers"] += added["receivers"]
+    assert receivers(merged) == ["quorate", *before]
 
 
 async def _says(urls: tuple[str, ...], wanted: OpenAlerts) -> bool:
-    found = await ask_open_alerts(urls)
+    found, _ = await ask_open_alerts(Alerts(alertmanagers=urls), [[]])
     return found is not None and (_sorted(found.firing), _sorted(found.suppressed)) == (list(wanted.firing), list(wanted.suppressed))
 
 

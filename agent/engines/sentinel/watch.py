@@ -15,11 +15,12 @@ from dataclasses import replace
 import structlog
 
 from agent.configuration.address import host_and_port
-from agent.configuration.instances import Sentinel, SentinelTls
+from agent.configuration.instances import Sentinel
 from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.rules import Hearing, RedisView, SentinelView
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant
+from agent.toolkit.tls_options import TlsOptions
 from agent.toolkit.waiting import wait_for_event
 from checks.base import RunLog
 from checks.network import Failure, ProbeFailed, Progress, Reason, explain_os_error
@@ -27,7 +28,7 @@ from checks.redis.client import Login, Refused, Session, connected
 from checks.secret_file import secret_of
 from checks.sentinel.client import read_facts, target_at
 from checks.sentinel.facts import SentinelFacts, address_of
-from checks.tls_trust import Trust
+from checks.tls_trust import context_for
 
 log = structlog.get_logger()
 
@@ -170,6 +171,6 @@ def login_of(settings: Sentinel) -> Login:
         return Login()
 
 
-def context_of(tls: SentinelTls | None) -> ssl.SSLContext | None:
-    """For each conversation anew: certificates change."""
-    return None if tls is None else Trust(tls.ca, tls.verify, tls.cert, tls.key).context()
+def context_of(tls: TlsOptions | None) -> ssl.SSLContext | None:
+    """None without TLS. Raises ProbeFailed."""
+    return None if tls is None else context_for(tls.client_tls)

@@ -37,10 +37,10 @@ class RemoteFencer:
             container = given.docker.containers.get(node)
             if container is None:
                 raise ActionError(f"remote_fence has no container for {node}")
-            return await DockerEngine(fill(given.docker.engine), timeout_s).kill(container)
+            return await DockerEngine(fill(given.docker.engine), timeout_s, given.docker.client_tls).kill(container)
         if given.exec is not None:
             return await run_program(tuple(fill(word) for word in given.exec), timeout_s)
         if given.http is None:
             raise ActionError("remote_fence has no fencing method")
-        request = Request(given.http.method, fill(given.http.url), fill(given.http.body), given.http.headers_file)
+        request = Request(given.http.method, fill(given.http.url), fill(given.http.body), given.http.headers_file, given.http.client_tls)
         return await send("the remote fence", request, timeout_s)

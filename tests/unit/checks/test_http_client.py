@@ -5,11 +5,11 @@ import asyncio
 import pytest
 from pydantic import TypeAdapter, ValidationError
 
+from agent.toolkit.tls import Tls
 from checks import http_client
 from checks.base import RunLog
 from checks.http_client import BODY_LIMIT_BYTES, BaseUrl, HttpClient, HttpResponse, parse_json, time_of
 from checks.network import ProbeFailed, Progress, Reason
-from checks.tls_trust import Trust
 from tests.servers.misbehaving import answering, refused
 
 BASE = TypeAdapter(BaseUrl)
@@ -17,7 +17,7 @@ NUMBERS = TypeAdapter(tuple[int, ...])
 
 
 def client(port: int) -> HttpClient:
-    return HttpClient("the server", f"http://127.0.0.1:{port}", Trust())
+    return HttpClient("the server", f"http://127.0.0.1:{port}", Tls())
 
 
 async def get(port: int, path: str = "/x") -> HttpResponse:

@@ -11,9 +11,11 @@ from pathlib import Path
 
 import pytest
 import trustme
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 
 from checks.base import Level, Result, RunLog, Status
-from checks.tls import DAY_S, TlsCheck, TlsOptions, judge
+from checks.tls import DAY_S, TlsCheck, TlsFacts, TlsOptions, judge
 from tests.servers.postgres import PostgresServer, own
 
 
@@ -67,6 +69,17 @@ async def test_its_end_and_its_names(
     async with serving(authority, *names, days=days) as port:
         result = await asked(port, tmp_path, names=asked_for)
     assert (result.status, words in result.sentence) == (status, True), result.sentence
+
+
+async def test_an_intermediate_ca_that_expires_first_counts(authority: trustme.CA, tmp_path: Path) -> None:
+    child, ends = authority.create_child_ca(), (dt.datetime.now(dt.UTC) + dt.timedelta(days=10)).replace(microsecond=0)
+    old = x509.load_pem_x509_certificate(child.cert_pem.bytes())
+    builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), 1, old.not_valid_before_utc, ends, list(old.extensions))
+    child._certificate = builder.sign(authority._private_key, hashes.SHA256())
+    async with serving(child, "127.0.0.1") as port:
+        result = await asked(port, tmp_path)
+    assert (result.status, result.facts) == (Status.DEGRADED, TlsFacts("127.0.0.1", ends.timestamp()))
+    assert "CA certificate" in result.sentence
 
 
 @pytest.mark.usefixtures("authority")

@@ -10,6 +10,7 @@ from aiohttp import web
 from actions.base import ActionError
 from actions.dns.http_api import WAIT_S, HttpApi, first_words
 from actions.endpoint import AskedToWait
+from agent.toolkit.tls import Tls
 
 SECRET = "hunter2"
 
@@ -40,7 +41,7 @@ async def api() -> AsyncIterator[HttpApi]:
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    one = HttpApi("the keeper", f"http://localhost:{runner.addresses[0][1]}", lambda: {"X-API-Key": SECRET})
+    one = HttpApi("the keeper", f"http://localhost:{runner.addresses[0][1]}", lambda: {"X-API-Key": SECRET}, Tls())
     yield one
     await one.close()
     await runner.cleanup()
@@ -73,7 +74,7 @@ async def test_each_failure_is_one_sentence_without_the_secret(api: HttpApi, pat
 
 
 async def test_nobody_there() -> None:
-    api = HttpApi("the keeper", "http://127.0.0.1:1", dict)
+    api = HttpApi("the keeper", "http://127.0.0.1:1", dict, Tls())
     with pytest.raises(ActionError, match="the keeper is unreachable"):
         await api.want("GET", "/")
     await api.close()

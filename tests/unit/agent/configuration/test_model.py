@@ -28,6 +28,8 @@ from agent.configuration.model import (
 from agent.configuration.schema import sentences
 from agent.configuration.section import Section
 from agent.configuration.wording import known_keys
+from agent.toolkit.tls_options import TlsOptions
+from checks.http import HttpOptions
 from checks.loading import known_kinds, load_kind
 
 SECTIONS = [value for value in vars(model).values() if inspect.isclass(value) and issubclass(value, Section)]
@@ -60,10 +62,17 @@ def uncommented() -> Document:
     return read_document(re.sub(r"^( *)#(?=[a-z]|- [a-z])", r"\1", FILE.read_text(encoding="utf-8"), flags=re.MULTILINE), {})
 
 
+def keys_to_show(model: type[BaseModel]) -> list[str]:
+    """The http check shows all TLS keys. Elsewhere `ca` stands for them."""
+    implied = TlsOptions.model_fields.keys() - {"ca"} if issubclass(model, TlsOptions) and model is not HttpOptions else set()
+    return [name for name in model.model_fields if name not in implied]
+
+
 def paths(model: type[BaseModel], base: tuple[str, ...] = ()) -> list[tuple[str, ...]]:
     """Every key of the model; `*` stands for any name."""
     found: list[tuple[str, ...]] = []
-    for name, field in model.model_fields.items():
+    for name in keys_to_show(model):
+        field = model.model_fields[name]
         path = (*base, name)
         found.append(path)
         if get_origin(field.annotation) is dict:
@@ -99,7 +108,7 @@ def test_every_option_of_every_kind_of_check_is_in_the_annotated_file(kind: str)
     checks = uncommented().values["checks"]
     assert isinstance(checks, dict)
     given = {key for entry in checks.values() if isinstance(entry, dict) and entry["type"] == kind for key in entry}
-    assert set(load_kind(kind).options_model.model_fields) <= given
+    assert set(keys_to_show(load_kind(kind).options_model)) <= given
 
 
 VIPS = (NetlinkVipOptions, KeepalivedVipOptions, ExecVipOptions)

@@ -11,7 +11,7 @@ import trustme
 from aiohttp import web
 from pydantic import SecretStr
 
-from agent.configuration.notifications import Webhook
+from agent.configuration.notifications import Channel, Webhook
 from agent.notifications import transports as notice_ways
 from agent.notifications.notices import Message, Notice, Stage, message_of
 from agent.notifications.transports import AppriseTransport, DeliveryResult, WebhookTransport
@@ -85,22 +85,17 @@ async def test_what_never_answers_or_speaks_nonsense_ends_in_time(monkeypatch: p
 
 
 @asynccontextmanager
-async def behind_tls() -> AsyncIterator[str]:
-    """A server whose certificate nobody here trusts."""
+async def behind_tls(ca: trustme.CA) -> AsyncIterator[str]:
+    async def accept(_: web.BaseRequest) -> web.Response:
+        return web.Response()
+
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    trustme.CA().issue_cert("127.0.0.1").configure_cert(context)
-    runner = web.ServerRunner(web.Server(lambda _: None))  # type: ignore[arg-type]  # nobody gets so far
+    ca.issue_cert("127.0.0.1").configure_cert(context)
+    runner = web.ServerRunner(web.Server(accept))
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=context).start()
     yield f"https://127.0.0.1:{runner.addresses[0][1]}/hunter2"
     await runner.cleanup()
-
-
-async def test_a_certificate_that_nobody_trusts_is_named() -> None:
-    async with behind_tls() as url:
-        said = await say(hook(url))
-        assert not said.is_taken
-        assert "certificate" in said.sentence
 
 
 # ------------------------------------------------------------------ the real Apprise
@@ -164,3 +159,24 @@ def _words(pid: str) -> str:
         return Path(f"/proc/{pid}/cmdline").read_text()
     except OSError:
         return ""
+
+
+@pytest.mark.parametrize("is_trusted", [False, True])
+async def test_apprise_trusts_the_systems_certificates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_trusted: bool) -> None:
+    ca = trustme.CA()
+    (ca if is_trusted else trustme.CA()).cert_pem.write_to_path(tmp_path / "system.pem")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.pem"))
+    monkeypatch.delenv("REQUESTS_CA_BUNDLE", raising=False)
+    async with behind_tls(ca) as url:
+        results = [await say(hook(url)), await say(urls(tmp_path, url.replace("https", "jsons")))]
+    assert [(each.is_taken, "certificate" in each.sentence) for each in results] == [(is_trusted, not is_trusted)] * 2
+
+
+async def test_both_transports_use_the_channels_proxy(tmp_path: Path) -> None:
+    async with receiving() as proxy:
+        with refused() as port:
+            (tmp_path / "urls").write_text(f"json://127.0.0.1:{port}/", encoding="utf-8")
+            for target in ({"webhook": {"url": f"http://127.0.0.1:{port}/"}}, {"urls_file": tmp_path / "urls"}):
+                channel = Channel.model_validate({**target, "proxy": f"http://anna:hunter2@127.0.0.1:{proxy.port}"})
+                assert (await say(notice_ways.way_of(channel, "pg2"))).is_taken
+    assert [(each["Host"], "Proxy-Authorization" in each) for each in proxy.asked_with] == [(f"127.0.0.1:{port}", True)] * 2

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import pytest
 
+from agent.toolkit.tls import Tls
 from checks.base import RunLog, Status
 from checks.http_client import HttpClient
 from checks.network import Progress
-from checks.tls_trust import Trust
 from checks.traefik.clients import all_served, expiring, server_name
 from checks.traefik.facts import Certificate
 from tests.servers.misbehaving import GARBAGE, answering, refused
@@ -38,7 +38,7 @@ def test_without_a_second_limit_it_is_degraded_at_most() -> None:
 
 
 async def test_one_that_does_not_answer_does_not_hide_another() -> None:
-    client = HttpClient("it", "https:", Trust(), at="127.0.0.1")
+    client = HttpClient("it", "https:", Tls(), at="127.0.0.1")
     with refused() as nobody:
         async with answering(GARBAGE) as other:
             certificates, findings = await all_served([("a.test", nobody), ("b.test", other)], client, Progress(RunLog()))

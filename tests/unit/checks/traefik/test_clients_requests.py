@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import pytest
 
+from agent.toolkit.tls import Tls
 from checks.base import RunLog, Status
 from checks.http_client import HttpClient, HttpResponse
 from checks.network import Progress
-from checks.tls_trust import Trust
 from checks.traefik.clients import OWN_ANSWERS, RequestOptions, ask, judge
 from tests.servers.misbehaving import answering, refused
 
@@ -32,7 +32,7 @@ def test_what_traefik_says_itself_never_passes(code: int, body: str) -> None:
 
 
 async def test_it_is_asked_where_the_entry_point_is_and_by_the_name_of_the_url() -> None:
-    client = HttpClient("the entry point", "http:", Trust(), at="127.0.0.1")
+    client = HttpClient("the entry point", "http:", Tls(), at="127.0.0.1")
     async with answering(b"HTTP/1.1 204 No Content\r\n\r\n", after_bytes=20) as port:
         assert await ask(RequestOptions(url=f"http://web.test:{port}/"), client, Progress(RunLog())) is None
     with refused() as port:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from agent.toolkit.processes import STARTED, stat_fields
+from agent.watchdog.linux import pidfd_open, pidfd_send_signal
 from agent.watchdog.process import age_s
 
 POLL_S = 0.005
@@ -89,10 +90,10 @@ def is_owners(pid: int, folder: Path) -> bool:
 def signal_process(process: Process, number: signal.Signals) -> bool:
     """Send `number` to this very life; False when it is over. PermissionError when it is not ours to signal."""
     with contextlib.suppress(ProcessLookupError):
-        handle = os.pidfd_open(process.pid)
+        handle = pidfd_open(process.pid)
         try:
             if life_of(process.pid) == process:
-                signal.pidfd_send_signal(handle, number)
+                pidfd_send_signal(handle, number)
                 return True
         finally:
             os.close(handle)

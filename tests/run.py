@@ -47,6 +47,7 @@ class Tier:
     `is_patient`: however slow the machine is, it says the same. So it runs beside the others, at a low priority.
     `markers`: which of its tests run, as for pytest's `-m`.
     `label`: its name in the report, if that is not the folder's.
+    `python`: the name of the part whose Python runs it, instead of this one. Without that part, the tier is left out.
     """
 
     name: str
@@ -55,6 +56,7 @@ class Tier:
     is_patient: bool = False
     markers: str = "not walk"
     label: str = ""
+    python: str = ""
 
     @property
     def folder(self) -> Path:
@@ -79,6 +81,7 @@ _WITH_SERVERS = (*FAST, Tier("integration", 4), Tier("lab", 2))
 DEFAULT = tuple(replace(tier, markers="not extended") for tier in _WITH_SERVERS)
 ALL = (
     *_WITH_SERVERS,
+    Tier("unit", min(CORES, 4), label=f"unit, {needs.NEWEST_PYTHON}", python=f"Python {needs.NEWEST_PYTHON}"),
     Tier("bench", 1),  # its pure parts; what measures the peers is no test: `make bench`
     Tier("lab", 1, markers="walk", label="walks"),
 )
@@ -144,6 +147,7 @@ def prepare_and_run(tiers: Sequence[Tier], parts: Sequence[Part], left_to_all: S
     parts = [part for part in parts if part not in [each.part for each in missing]]
     to_build = [part for part in parts if part.is_built and part.find() is None]
     missing += prepare([part for part in parts if part not in to_build])
+    tiers = [tier for tier in tiers if tier.python not in [each.part.name for each in missing]]
     needs.use_cache()
     with ThreadPoolExecutor(2) as threads:  # one build waits for the disk, the other computes
         builds = {part.name: threads.submit(prepare, [part]) for part in to_build}
@@ -204,14 +208,14 @@ def run_tier(tier: Tier) -> Outcome:
     say(f"\n== {', '.join((tier.label or tier.name, *tier.also))} ({tier.workers} at a time)")
     if not tier.exists:
         return Outcome(tier.name, exit_code=1, complaint="there is no test file in its folder")
-    return _pytest(tier.label or tier.name, _selected(tier))
+    return _pytest(tier.label or tier.name, _selected(tier), python=tier.python)
 
 
 def run_postponed(tier: Tier, test_ids: Sequence[str]) -> Outcome:
     """The tests of a tier that had to wait for a build."""
     name = f"{tier.label or tier.name} (2)"
     say(f"\n== {name}: {len(test_ids)} tests that waited for a build")
-    return _pytest(name, _selected(tier, sorted(test_ids)))
+    return _pytest(name, _selected(tier, sorted(test_ids)), python=tier.python)
 
 
 @contextmanager
@@ -252,12 +256,12 @@ def _selected(tier: Tier, test_ids: Sequence[str] = ()) -> list[str]:
     return ["-m", tier.markers, *side_by_side, *(test_ids or map(str, tier.folders))]
 
 
-def _pytest(name: str, arguments: list[str], aside: Beside | None = None) -> Outcome:
+def _pytest(name: str, arguments: list[str], aside: Beside | None = None, python: str = "") -> Outcome:
     """Run pytest with the tally plugin and read what it counted."""
     began_s = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="q-tally-") as folder:
         tally = Path(folder) / "tally.json"
-        command = [sys.executable, "-m", "pytest", "-q", "-p", "tests.plugins.tally", *arguments]
+        command = [str(needs.find(python)) if python else sys.executable, "-m", "pytest", "-q", "-p", "tests.plugins.tally", *arguments]
         environment = os.environ | {"QUORATE_TALLY": str(tally)}
         if aside is None:
             exit_code = _wait(subprocess.Popen(command, cwd=ROOT, env=environment))

@@ -20,6 +20,7 @@ from actions.endpoint import EndpointState, Leader, Overtaken
 from actions.ownership import give
 from agent.toolkit import names
 from agent.toolkit.threads import in_thread
+from agent.toolkit.waiting import shielded
 from agent.toolkit.words import reason_of
 
 T = TypeVar("T")
@@ -121,7 +122,7 @@ class WholeFile:
             self._running.exception()  # nobody else asks for it
         self._running = running = in_thread(access, "file")
         async with asking(str(self.path), self._timeout_s):
-            return await asyncio.shield(running)
+            return await shielded(running)
 
 
 class MarkedFile:

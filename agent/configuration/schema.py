@@ -48,7 +48,7 @@ def sentences(model: type[BaseModel]) -> dict[str, str]:
     """What stands below each field, by its name. Pydantic can read it, too, but whenever an agent starts: a sixth of its time."""
     found: dict[str, str] = {}
     for each in reversed([each for each in model.__mro__ if issubclass(each, BaseModel) and each is not BaseModel]):
-        for field, below in itertools.pairwise(_definition_of(each).body):
+        for field, below in itertools.pairwise(_body_of(each)):
             match field, below:
                 case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
                     found[name] = inspect.cleandoc(text)
@@ -56,11 +56,15 @@ def sentences(model: type[BaseModel]) -> dict[str, str]:
 
 
 @functools.cache
-def _definition_of(model: type[BaseModel]) -> ast.ClassDef:
-    """Once: Python parses a whole file to find a class in it, and many models have the same base."""
-    (definition,) = ast.parse(textwrap.dedent(inspect.getsource(model))).body
+def _body_of(model: type[BaseModel]) -> list[ast.stmt]:
+    """Empty for a class without source, such as one from `create_model`. Cached, because Python parses a whole file to find a class."""
+    try:
+        source = inspect.getsource(model)
+    except (OSError, TypeError):
+        return []
+    (definition,) = ast.parse(textwrap.dedent(source)).body
     assert isinstance(definition, ast.ClassDef)
-    return definition
+    return definition.body
 
 
 def schema() -> Schema:

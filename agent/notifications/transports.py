@@ -23,6 +23,7 @@ from agent.configuration.notification_files import address_in, addresses_in
 from agent.configuration.notifications import Channel, Webhook
 from agent.notifications.notices import Message, body_of, text_of, title_of
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.linux import memory_file
 from agent.toolkit.words import quoted
 
 WEBHOOK_S = 10.0
@@ -149,7 +150,7 @@ def _child_environment(proxy: str | None) -> dict[str, str]:
 
 async def _ask_child(given: dict[str, object], environment: dict[str, str]) -> list[tuple[bool, str]]:
     """By address, whether it took the message, and what it said. Raises ActionError."""
-    said, stdin = Tail(MOST_ANSWER_BYTES), os.memfd_create("quorate-notice")
+    said, stdin = Tail(MOST_ANSWER_BYTES), memory_file("quorate-notice")
     try:
         with os.fdopen(os.dup(stdin), "w", encoding="utf-8") as file:
             json.dump(given, file)

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from ipaddress import ip_address
 
 from agent.toolkit.threads import in_thread
+from agent.toolkit.waiting import shielded
 from agent.toolkit.words import clean
 
 Lookup = Callable[[str], list[str]]
@@ -41,7 +42,7 @@ class Resolver:
 
     def __init__(self, lookup: Lookup = look_up) -> None:
         self._lookup = lookup
-        self._pending: dict[tuple[asyncio.AbstractEventLoop, str], asyncio.Future[list[str] | UnresolvedName]] = {}
+        self._pending: dict[tuple[asyncio.AbstractEventLoop, str], asyncio.Future[list[str]]] = {}
 
     async def resolve(self, host: str) -> list[str]:
         """The addresses of `host`, at least one. Raises UnresolvedName."""
@@ -50,21 +51,17 @@ class Resolver:
         key = (asyncio.get_running_loop(), host)
         pending = self._pending.get(key)
         if pending is None:
-            pending = self._pending[key] = in_thread(lambda: self._outcome(host), f"lookup {host}")
+            pending = self._pending[key] = in_thread(lambda: self._look_up(host), f"lookup {host}")
             pending.add_done_callback(lambda _: self._pending.pop(key))
-        outcome = await asyncio.shield(pending)
-        if isinstance(outcome, UnresolvedName):
-            raise outcome
-        return outcome
+        return await shielded(pending)
 
-    def _outcome(self, host: str) -> list[str] | UnresolvedName:
-        """Returns the error, because asyncio logs an exception of a shielded future that has no waiter left."""
+    def _look_up(self, host: str) -> list[str]:
         try:
             return self._lookup(host)
         except OSError as error:
-            return UnresolvedName(0, f"the host name {host} cannot be resolved: {error.strerror or error}")
+            raise UnresolvedName(0, f"the host name {host} cannot be resolved: {error.strerror or error}") from None
         except UnicodeError:
-            return UnresolvedName(0, f"{clean(host)} is not a valid host name")
+            raise UnresolvedName(0, f"{clean(host)} is not a valid host name") from None
 
 
 class LastKnown:

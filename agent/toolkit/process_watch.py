@@ -11,6 +11,7 @@ import os
 from collections.abc import Callable
 from typing import Protocol
 
+from agent.toolkit.linux import pidfd_open
 from agent.toolkit.processes import STARTED, stat_fields
 
 
@@ -49,7 +50,7 @@ class ProcessWatch:
         loop = asyncio.get_running_loop()
         try:
             # First the descriptor, then the look: so the start time that is compared is of the process that the descriptor holds, or later.
-            descriptor = os.pidfd_open(pid)
+            descriptor = pidfd_open(pid)
         except ProcessLookupError:
             return loop.call_soon(callback).cancel
         if start_time_ticks is not None and process_start_time(pid) != start_time_ticks:

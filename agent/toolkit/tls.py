@@ -16,6 +16,7 @@ from typing import Self
 
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.files import open_regular
+from agent.toolkit.linux import memory_file
 from agent.toolkit.reloading_files import ReloadingFile
 
 Pem = Path | bytes
@@ -161,7 +162,7 @@ def _as_file(pem: Pem) -> Iterator[Path]:
         open_regular(pem).close()
         yield pem
         return
-    with os.fdopen(os.memfd_create("quorate"), "wb") as file:
+    with os.fdopen(memory_file("quorate"), "wb") as file:
         file.write(pem)
         file.flush()
         yield Path(f"/proc/self/fd/{file.fileno()}")

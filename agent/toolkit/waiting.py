@@ -1,8 +1,11 @@
-"""An interruptible sleep, used by the agent's loops between iterations."""
+"""Waiting for events and futures."""
 
 from __future__ import annotations
 
 import asyncio
+from typing import TypeVar
+
+T = TypeVar("T")
 
 
 async def wait_for_event(bell: asyncio.Event, within_s: float) -> None:
@@ -17,3 +20,11 @@ async def wait_for_event(bell: asyncio.Event, within_s: float) -> None:
         await bell.wait()
     finally:
         timer.cancel()
+
+
+async def shielded(future: asyncio.Future[T]) -> T:
+    """Like `asyncio.shield`, which from Python 3.14 on logs a traceback if the future fails after its waiter was cancelled."""
+    if not future.done():
+        future.add_done_callback(lambda done: done.cancelled() or done.exception())
+        await asyncio.wait({future})
+    return future.result()

@@ -17,6 +17,7 @@ import os
 import struct
 from enum import IntEnum
 
+from agent.watchdog.linux import read_without_waiting
 from agent.watchdog.process import age_s, is_member, members_of, title_of
 
 YOUNG_S = 10.0
@@ -123,7 +124,7 @@ def read_cached(path: str, size: int) -> bytes | None:
         return None
     buffer = bytearray(size)
     try:
-        count = os.preadv(handle, [buffer], 0, os.RWF_NOWAIT)
+        count = read_without_waiting(handle, buffer)
     except OSError as error:
         count = _without_nowait(handle, buffer, error)
     finally:

@@ -23,6 +23,7 @@ import time
 from typing import NamedTuple
 
 from agent.watchdog.deadline import NANOSECONDS
+from agent.watchdog.linux import pidfd_open, pidfd_send_signal
 
 PAUSE_S = 0.001
 """Between two blows: a killed process needs about a millisecond to be gone."""
@@ -224,14 +225,14 @@ def _read_proc(path: str) -> bytes:
 def _kill(pid: int, place: Place) -> None:
     """SIGKILL through a pidfd that is checked once more after it was opened, so that a pid used anew is never hit."""
     try:
-        handle = os.pidfd_open(pid)
+        handle = pidfd_open(pid)
     except OSError as error:
         if error.errno in {errno.ENOSYS, errno.EPERM, errno.EMFILE, errno.ENFILE, errno.ENOMEM}:
             _kill_by_number(pid)  # seen to belong here some microseconds ago; not to kill it would be worse
         return
     try:
         if _belongs(pid, place):
-            signal.pidfd_send_signal(handle, signal.SIGKILL)
+            pidfd_send_signal(handle, signal.SIGKILL)
     except OSError as error:
         if error.errno in {errno.ENOSYS, errno.EINVAL}:
             _kill_by_number(pid)

@@ -210,7 +210,8 @@ def _cannot_listen(host: str, port: int, error: OSError) -> str:
         errno.EADDRNOTAVAIL: "the address is not assigned to this host",
         errno.EACCES: "ports below 1024 require CAP_NET_BIND_SERVICE",
     }
-    return f"cannot listen on {host} port {port}: {reasons.get(error.errno or 0) or error.strerror or error}"
+    number = error.errno or errno.EADDRNOTAVAIL  # newer versions of asyncio drop this one
+    return f"cannot listen on {host} port {port}: {reasons.get(number) or error.strerror or error}"
 
 
 def tls_context(tls: ApiTls) -> ssl.SSLContext:

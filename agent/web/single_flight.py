@@ -13,6 +13,8 @@ from functools import partial
 
 from aiohttp import web
 
+from agent.toolkit.waiting import shielded
+
 LONG_BYTES = 32 << 10
 """A longer body is packed for those who understand that; to others it is written in pieces of this size, each when the last has gone."""
 
@@ -64,7 +66,7 @@ class SingleFlight:
         if making is None:
             making = self._made[question] = asyncio.create_task(_in_a_moment(make), name=f"answer {question}")
             making.add_done_callback(lambda _: self._forget_later(question))
-        return await asyncio.shield(making)
+        return await shielded(making)
 
     def _forget_later(self, question: str) -> None:
         if self._kept_s:

@@ -23,6 +23,7 @@ from psycopg.pq.abc import PGconn
 from pydantic import SecretStr
 
 from agent.toolkit.names import is_address
+from agent.toolkit.waiting import shielded
 from agent.toolkit.words import clean
 from checks.base import RunLog
 from checks.network import (
@@ -137,18 +138,11 @@ async def run_bounded(connection: Connection, question: Coroutine[Any, Any, T]) 
     """Await `question` on `connection`; when cancelled, shut the socket: nothing waits, the connection is dead."""
     task = asyncio.ensure_future(question)
     try:
-        return await asyncio.shield(task)
+        return await shielded(task)
     except asyncio.CancelledError:
         cut(connection)
-        task.add_done_callback(_forget)
         await asyncio.wait({task}, timeout=_CUT_GRACE_S)
         raise
-
-
-def _forget(task: asyncio.Future[T]) -> None:
-    """Take the error of a question that nobody waits for any more."""
-    if not task.cancelled():
-        task.exception()
 
 
 def cut(connection: Connection) -> None:

@@ -16,7 +16,7 @@ import tomllib
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
-from tests.install import debian, system
+from tests.install import debian, environment, system
 from tests.install.conda import install_program
 from tests.install.golang import build
 from tests.install.parts import SBIN, CannotObtain, Missing, Part, Say, cache_bin, find_program, run
@@ -31,6 +31,8 @@ OTHERS_TREE = cache_bin().parent / "debian-tree-with-others"
 OTHERS = "patroni python3-consul postgresql-15-repmgr redis-server redis-sentinel keepalived haproxy nginx libnginx-mod-stream pgbouncer"
 OLDEST_CLIENT = cache_bin().parent / "redis-py-6.0.0"
 ROOT = Path(__file__).resolve().parents[2]
+NEWEST_PYTHON = "3.14"
+NEWEST_VENV = environment.VENV / f"python{NEWEST_PYTHON}"
 LOCK = ROOT / "requirements.lock"
 WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes()).hexdigest()[:12]}"
 SQLITE_SCHEMA = "usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql"
@@ -141,6 +143,14 @@ def _find_oldest_client() -> Path | None:
 def _obtain_oldest_client(_: Say) -> None:
     client = ("--no-deps", "--target", str(OLDEST_CLIENT), "redis==6.0.0")
     run(sys.executable, "-m", "pip", "install", "--quiet", *client, error_mark="ERROR:")
+
+
+def _obtain_newest_python(_: Say) -> None:
+    name, can_make_venvs = f"python{NEWEST_PYTHON}", ("-c", "import ensurepip; print('usable'.upper())")
+    if (python := find_program(name, "USABLE", can_make_venvs)) is None:
+        install_program(name, f"python={NEWEST_PYTHON}")
+        python = cache_bin() / name
+    run(str(python.resolve()), environment.__file__, "--venv", str(NEWEST_VENV), error_mark="install: pip")
 
 
 def _obtain_wheels(_: Say) -> None:
@@ -292,6 +302,14 @@ PARTS: Mapping[str, Part] = {
             find=_find_oldest_client,
             obtain=_obtain_oldest_client,
             cost="pip install redis==6.0.0 (1 MB into the cache, a second)",
+        ),
+        Part(
+            name=f"Python {NEWEST_PYTHON}",
+            purpose="run the unit tests on the newest supported Python",
+            how=f"put python{NEWEST_PYTHON} on PATH, or micromamba, which gets it from conda-forge",
+            find=lambda: NEWEST_VENV / "bin/python" if environment.is_current(NEWEST_VENV) else None,
+            obtain=_obtain_newest_python,
+            cost=f"micromamba create python={NEWEST_PYTHON} (into the cache), and an environment in .venv (about two minutes)",
         ),
         _unpacked("BIND", "turn DNS names by dynamic updates on a real server", "bind9 bind9-dnsutils", "usr/sbin/named usr/bin/nsupdate"),
         _unpacked(

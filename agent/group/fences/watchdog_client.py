@@ -15,6 +15,7 @@ import socket
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -24,6 +25,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
 from agent.toolkit.machine import boot_id
+from agent.toolkit.waiting import shielded
 from agent.watchdog import protocol
 from agent.watchdog.deadline import Kind
 from agent.watchdog.protocol import Reply, Request
@@ -162,19 +164,23 @@ class WatchdogClient:
         try:
             if log.exists() and log.stat().st_size > LARGEST_LOG:
                 log.replace(log.with_suffix(".log.old"))
+            spawn = partial(
+                os.posix_spawn,
+                sys.executable,
+                command,
+                {name: os.environ[name] for name in KEPT_ENVIRONMENT if name in os.environ},
+                setsigmask=(),
+                file_actions=[
+                    (os.POSIX_SPAWN_OPEN, 0, "/dev/null", os.O_RDONLY, 0),
+                    (os.POSIX_SPAWN_OPEN, 2, str(log), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600),
+                    (os.POSIX_SPAWN_DUP2, 2, 1),
+                ],
+            )
             with lent(FOR_THE_WATCHDOG):
-                self._child = os.posix_spawn(
-                    sys.executable,
-                    command,
-                    {name: os.environ[name] for name in KEPT_ENVIRONMENT if name in os.environ},
-                    setsid=True,
-                    setsigmask=(),
-                    file_actions=[
-                        (os.POSIX_SPAWN_OPEN, 0, "/dev/null", os.O_RDONLY, 0),
-                        (os.POSIX_SPAWN_OPEN, 2, str(log), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600),
-                        (os.POSIX_SPAWN_DUP2, 2, 1),
-                    ],
-                )
+                try:
+                    self._child = spawn(setsid=True)
+                except NotImplementedError:  # a Python built against an old C library; a process group also escapes the agent's signals
+                    self._child = spawn(setpgroup=0)
         except OSError as error:
             raise WatchdogError(f"cannot start the watchdog: {error.strerror} ({error.filename or self._state_dir})") from error
 
@@ -309,7 +315,7 @@ class WatchdogClient:
         """Wait for it; once more when this process itself was held up: on a host that was frozen that says nothing of the watchdog."""
         asked = self._clock.now()
         try:
-            return await asyncio.wait_for(asyncio.shield(answer), timeout_s)
+            return await asyncio.wait_for(shielded(answer), timeout_s)
         except TimeoutError:
             if observer_elapsed_s(asked, self._clock.now()) < timeout_s + HELD_UP_S:
                 raise

@@ -9,6 +9,8 @@ import os
 from dataclasses import dataclass
 from enum import IntEnum
 
+from agent.toolkit.linux import memory_file
+
 STEPS = 0
 """Number of event loop callbacks so far; 0 until the worker has started."""
 CURRENT = 1
@@ -48,7 +50,7 @@ class Activity:
 
 def create() -> int:
     """A descriptor of a new, zeroed file. Its offset is where the stack dump begins."""
-    descriptor = os.memfd_create("quorate-check-activity")
+    descriptor = memory_file("quorate-check-activity")
     try:
         os.write(descriptor, bytes(SIZE_BYTES))
     except OSError:

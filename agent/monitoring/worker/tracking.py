@@ -25,6 +25,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.instant import NANOSECONDS
 from agent.toolkit.processes import STARTED, cpu_time_s, stat_fields
 from agent.toolkit.threads import in_thread
+from agent.toolkit.waiting import shielded
 
 SLOW_S = 0.25
 """A plugin that occupies the interpreter this long without a break delays the other checks."""
@@ -203,7 +204,7 @@ async def _call_in_thread(slots: asyncio.Semaphore, work: Callable[[], Any]) -> 
         slots.release()
         raise
     call.add_done_callback(release)
-    return await asyncio.shield(call)
+    return await shielded(call)
 
 
 def _thread_cpu_s(thread_id: int) -> float:

@@ -15,6 +15,7 @@ from agent.monitoring.worker.confinement import child_command, child_environment
 from agent.monitoring.worker.process import describe_exit
 from agent.monitoring.worker.protocol import MAX_REPLY_BYTES
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.linux import memory_file
 
 VALIDATE_S = 40.0
 
@@ -32,7 +33,7 @@ def validate_in_child(path: Path, environment: Mapping[str, str]) -> None:
 
 
 def _problems(path: Path, environment: Mapping[str, str]) -> list[str]:
-    with os.fdopen(os.memfd_create("quorate-validation"), "rb") as output:
+    with os.fdopen(memory_file("quorate-validation"), "rb") as output:
         process = subprocess.Popen(
             child_command("validate", str(output.fileno())),
             stdin=subprocess.PIPE,

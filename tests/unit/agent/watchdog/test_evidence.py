@@ -168,18 +168,15 @@ def test_a_read_that_would_wait_for_the_disk_says_nothing(tmp_path: Path, monkey
     def would_wait(*_: object) -> int:
         raise BlockingIOError(11, "would wait")
 
-    monkeypatch.setattr(os, "preadv", would_wait)
+    monkeypatch.setattr("agent.watchdog.evidence.read_without_waiting", would_wait)
     assert control_state(str(tmp_path)) is None
 
 
 def test_a_file_system_without_nowait_is_read_plainly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_control(tmp_path, DbState.IN_PRODUCTION)
-    plain = os.preadv
 
-    def refuse(handle: int, buffers: list[bytearray], offset: int, flags: int = 0) -> int:
-        if flags:
-            raise OSError(95, "not supported")
-        return plain(handle, buffers, offset)
+    def refuse(*_: object) -> int:
+        raise OSError(95, "not supported")
 
-    monkeypatch.setattr(os, "preadv", refuse)
+    monkeypatch.setattr("agent.watchdog.evidence.read_without_waiting", refuse)
     assert control_state(str(tmp_path)) is DbState.IN_PRODUCTION

@@ -180,7 +180,7 @@ def test_without_pidfds_it_kills_by_number(start: Start, tmp_path: Path, monkeyp
     def refuse(_pid: int) -> int:
         raise OSError(24, "too many open files")
 
-    monkeypatch.setattr(os, "pidfd_open", refuse)
+    monkeypatch.setattr(os, "pidfd_open", refuse, raising=False)
     start()
     assert kill_tree(str(tmp_path), UID, 2) == Killed(0, 1)
 

@@ -1,0 +1,41 @@
+"""Linux calls that a Python built against an old C library lacks, such as conda-forge's and uv's. All raise OSError."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import signal
+
+_SYS_PIDFD_SEND_SIGNAL, _SYS_PIDFD_OPEN = 424, 434
+_RWF_NOWAIT = 8
+_LIBC = ctypes.CDLL(None, use_errno=True)
+
+
+def pidfd_open(pid: int) -> int:
+    """As `os.pidfd_open`."""
+    if hasattr(os, "pidfd_open"):
+        return os.pidfd_open(pid)
+    return _checked(_LIBC.syscall(*map(ctypes.c_long, (_SYS_PIDFD_OPEN, pid, 0))))
+
+
+def pidfd_send_signal(pidfd: int, number: int) -> None:
+    """As `signal.pidfd_send_signal`."""
+    if hasattr(signal, "pidfd_send_signal"):
+        signal.pidfd_send_signal(pidfd, number)
+    else:
+        _checked(_LIBC.syscall(*map(ctypes.c_long, (_SYS_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0))))
+
+
+def read_without_waiting(descriptor: int, buffer: bytearray) -> int:
+    """Read the beginning of a file from the page cache; the number of bytes. Fails with EAGAIN if it would have to wait for the disk."""
+    if hasattr(os, "RWF_NOWAIT"):
+        return os.preadv(descriptor, [buffer], 0, os.RWF_NOWAIT)
+    memory = (ctypes.c_char * len(buffer)).from_buffer(buffer)
+    vector = (ctypes.c_size_t * 2)(ctypes.addressof(memory), len(buffer))
+    return _checked(_LIBC.preadv2(descriptor, vector, 1, ctypes.c_long(0), _RWF_NOWAIT))
+
+
+def _checked(result: int) -> int:
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result

@@ -21,7 +21,7 @@ from yarl import URL
 from agent.toolkit.http_session import open_session, read_body
 from agent.toolkit.tls import Tls
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, Resolver, explain_os_error
-from checks.tls_trust import Trust, context_for, explain_certificate, explain_handshake
+from checks.tls_trust import context_for, explain_certificate, explain_handshake
 
 BODY_LIMIT_BYTES = 4 << 20
 """An answer of an API that is longer is not read."""
@@ -91,7 +91,7 @@ class HttpResponse:
 class HttpClient:
     """Opens sessions to one server. `name` identifies it in messages; `at` is the host to connect to, whatever host a URL names."""
 
-    def __init__(self, name: str, url: str, tls: Tls | Trust, at: str | None = None) -> None:
+    def __init__(self, name: str, url: str, tls: Tls, at: str | None = None) -> None:
         self.name = name
         self._url = url
         self._tls = tls
@@ -101,7 +101,7 @@ class HttpClient:
     @property
     def context(self) -> ssl.SSLContext:
         """The TLS context, which is built when it is first needed."""
-        self._context = self._context or (self._tls.lasting_context() if isinstance(self._tls, Trust) else context_for(self._tls))
+        self._context = self._context or context_for(self._tls)
         return self._context
 
     @asynccontextmanager

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.options import DEFAULT_FILE, ConfigOption, NodeOption, console, load_configuration, own_node, say, say_json
+from agent.cli.options import DEFAULT_FILE, ConfigOption, NodeOption, console, load_configuration, note, own_node, say, say_json
 from agent.toolkit.errors import UsageError
 
 if TYPE_CHECKING:
@@ -94,7 +94,7 @@ async def _run(scheduled: ScheduledCheck) -> Result:
     finally:
         await scheduled.check.close()
     if outcome.bug is not None:
-        typer.echo(f"check {scheduled.name} raised an exception:\n{hide_secrets(outcome.bug.traceback)}", err=True)
+        note(f"check {scheduled.name} raised an exception:\n{hide_secrets(outcome.bug.traceback)}")
     if outcome.timed_out:
         return Result(Status.UNKNOWN, f"the check did not finish within {scheduled.timeout_s + GRACE_S:g} s", scheduled.timeout_s)
     return outcome.result

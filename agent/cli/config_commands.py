@@ -15,7 +15,7 @@ from typing import Annotated
 import typer
 import yaml
 
-from agent.cli.options import DEFAULT_FILE, own_node
+from agent.cli.options import DEFAULT_FILE, note, own_node, say, say_json
 from agent.configuration.cautions import cautions, cautions_of_words
 from agent.configuration.engine_section import seen_from
 from agent.configuration.loader import load, read
@@ -69,16 +69,16 @@ def check(
     own = None if node is None else own_node(configuration, node)
     here = () if own is None else (*unready(configuration, own), *unreadable(configuration))
     for caution in (*cautions(configuration), *cautions_of_words(document), *missing_package(configuration), *here):
-        typer.echo(f"{file}: warning: {caution}", err=True)
+        note(f"{file}: warning: {caution}")
     if own is not None:
         if missing := lacking(configuration, own):
             raise ConfigurationError(missing)
         found = _ask_servers(seen_from(configuration, own), own)
         for caution in found.cautions:
-            typer.echo(f"{file}: warning: {caution}", err=True)
+            note(f"{file}: warning: {caution}")
         if found.faults:
             raise ConfigurationError(found.faults)
-    typer.echo(f"{file} is valid ({_summary(configuration)})")
+    say(f"{file} is valid ({_summary(configuration)})")
 
 
 def _ask_servers(configuration: Configuration, node: str) -> Findings:
@@ -139,7 +139,7 @@ def show(
     """
     tree = shown(load(file, os.environ))
     if output is Output.JSON:
-        typer.echo(json.dumps(tree, indent=2, ensure_ascii=False))
+        say_json(tree)
     else:
         typer.echo(yaml.safe_dump(tree, sort_keys=False, allow_unicode=True, width=140), nl=False)
 

@@ -18,6 +18,7 @@ import typer
 from agent import __version__
 from agent.cli.options import NobodyAnswered
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, UsageError
+from agent.toolkit.words import without_controls
 
 COMMANDS: Mapping[str, tuple[str, ...]] = {
     "status_commands": ("status", "explain", "history"),
@@ -132,4 +133,4 @@ def say_error(error: QuorateError) -> int:
 
 def _complain(sentence: str, prefix: str = "quorate: ") -> None:
     with contextlib.suppress(OSError, ValueError):
-        print(f"{prefix}{sentence}", file=sys.stderr)  # noqa: T201 - the command line's own voice
+        print(without_controls(f"{prefix}{sentence}"), file=sys.stderr)  # noqa: T201 - the command line's own voice

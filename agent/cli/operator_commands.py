@@ -26,6 +26,7 @@ from agent.cli.options import Asked, GroupArgument, NobodyAnswered, Output, Refu
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import has_passed
+from agent.toolkit.words import without_controls
 
 if TYPE_CHECKING:
     from agent.cli.api_client import ApiClient
@@ -124,7 +125,7 @@ def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) 
 
 def _agrees(question: str) -> bool:
     """Ask the person; beside the answer, so that standard output stays the command's own (typer's question leaves a blank there)."""
-    typer.echo(f"{question} [y/N]: ", nl=False, err=True)
+    typer.echo(f"{without_controls(question)} [y/N]: ", nl=False, err=True)
     typed = sys.stdin.readline()
     if not typed:
         raise typer.Abort

@@ -1,4 +1,7 @@
-"""Options, output helpers, and the lookup of the configuration and node that all commands share."""
+"""Options, output helpers, and the lookup of the configuration and node that all commands share.
+
+Commands print only through these helpers, which keep control characters in stored or remote text from reaching the terminal.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +21,7 @@ import typer
 
 from agent.cli import agent_start
 from agent.toolkit.errors import ConfigurationError, QuorateError, UsageError
+from agent.toolkit.words import escape_controls, without_controls
 
 if TYPE_CHECKING:  # the configuration's model and rich are slow to import; `--help` needs neither
     from rich.console import Console
@@ -148,24 +152,24 @@ def refuse_unknown(what: str, name: str, known: Collection[str]) -> None:
 
 def say(line: str) -> None:
     """One line of the answer."""
-    typer.echo(line)
+    typer.echo(without_controls(line))
 
 
 def note(line: str) -> None:
     """One line beside the answer: progress, a warning."""
-    typer.echo(line, err=True)
+    typer.echo(without_controls(line), err=True)
 
 
 def say_json(value: object, *, indent: int | None = 2) -> None:
     """The answer as JSON. `value`: dataclasses, enums and plain values."""
     from pydantic_core import to_jsonable_python  # noqa: PLC0415 - slow; only for JSON
 
-    say(json.dumps(to_jsonable_python(value, inf_nan_mode="constants"), indent=indent, ensure_ascii=False))
+    say(escape_controls(json.dumps(to_jsonable_python(value, inf_nan_mode="constants"), indent=indent, ensure_ascii=False)))
 
 
 def console() -> Console:
     """Where tables go: coloured and as wide as the terminal, plain and wide in a pipe. Nothing in the data is taken for markup."""
-    from rich.console import Console  # noqa: PLC0415 - slow; only for tables
+    from agent.cli.safe_console import SafeConsole  # noqa: PLC0415 - slow; only for tables
 
     width = None if sys.stdout.isatty() or "COLUMNS" in os.environ else PIPE_COLUMNS
-    return Console(markup=False, emoji=False, highlight=False, width=width)
+    return SafeConsole(markup=False, emoji=False, highlight=False, width=width)

@@ -21,6 +21,7 @@ from agent.demo.timeline import Happened, Step, Timeline, follow_events
 from agent.demo.writer import Writer
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
+from agent.toolkit.words import without_controls
 
 READY_TIMEOUT_S = 120.0
 WARM_UP_S = 2.0
@@ -58,7 +59,7 @@ class DemoResult:
 
 def say(line: str) -> None:
     """A line for the person who watches; never mixed with the JSON on standard output."""
-    sys.stderr.write(line + "\n")
+    sys.stderr.write(without_controls(line) + "\n")
     sys.stderr.flush()
 
 

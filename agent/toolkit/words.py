@@ -3,8 +3,21 @@
 from __future__ import annotations
 
 import os
+import re
 
 LONGEST = 200
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+"""What a terminal would obey or cannot encode: control characters except tab and newline, direction overrides and lone surrogates."""
+
+
+def without_controls(text: str) -> str:
+    """The text with a space for each character that a terminal would obey."""
+    return _CONTROL.sub(" ", text)
+
+
+def escape_controls(json_text: str) -> str:
+    """The same JSON value with those characters escaped. `json.dumps` escapes only some of them."""
+    return _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", json_text)
 
 
 def clean(text: str, most: int = LONGEST) -> str:

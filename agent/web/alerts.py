@@ -12,7 +12,7 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from agent.decision.alert_message import MAX_BYTES, TOO_LONG, BadMessage, parse_message
 from agent.toolkit.errors import CoordinationError
-from agent.web.api import ASK_S, MAX_WHO, OperatorRequest, answer, body_as, who_asks
+from agent.web.api import ASK_S, MAX_WHO, OperatorRequest, answer, body_as, one_line, who_asks
 from agent.web.source import StatusSource
 
 AT_ONCE = 2
@@ -49,7 +49,7 @@ async def pause(source: StatusSource, request: web.Request, *, is_on: bool) -> w
     """Nothing is done about alerts until somebody ends the pause; or that is now."""
     wish = body_as(OperatorRequest, await request.read())
     async with asyncio.timeout(ASK_S):
-        await source.pause_remediations(who_asks(request, wish.who), wish.why, is_on=is_on)
+        await source.pause_remediations(who_asks(request, wish.who), one_line(wish.why), is_on=is_on)
     return answer({"paused": is_on}, 202)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Iterator
 from functools import partial
 from typing import TypeVar
@@ -19,6 +18,7 @@ from agent.reporting.events import Event, EventLog, Listener, TooManyListeners
 from agent.reporting.metrics import Metrics, content_type_for
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
+from agent.toolkit.words import without_controls
 from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import StatusSource
 from agent.web.streams import WRITE_S, Streams
@@ -36,8 +36,6 @@ METRICS_KEPT_S = 1.0
 """Rendering those of 2,000 checks takes most of a second: it is done in a thread, once for all who ask meanwhile."""
 MAX_WHO = 120
 MAX_WHY = 300
-
-_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]+")
 
 
 class IntentBody(BaseModel):
@@ -164,7 +162,7 @@ class ApiHandlers:
         who = who_asks(request, wish.who)
         try:
             async with asyncio.timeout(ASK_S):
-                identity = await self._source.submit_intent(wish.kind, wish.group, wish.node, who, _plain(wish.why))
+                identity = await self._source.submit_intent(wish.kind, wish.group, wish.node, who, one_line(wish.why))
         except CoordinationRefused:
             raise
         except (CoordinationError, TimeoutError) as error:
@@ -177,7 +175,7 @@ class ApiHandlers:
         if request.content_type != "application/json":
             raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
         wish, group = body_as(OperatorRequest, await request.read()), self._group(request).name
-        self._source.restart(group, who_asks(request, wish.who), _plain(wish.why))
+        self._source.restart(group, who_asks(request, wish.who), one_line(wish.why))
         return answer({"group": group}, 202)
 
     async def sentinel_event(self, request: web.Request) -> web.Response:
@@ -186,9 +184,9 @@ class ApiHandlers:
             event = SentinelEvent.model_validate_json(await request.read())
         except ValidationError:
             raise web.HTTPBadRequest(text="expected master and sentence") from None
-        groups = self._source.sentinel_event(event.master, _plain(event.sentence))
+        groups = self._source.sentinel_event(event.master, one_line(event.sentence))
         if not groups:
-            raise web.HTTPNotFound(text=f"no group on this node has the Sentinel master {_plain(event.master)}")
+            raise web.HTTPNotFound(text=f"no group on this node has the Sentinel master {one_line(event.master)}")
         return answer({"groups": groups})
 
     # -------------------------------------------------------------- events
@@ -229,7 +227,7 @@ def _last_seen(request: web.Request, audit: EventLog) -> int:
 
 def who_asks(request: web.Request, claimed: str) -> str:
     """Who it says to be, and what is known of it."""
-    known, said = request[WHO], _plain(claimed)
+    known, said = request[WHO], one_line(claimed)
     return f"{said} ({known})" if said else known
 
 
@@ -247,9 +245,9 @@ def body_as(kind: type[W], body: bytes) -> W:
     return judged.model
 
 
-def _plain(text: str) -> str:
-    """A person's text on one line: it will stand in logs and terminals."""
-    return _CONTROL.sub(" ", text).strip()
+def one_line(text: str) -> str:
+    """An operator's text without line breaks and control characters, for logs and terminals."""
+    return " ".join(without_controls(text).split())
 
 
 def _no_group() -> web.HTTPNotFound:

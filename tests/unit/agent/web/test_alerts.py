@@ -50,7 +50,7 @@ async def test_a_person_pauses_all_and_ends_the_pause() -> None:
     face = Face()
     async with serving(face) as port:
         for word, is_on in (("pause", True), ("resume", False)):
-            said = await ask(port, f"/api/v1/remediations/{word}", "POST", json={"who": "anna", "why": "storage work"})
+            said = await ask(port, f"/api/v1/remediations/{word}", "POST", json={"who": "anna", "why": "storage\x1b\r\nwork\x07"})
             assert (said.status, json.loads(said.body)) == (202, {"paused": is_on})
     assert [words.partition(" ")[0] for words in face.heard] == ["anna", "anna"]
     assert [words.rpartition(": ")[2] for words in face.heard] == ["storage work, True", "storage work, False"]

@@ -6,7 +6,7 @@ data:
   quorate.yaml: |
     state_dir: /var/lib/postgresql/data/quorate
     coordination:
-      consul:                                   # consul.yaml; or your own, with token_file and ca_file
+      consul:                                   # consul.yaml; or your own, with token_file and ca
         url: ["http://consul-0.consul:8500", "http://consul-1.consul:8500", "http://consul-2.consul:8500"]
     api:
       tokens_file: /etc/quorate/secrets/tokens.yaml

@@ -146,8 +146,8 @@ def _obtain_oldest_client(_: Say) -> None:
 
 
 def _obtain_newest_python(_: Say) -> None:
-    name, can_make_venvs = f"python{NEWEST_PYTHON}", ("-c", "import ensurepip; print('usable'.upper())")
-    if (python := find_program(name, "USABLE", can_make_venvs)) is None:
+    name, can_make_venvs = f"python{NEWEST_PYTHON}", ("-m", "ensurepip", "--version")
+    if (python := find_program(name, "pip ", can_make_venvs)) is None:
         install_program(name, f"python={NEWEST_PYTHON}")
         python = cache_bin() / name
     run(str(python.resolve()), environment.__file__, "--venv", str(NEWEST_VENV), error_mark="install: pip")

@@ -66,6 +66,12 @@ async def test_a_connected_client_moves_without_noticing(make: Make, nodes: Mapp
             assert port_behind(client) == nodes[node].port
 
 
+async def test_a_console_without_tls_is_refused_if_tls_is_required(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
+    server = make("transaction")
+    with pytest.raises(ActionError, match="SSL was required"):
+        await signpost(server, consoles=[f"127.0.0.1:{server.port}"], tls={"mode": "require"}).update(leader(nodes, "pg2"), GUARD)
+
+
 async def test_clients_that_all_wait_are_let_on(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
     """PAUSE without a name: each database says that it is not paused."""
     server = make("transaction")

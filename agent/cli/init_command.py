@@ -14,6 +14,7 @@ import typer
 
 from agent.cli.options import DEFAULT_FILE, ConfigOption, GroupArgument, NodeOption, load_configuration, note, own_node, refuse_unknown, say
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.words import clean
 
 if TYPE_CHECKING:
     from agent.setup.assembly import InitOptions, Server
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 NOT_WHOLE = 1
-FROM = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf or a file of environment variables. Repeatable."
+FROM = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or an environment file. Repeatable."
 CONSUL = "URL of a Consul server or agent. Repeatable."
 SERVERS = "Also write a configuration for Consul servers on these hosts."
 POLICY = "Also write the Consul ACL policy for quorate's token."
@@ -83,8 +84,7 @@ def init(
     if not yes and sys.stdin.isatty():
         wishes = _ask(draft, wishes)
     assembly.complete(draft, wishes, output.absolute().parent)
-    for source, remark in draft.remarks:
-        note(f"{source}: {remark.what}: {remark.sentence}")
+    _report(draft)
     for_consul = _for_consul(draft, consul_config, consul_policy)  # what it refuses, it refuses before anything is written
     is_whole = _write(draft, output, _agents_user(draft, server))
     for file, text in for_consul.items():
@@ -115,6 +115,12 @@ def create(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: Node
     refuse_unknown("group", group, configuration.groups)
     name = own_node(configuration, node)
     say(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, note)))
+
+
+def _report(draft: Draft) -> None:
+    """Print each remark once, and the warnings last, where they are seen."""
+    for source, remark in sorted(dict.fromkeys(draft.remarks), key=lambda each: each[1].is_warning):
+        note(clean(f"{'warning: ' if remark.is_warning else ''}{source}: {clean(remark.what, 2000)}: {remark.sentence}", 4000))
 
 
 def _ask(draft: Draft, wishes: InitOptions) -> InitOptions:
@@ -163,7 +169,7 @@ def _put(file: Path, text: str, mode: int) -> None:
 
 
 def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
-    """The secrets first, then the file that names them; whether it is whole."""
+    """Write the secrets, then the file that refers to them. Return whether the configuration is complete."""
     from agent.configuration.loader import parse  # noqa: PLC0415 - pydantic
     from agent.setup.page import page  # noqa: PLC0415 - the same
     from agent.setup.whole_files import owned_by, put_whole  # noqa: PLC0415 - the same
@@ -179,13 +185,14 @@ def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
             note(f"{path} already exists with different content and was not changed")
     _put(output, text, 0o640)
     owned_by(owner_uid, made)
+    problems = [*draft.problems]
     try:
         parse(text, str(output), os.environ)
     except ConfigurationError as error:
-        for problem in error.problems:
-            note(f"action required: {problem}")
-        return False
-    return True
+        problems += error.problems
+    for problem in problems:
+        note(f"action required: {clean(problem, 1000)}")
+    return not problems
 
 
 def _prepare_postgres(draft: Draft, folder: Path, server: RunningPostgres, *, apply: bool) -> None:
@@ -197,7 +204,8 @@ def _prepare_postgres(draft: Draft, folder: Path, server: RunningPostgres, *, ap
     assert isinstance(section, dict)
     wanted = postgres_rights.roles(section)
     addresses = [str(node.get("address", "127.0.0.1")) for node in draft.nodes().values()]
-    lines = [*postgres_rights.lines(wanted, str(section.get("database", "postgres")), ("127.0.0.1", *addresses))]
+    requires_tls = isinstance(tls := section.get("tls"), dict) and tls.get("mode") not in ("disable", "allow", "prefer")
+    lines = [*postgres_rights.lines(wanted, str(section.get("database", "postgres")), ("127.0.0.1", *addresses), requires_tls=requires_tls)]
     if apply:
         with here.session(server) as connection:
             for sentence in (*postgres_rights.make(connection, wanted), postgres_rights.let_in(connection, lines)):

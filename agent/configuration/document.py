@@ -113,13 +113,21 @@ class Document:
 
 def read_document(text: str, environment: Mapping[str, str]) -> Document:
     """The document in `text`. Raises UnreadableDocument when it is no YAML mapping; lesser mistakes are in `problems`."""
+    return _built(text, _Builder(environment))
+
+
+def read_foreign_document(text: str) -> dict[str, Tree]:
+    """Another tool's YAML or JSON mapping, within the same limits. Raises UnreadableDocument."""
+    return _built(text, _ForeignBuilder({})).values
+
+
+def _built(text: str, builder: _Builder) -> Document:
     node = _composed(text)
     if not isinstance(node, MappingNode):
         line = 1 if node is None else node.start_mark.line + 1
         raise UnreadableDocument(
             line, "expected keys and values, such as `nodes:`" if node is not None else "the file is empty; expected keys and values"
         )
-    builder = _Builder(environment)
     builder.document.values = builder.mapping(node, ())
     return builder.document
 
@@ -251,6 +259,9 @@ def _syntax_sentence(error: yaml.MarkedYAMLError) -> str:
 class _Builder:
     """Walks the nodes once, following anchors; keeps count so that a small file cannot become a big tree."""
 
+    allows_duplicates = False
+    size_hint = ", or about 3300 checks"
+
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.environment = environment
         self.document = Document()
@@ -286,7 +297,7 @@ class _Builder:
             elif key.value == "<<" and key.style is None:
                 for source in value.value if isinstance(value, SequenceNode) else [value]:
                     merged = {**self._source(source, path, depth), **merged}
-            elif key.value in own:
+            elif key.value in own and not self.allows_duplicates:
                 self._problem((*path, key.value), line, f"duplicate key; the first is on line {own[key.value][0] + 1}")
             else:
                 own[key.value] = (line, value)
@@ -319,7 +330,7 @@ class _Builder:
         self.values += 1
         line = node.start_mark.line + 1
         if self.values > MAX_VALUES:
-            sentence = f"the file is too large (more than {MAX_VALUES} keys and values after expanding anchors, or about 3300 checks)"
+            sentence = f"the file is too large (more than {MAX_VALUES} keys and values after expanding anchors{self.size_hint})"
             raise UnreadableDocument(line, sentence)
         if self.characters > MAX_CHARACTERS:
             raise UnreadableDocument(line, f"the file is too large (more than {MAX_CHARACTERS >> 20} MiB of text after expanding anchors)")
@@ -333,6 +344,21 @@ class _Builder:
 
     def _problem(self, path: Path, line: int, sentence: str) -> None:
         self.document.problems.append(Problem(path, sentence, line=line + 1))
+
+
+class _ForeignBuilder(_Builder):
+    """Keeps every scalar as the text that was written, and the last of two duplicate keys."""
+
+    allows_duplicates = True
+    size_hint = ""
+
+    def _scalar(self, node: ScalarNode, path: Path) -> Tree:  # noqa: ARG002 - the base class needs the path
+        if strange := _lookalike(node):
+            raise UnreadableDocument(node.start_mark.line + 1, f"the value contains {strange}")
+        self.characters += len(node.value)
+        if "\0" in node.value or re.search("[\ud800-\udfff]", node.value):
+            raise UnreadableDocument(node.start_mark.line + 1, "the value contains an escape sequence that is not a valid character")
+        return None if node.style is None and node.value in _EMPTY else str(node.value)
 
 
 def _lookalike(node: ScalarNode) -> str:

@@ -60,8 +60,8 @@ def _judged(text: str, name: str, environment: Mapping[str, str], *, skip_plugin
     return validated.model, document
 
 
-def read_text(path: Path) -> str:
-    """The file as text, whatever program saved it. Raises ConfigurationError with one line."""
+def read_text(path: Path, errors: str = "strict") -> str:
+    """The file as text, whatever program saved it. `errors` is as for `bytes.decode`. Raises ConfigurationError with one line."""
     try:
         with open(path, "rb", opener=_without_waiting) as file:
             if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
@@ -74,7 +74,7 @@ def read_text(path: Path) -> str:
     if len(content) > MAX_FILE_BYTES:
         raise ConfigurationError((f"{path} is larger than {MAX_FILE_BYTES >> 20} MiB, the limit for a configuration file",))
     try:
-        return content.decode("utf-16" if content[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else "utf-8")
+        return content.decode("utf-16" if content[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else "utf-8", errors)
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
         raise ConfigurationError((f"{path}:{line}: invalid UTF-8; save the file as UTF-8",)) from None

@@ -11,8 +11,8 @@ from typing import Any
 from agent.configuration.document import UnreadableDocument, read_document
 from agent.configuration.loader import lines_of, read_text
 from agent.setup import defaults, here, sources
-from agent.setup.draft import Draft, below, listed
-from agent.setup.reading import SECRETS_FOLDER, Keys, Remark, Value, host_and_port, name_of, node_at
+from agent.setup.draft import CANDIDACY, Draft, below, listed
+from agent.setup.reading import SECRETS_FOLDER, WILDCARDS, Keys, Remark, ThisHost, Value, host_and_port, name_of
 from agent.setup.redis_here import RunningRedis, read_redis, running_redis
 from agent.toolkit.errors import ConfigurationError, UsageError
 
@@ -40,25 +40,30 @@ class InitOptions:
 
 
 def found(wishes: InitOptions) -> tuple[Draft, Server | None]:
-    """What files say, or else the server that runs here; and that server, if it is the group's. Raises ConfigurationError or NotHere."""
+    """The draft from the files or else from the local server, and that server if it is a member. Raises ConfigurationError or NotHere."""
     draft = Draft()
+    host = ThisHost(wishes.node, None if wishes.address is None else _host("--address", wishes.address))
     for path in wishes.sources:
-        draft.take(sources.read(path, wishes.node, wishes.address), str(path))
-    draft.join_addresses()
+        readings = sources.read(path, host)
+        if any(draft.has_group_of(reading) for reading in readings.values()):  # only a group's first file is this host's
+            readings = sources.read(path, replace(host, is_source=False))
+        for source, reading in readings.items():
+            draft.take(reading, source)
+    draft.settle()
     said: Keys = {"files": draft.keys, "answers": {} if wishes.answers is None else _answers(wishes.answers)}
     engines = [*_values(said, "engine")]
     if not engines:
         server = _the_one(wishes)
         if isinstance(server, RunningRedis):
-            draft.take(read_redis(server, wishes.node, wishes.address), "the running Redis")
+            draft.take(read_redis(server, host.name, host.address), "the running Redis")
         else:
-            draft.take(here.read_postgres(server, wishes.node, wishes.address), "the running Postgres")
+            draft.take(here.read_postgres(server, host.name, host.address), "the running Postgres")
         return draft, server
-    named = {Path(str(place)).resolve() for place in ([wishes.data_dir] if wishes.data_dir else _values(said, "data_dir"))}
+    named = {Path(os.path.realpath(str(place))) for place in ([wishes.data_dir] if wishes.data_dir else _values(said, "data_dir"))}
     beside = next((each for each in here.running_postgres() if each.data_dir in named), None) if "postgres" in engines else None
     if beside is not None:
         beside = replace(beside, password=draft.secrets.get("admin.password"))
-        _add_places(draft, beside)
+        _add_server(draft, beside)
     return draft, beside
 
 
@@ -80,23 +85,36 @@ def _the_one(wishes: InitOptions) -> Server:
     raise here.NotHere(f"found no running Postgres, Redis or Sentinel{where} that this user can inspect. {todo}")
 
 
-def _add_places(draft: Draft, server: here.RunningPostgres) -> None:
-    """What the files leave out, the server knows: repmgr.conf says nothing of a configuration in /etc."""
-    for name, group in draft.groups().items():
-        if group["engine"] == "postgres":
-            try:
-                group["postgres"] = {**here.places_of(server), **below(group, "postgres")}
-            except here.NotHere as error:
-                draft.remarks.append(
-                    (name, Remark("config_file and socket_dir", f"check these values, which could not be detected because {error}"))
-                )
+def _add_server(draft: Draft, server: here.RunningPostgres) -> None:
+    """Add what the files omit and the running server knows: its paths, and whether it replicates synchronously."""
+    for name, group in list(draft.groups().items()):
+        if group["engine"] != "postgres":
+            continue
+        section = below(group, "postgres")
+        members = [
+            member
+            for member in below(group, "members").values()
+            if Path(os.path.realpath(str(member.get("data_dir") or section.get("data_dir") or server.data_dir))) == server.data_dir
+        ]
+        try:
+            places, replication = here.places_of(server), here.read_replication(server, name)
+        except here.NotHere as error:
+            draft.remarks.append(
+                (name, Remark("config_file and socket_dir", f"check these values, which could not be detected because {error}"))
+            )
+            continue
+        for member in members:
+            member.update({key: value for key, value in places.items() if key not in member})
+        if members and group.get("durability") != "sync":
+            draft.take(replication, "the running Postgres")
 
 
 def complete(draft: Draft, wishes: InitOptions, folder: Path) -> None:
-    """Add what a person says, which holds against all else, and the defaults. `folder`: where secrets are, and will be.
+    """Add the options and answers, which override the sources, and then the defaults. `folder` is the directory of the secrets.
 
     Raises ConfigurationError or UsageError.
     """
+    imported = [*draft.groups()]
     _add_nodes(draft, wishes)
     if wishes.consul:
         urls: list[Value] = [url if "://" in url else f"http://{url}" for url in wishes.consul]
@@ -105,7 +123,7 @@ def complete(draft: Draft, wishes: InitOptions, folder: Path) -> None:
         for group in draft.groups().values():
             group["follows_leader"] = [*listed(group, "follows_leader"), {"vip": {"address": wishes.vip}}]
     if wishes.answers is not None:
-        overlay(draft.keys, _answers(wishes.answers))
+        _apply_answers(draft, _answers(wishes.answers))
     for name, group in draft.groups().items():
         if "engine" not in group or not group.get("members"):
             others = ", ".join(other for other in draft.groups() if other != name) or "none"
@@ -113,30 +131,72 @@ def complete(draft: Draft, wishes: InitOptions, folder: Path) -> None:
                 (f"{wishes.answers}: groups.{name}: a new group needs `engine` and `members` (existing groups: {others})",)
             )
         if len(members := below(group, "members")) == 1:
-            draft.remarks.append(
-                (name, Remark("members", f"{next(iter(members))} is the only member, so failover is not possible; {NAME_MORE}"))
-            )
+            effect = "clients cannot follow a failover" if group["engine"] == "sentinel" else "failover is not possible"
+            draft.remarks.append((name, Remark("members", f"{next(iter(members))} is the only member, so {effect}; {NAME_MORE}")))
+        if name in imported:
+            _review(draft, name, group)
     draft.say_once()
     defaults.add(draft, folder)
     draft.keys = _with_secrets_in(draft.keys, {f"{SECRETS_FOLDER}/{name}": f"{folder}/{name}" for name in draft.secrets})
 
 
 def _add_nodes(draft: Draft, wishes: InitOptions) -> None:
-    """The hosts that a person names, by the names that they get here."""
+    """Add the hosts of --member and --witness. A node that a source has at the same address gets the given name."""
+    named: set[str] = set()
     for option, pairs in (("--member", wishes.members), ("--witness", wishes.witnesses)):
         for name, host in (_pair(option, each) for each in pairs):
             if len(draft.groups()) != 1:
                 raise UsageError(
                     f"{option} requires exactly one group, but there are {len(draft.groups())}; assign {name} to a group in --answers"
                 )
-            draft.call(host, name)
-            draft.nodes()[name] = node_at(host)
             (group,) = draft.groups().values()
+            draft.call(host, name, keep=named | (below(group, "members").keys() if option == "--witness" else set()))
+            named.add(name)
+            node = draft.nodes().setdefault(name, {})
+            if node.get("address") != host:
+                node.pop("api", None)
+                node["address"] = host
             members = below(group, "members")
             if option == "--witness":
                 group["witnesses"] = [*(each for each in listed(group, "witnesses") if each != name), name]
-            elif name not in members:
-                members[name] = dict(next(iter(members.values()), {}))  # its data is where the first one's is
+            elif name not in members:  # it is assumed to have the first member's paths and port
+                members[name] = {key: value for key, value in next(iter(members.values()), {}).items() if key not in CANDIDACY}
+
+
+def _apply_answers(draft: Draft, answers: Keys) -> None:
+    """A key that the answers set for a whole group also replaces the detected values of its members."""
+    for name, group in draft.groups().items():
+        for key in below(below(answers, "groups").get(name, {}).copy(), str(group["engine"])):
+            for member in below(group, "members").values():
+                member.pop(key, None)
+    overlay(draft.keys, answers)
+
+
+def _review(draft: Draft, name: str, group: Keys) -> None:
+    """Report what no source has stated about an imported group, and remove the permanent slots of its own members."""
+    members = below(group, "members")
+    for member in (member for member in members if "address" not in draft.nodes().get(member, {})):
+        sentence = f"unknown; set it with --address or --member {member}=ADDRESS"
+        if len(draft.nodes()) > 1:
+            draft.problems[f"the address of {member} is {sentence}"] = None
+        else:  # the default is usable on a single host
+            draft.remarks.append((name, Remark(f"address of {member}", sentence, is_warning=True)))
+    if group["engine"] == "postgres" and "durability" not in group:
+        sentence = "async, because the sources do not say; if synchronous_standby_names is set in Postgres, set `durability: sync`"
+        draft.remarks.append((name, Remark("durability", sentence, is_warning=True)))
+    if group["engine"] == "service" and (unknown := [member for member, keys in members.items() if "priority" not in keys]):
+        draft.remarks.append((name, Remark(f"priority of {', '.join(unknown)}", "assumed to be 100; pass each host's file with --from")))
+    section = group.get("postgres")
+    if isinstance(section, dict) and "keep_slots" in section:
+        # Patroni names a member's slot after the member. Nothing would use it any more, so it would retain WAL without end.
+        own = {member.replace("-", "_") for member in members}
+        slots = [str(slot) for slot in listed(section, "keep_slots")]
+        section["keep_slots"] = [slot for slot in slots if slot not in own]
+        if dropped := [slot for slot in slots if slot in own]:
+            draft.remarks.append((name, Remark(f"slots {', '.join(dropped)}", "not kept, because quorate creates its own for members")))
+        if len(dropped) < len(slots):
+            sentence = "each retains WAL until it is read, so remove any that belongs to a member of this group"
+            draft.remarks.append((name, Remark("keep_slots", sentence)))
 
 
 def overlay(keys: Keys, other: Mapping[str, Value]) -> None:
@@ -187,7 +247,17 @@ def _pair(option: str, text: str) -> tuple[str, str]:
     name, sign, host = text.partition("=")
     if not sign or not host or name_of(name) != name:
         raise UsageError(f"{option} {text}: expected NAME=ADDRESS, such as pg2=192.0.2.12")
-    return name, host_and_port(host, 0)[0]
+    return name, _host(option, host)
+
+
+def _host(option: str, text: str) -> str:
+    try:
+        host, _ = host_and_port(text, 0, option)
+    except ConfigurationError as error:
+        raise UsageError(error.problems[0]) from None
+    if host in WILDCARDS:
+        raise UsageError(f"{option}: {host} is a wildcard; expected the address at which other hosts reach the node")
+    return host
 
 
 def _values(keys: Value, name: str) -> Iterable[Value]:

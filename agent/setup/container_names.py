@@ -3,117 +3,117 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from urllib.parse import unquote, urlsplit
+from collections.abc import Iterable, Mapping
+from urllib.parse import parse_qs, urlsplit
 
-from agent.setup.reading import Reading, Value, host_and_port, name_at, name_of, node_at, with_port
+from agent.setup.placeholders import resolved
+from agent.setup.postgres_safety import POSTGRES_PORT, put_tls
+from agent.setup.reading import Reading, ThisHost, Value, host_and_port, host_of, name_of, with_port
+from agent.setup.sentinel import SENTINEL_PORT
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.units import format_duration, parse_duration_s
 
 POSTGRES, SENTINEL = "postgres", "redis"
-"""The names of the groups: no variable has one."""
+"""The names of the groups, which no variable gives."""
+SERVICES = ("DATABASE_PRIMARY_URL", "REDIS_SENTINEL_HOSTS")
+MASTER_NAMES = ("REDIS_MASTER_NAME", "REDIS_SENTINEL_MASTER_NAME", "REDIS_SENTINEL_MASTER", "REDIS_SENTINEL_SERVICE", "REDIS_MASTER_SET")
+REDIS_PORT = 6379
 SHORTEST_IN_MS = 500
-"""A bare number from here on is taken for milliseconds."""
+"""A number without a unit is in milliseconds if it is at least this large, and otherwise in seconds."""
 
 
-def read(variables: Mapping[str, str], here: str) -> Reading:
-    """What they say. `here`: this node's name, where HA_NODE_ID does not say it. Raises ConfigurationError with one line."""
-    settings, reading = Settings(dict(variables)), Reading()
-    own = name_of(settings.text("HA_NODE_ID") or here)
-    nodes = _nodes(settings, reading)
-    if settings.has("DATABASE_PRIMARY_URL"):
-        _read_postgres(settings, reading, nodes)
-    if settings.has("REDIS_SENTINEL_HOSTS"):
-        _read_sentinel(settings, reading, nodes)
-    if not reading.keys.get("groups"):
-        raise ConfigurationError(("neither DATABASE_PRIMARY_URL nor REDIS_SENTINEL_HOSTS is set, so there is no service to fail over",))
-    if nodes and own not in nodes:
+def read(settings: Settings, reading: Reading, host: ThisHost) -> None:
+    """Import the variables. Raises ConfigurationError with one line."""
+    own = name_of(settings.text("HA_NODE_ID") or host.name)
+    hosts = _read_nodes(settings, reading)
+    if hosts and own not in hosts:
         reading.remark("HA_NODE_ID", f"{own} is not in HA_CLUSTER_NODES; start this agent with --node and one of the listed names")
+    if settings.verbatim("DATABASE_PRIMARY_URL"):
+        _read_postgres(settings, reading, hosts)
+    if settings.texts("REDIS_SENTINEL_HOSTS"):
+        _read_sentinel(settings, reading, hosts)
+    if not reading.keys.get("groups"):
+        raise ConfigurationError((f"neither {' nor '.join(SERVICES)} is set, so there is no service to fail over",))
     _read_times(settings, reading)
-    reading.remark_rest(settings, {})
-    return reading
+    tls = [name for name in settings.unread() if re.match("(?:REDIS|DATABASE|PG).*(?:TLS|SSL)", name, re.IGNORECASE)]
+    settings.skip_if_off(*tls[:100])
+    reading.remark_rest(settings, {}, dict.fromkeys(tls, "not imported; if the servers use TLS, set postgres.tls or sentinel.tls"))
 
 
-def _nodes(settings: Settings, reading: Reading) -> dict[str, str]:
-    """The agents by name, with their hosts. Written as NAME=HOST, NAME@HOST, NAME:HOST or HOST, each perhaps with a port."""
-    found: dict[str, str] = {}
-    for each in settings.texts("HA_CLUSTER_NODES"):
-        named = re.fullmatch(r"([A-Za-z0-9][\w.-]*)[=@](.+)", each) or re.fullmatch(
-            r"([A-Za-z][\w-]*):([^:]*[^:0-9][^:]*(?::[0-9]+)?)", each
+def _read_nodes(settings: Settings, reading: Reading) -> dict[str, str]:
+    """The hosts by node name. Each is written as NAME=HOST, NAME@HOST, NAME:HOST or HOST, with an optional port."""
+    hosts = {}
+    for each in dict.fromkeys(settings.texts("HA_CLUSTER_NODES")):
+        named = re.fullmatch(r"([A-Za-z0-9][\w.-]*+)[=@](.+)", each) or re.fullmatch(
+            r"([A-Za-z][\w-]*+):(?![0-9]++$)([^:]++(?::[0-9]++)?)", each
         )
-        host, _ = host_and_port(named[2] if named else each, 0)
-        node = name_of(named[1] if named else host)
-        found[node] = host
-        reading.put(("nodes", node), node_at(host))
-    return found
+        host, _ = host_and_port(named[2] if named else each, 0, "HA_CLUSTER_NODES")
+        hosts[reading.new_entry("nodes", named[1] if named else host, {"address": host})] = host
+    return hosts
 
 
-def _node_at(host: str, reading: Reading, nodes: dict[str, str]) -> str:
-    """The agent beside this server; a new one where none is known there."""
-    known = next((node for node, where in nodes.items() if host in (where, node)), None)
-    if known is not None:
-        return known
-    node = name_at(host)
-    nodes[node] = host
-    reading.put(("nodes", node), node_at(host))
-    return node
+def _add_members(reading: Reading, group: str, servers: Iterable[tuple[str, int]], hosts: Mapping[str, str]) -> None:
+    """A server's host may be written as the name of its node."""
+    reading.add_members(group, [(hosts.get(host, host), port) for host, port in servers], {})
 
 
-def _read_postgres(settings: Settings, reading: Reading, nodes: dict[str, str]) -> None:
-    place = ("groups", POSTGRES)
-    reading.put((*place, "engine"), "postgres")
-    ports: dict[str, int] = {}
-    user: str | None = None
+def _read_postgres(settings: Settings, reading: Reading, hosts: Mapping[str, str]) -> None:
+    reading.put(("groups", POSTGRES, "engine"), "postgres")
+    servers, connections = [], {}
     for key in ("DATABASE_PRIMARY_URL", "DATABASE_REPLICA_URL"):
-        for url in settings.texts(key):
+        for url in re.sub(r"[,;](?=\s*+postgres)", " ", settings.verbatim(key) or "", flags=re.IGNORECASE).split():
             try:
-                parts = urlsplit(url)
-                port = parts.port or 5432
+                parts = urlsplit(resolved(re.sub(r"^([^/]*+//)[^/]*@", r"\1", url), key))
+                port = parts.port or POSTGRES_PORT
             except ValueError:  # its text may be a part of the password
                 parts, port = urlsplit(""), 0
             if parts.scheme not in ("postgres", "postgresql") or not parts.hostname:
-                raise ConfigurationError((f"{key}: expected postgresql://USER@HOST:PORT/DATABASE",))
-            node = _node_at(parts.hostname, reading, nodes)
-            if ports.setdefault(node, port) != port:
-                todo = "give it its own node, as in config/examples/postgres-single-host"
-                reading.remark(key, f"{with_port(parts.hostname, port)} was skipped because {node} already has a server; {todo}")
-            user = user or (unquote(parts.username) if parts.username else None)
-    reading.put((*place, "members"), {node: {"port": port} for node, port in ports.items()})
-    reading.put((*place, "witnesses"), [node for node in nodes if node not in ports] or None)
-    reading.remark("DATABASE_PRIMARY_URL", f"applications keep connecting{f' as {user}' if user else ''}; quorate uses its own roles")
+                raise settings.error(key, "expected postgresql://USER@HOST:PORT/DATABASE, with one host")
+            servers.append((host_of(parts.hostname, key), port))
+            # A client certificate identifies the application, so quorate does not use it.
+            connections[key] = {name: values[-1] for name, values in parse_qs(parts.query).items() if name not in ("sslcert", "sslkey")}
+    _add_members(reading, POSTGRES, servers, hosts)
+    put_tls(reading, POSTGRES, connections)
+    members = {hosts.get(host, host) for host, _ in servers}
+    reading.put(("groups", POSTGRES, "witnesses"), [node for node, host in hosts.items() if host not in members] or None)
+    reading.remark("DATABASE_PRIMARY_URL", "applications keep their own credentials; quorate uses its own roles")
 
 
-def _read_sentinel(settings: Settings, reading: Reading, nodes: dict[str, str]) -> None:
-    place = ("groups", SENTINEL)
-    sentinels: list[Value] = [with_port(*host_and_port(each, 26379)) for each in settings.texts("REDIS_SENTINEL_HOSTS")]
-    reading.put((*place, "engine"), "sentinel")
-    for each in settings.texts("REDIS_HOSTS") or settings.texts("REDIS_SENTINEL_HOSTS"):
-        reading.put((*place, "members", _node_at(host_and_port(each, 0)[0], reading, nodes)), {})
-    if not settings.has("REDIS_HOSTS"):
+def _read_sentinel(settings: Settings, reading: Reading, hosts: Mapping[str, str]) -> None:
+    reading.put(("groups", SENTINEL, "engine"), "sentinel")
+    sentinels = [host_and_port(each, SENTINEL_PORT, "REDIS_SENTINEL_HOSTS") for each in settings.texts("REDIS_SENTINEL_HOSTS")]
+    servers = [host_and_port(each, REDIS_PORT, "REDIS_HOSTS") for each in settings.texts("REDIS_HOSTS")]
+    _add_members(reading, SENTINEL, servers or [(host, REDIS_PORT) for host, _ in sentinels], hosts)
+    if not servers:
         reading.remark("REDIS_SENTINEL_HOSTS", "REDIS_HOSTS is not set, so a Redis server is assumed on each Sentinel host")
-    reading.put((*place, "sentinel"), {"sentinels": sentinels, "master": settings.text("REDIS_MASTER_NAME") or "mymaster"})
-    if password := settings.text("REDIS_SENTINEL_PASSWORD"):
-        reading.put((*place, "sentinel", "password_file"), reading.keep_secret("sentinel.password", password))
+    master = next((name for key in MASTER_NAMES if (name := settings.text(key))), None)
+    if master is None:
+        reading.warn(MASTER_NAMES[0], "not set, so the master's name is assumed to be mymaster; check sentinel.master")
+    addresses: list[Value] = [with_port(*each) for each in dict.fromkeys(sentinels)]
+    password = reading.password("sentinel", settings.verbatim("REDIS_SENTINEL_PASSWORD"))
+    reading.put(("groups", SENTINEL, "sentinel"), {"sentinels": addresses, "master": master or "mymaster", **password})
+    reading.put(("groups", SENTINEL, "sentinel", "user"), settings.text("REDIS_SENTINEL_USERNAME"))
+    reading.put(("groups", SENTINEL, "sentinel", "password_file"), None if password else settings.text("REDIS_SENTINEL_PASSWORD_FILE"))
 
 
 def _read_times(settings: Settings, reading: Reading) -> None:
     ttl_s, every_s = (_duration_s(settings, key) for key in ("LEADER_ELECTION_TIMEOUT", "HEALTH_CHECK_INTERVAL"))
-    if ttl_s is not None and not settings.has("DATABASE_PRIMARY_URL"):
+    if ttl_s is not None and not settings.verbatim("DATABASE_PRIMARY_URL"):
         reading.remark("LEADER_ELECTION_TIMEOUT", "not used, because Sentinel keeps managing failover with its own timeouts")
     elif ttl_s is not None:
-        reading.put(("groups", POSTGRES, "lease"), {"ttl": format_duration(ttl_s), "renew": format_duration(ttl_s / 5)})
+        reading.put_lease(POSTGRES, "LEADER_ELECTION_TIMEOUT", ttl_s, round(ttl_s / 5, 3))
     if every_s is not None:
         reading.put(("defaults", "every"), format_duration(every_s))
 
 
 def _duration_s(settings: Settings, key: str) -> float | None:
-    said = settings.text(key)
-    if said is None:
+    text = settings.text(key)
+    if text is None:
         return None
-    if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", said):
-        try:
-            return parse_duration_s(said)
-        except ValueError as error:
-            raise ConfigurationError((f"{key}: {error}",)) from None
-    return float(said) / 1000 if float(said) >= SHORTEST_IN_MS else float(said)
+    if re.fullmatch(r"[0-9]+(\.[0-9]+)?", text):
+        text += "ms" if float(text) >= SHORTEST_IN_MS else "s"
+    try:
+        return parse_duration_s(text.lower())
+    except ValueError as error:
+        raise settings.error(key, str(error)) from None

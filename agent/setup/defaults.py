@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import os
+from itertools import count
 from pathlib import Path
 
+from psycopg.conninfo import make_conninfo
+
 from agent.setup.draft import Draft, below
-from agent.setup.reading import SECRETS_FOLDER, Keys, name_of
+from agent.setup.postgres_safety import TLS_FILES
+from agent.setup.reading import SECRETS_FOLDER, Keys, Remark, Value, name_of, with_port
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.secrets import read_secret
 
 SOCKET_FOLDERS = ("/run/postgresql", "/tmp")  # noqa: S108 - where Debian's and Postgres' own builds have their socket
 LOGINS = {"monitor": "quorate", "replication": "replicator", "rewind": "quorate_rewind"}
 """Roles of Postgres that quorate needs, and their usual names."""
+API_PORT = 8480
 NONCE_BYTES = 8
 CONSUL = "http://127.0.0.1:8500"
 
@@ -27,9 +32,20 @@ def add(draft: Draft, folder: Path) -> None:
     _add_secret(draft, folder, "peer.key", 32)
     token = _add_secret(draft, folder, "operator.token", 16)
     draft.secrets.setdefault("tokens.yaml", f"tokens: [{{name: operator, roles: [operator], token: {token}}}]")
+    _add_api_addresses(draft)
     for name, group in draft.groups().items():
         if group["engine"] == "postgres":
             _add_postgres(draft, name, group, folder)
+
+
+def _add_api_addresses(draft: Draft) -> None:
+    """Nodes on one host get consecutive ports."""
+    taken = {str(node.get("api")) for node in draft.nodes().values()}
+    for node in draft.nodes().values():
+        if "address" in node and "api" not in node:
+            host = str(node["address"]).strip("[]")
+            node["api"] = free = next(api for port in count(API_PORT) if (api := with_port(host, port)) not in taken)
+            taken.add(free)
 
 
 def _add_postgres(draft: Draft, name: str, group: Keys, folder: Path) -> None:
@@ -42,24 +58,37 @@ def _add_postgres(draft: Draft, name: str, group: Keys, folder: Path) -> None:
     for key, user in LOGINS.items():
         login = section.setdefault(key, {})
         assert isinstance(login, dict)
+        is_imported = "user" in login
         login.setdefault("user", user)
         if "password" not in login and "password_file" not in login:
+            if is_imported and not (folder / f"{key}.password").exists():
+                sentence = f"no source has its password, so a new one was generated; if it has one, write that to {folder}/{key}.password"
+                draft.remarks.append((name, Remark(f"role {login['user']}", sentence, is_warning=True)))
             _add_secret(draft, folder, f"{key}.password", 16)
             login["password_file"] = f"{SECRETS_FOLDER}/{key}.password"
     monitor = section["monitor"]
     assert isinstance(monitor, dict)
+    tls = _tls_parameters(section.get("tls"))
     for member, own in below(group, "members").items():  # each at its own address: it may listen on no other, as under Patroni
         host, port = draft.nodes().get(member, {}).get("address", "127.0.0.1"), own.get("port", section.get("port", 5432))
         check: Keys = {
             "type": "postgres",
             "level": "liveness",
-            "dsn": f"host={host} port={port} user={monitor['user']} dbname={section.get('database', 'postgres')}",
+            "dsn": f"host={host} port={port} user={monitor['user']} dbname={section.get('database', 'postgres')}{tls}",
             **{key: value for key, value in monitor.items() if key != "user"},
             "on": [member],
             "every": "1s",
             "fall": 1,
         }
         below(draft.keys, "checks").setdefault(name_of(f"{member}-{name}-alive"), check)
+
+
+def _tls_parameters(tls: Value | None) -> str:
+    """The end of a connection string that applies postgres.tls."""
+    if not isinstance(tls, dict):
+        return ""
+    files = {theirs: str(tls[ours]) for theirs, ours in TLS_FILES.items() if ours in tls}
+    return " " + make_conninfo("", sslmode=str(tls.get("mode", "verify-full")), **files)
 
 
 def _add_secret(draft: Draft, folder: Path, name: str, length_bytes: int) -> str:

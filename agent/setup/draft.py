@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from agent.setup.reading import Keys, Reading, Remark, Value
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.words import clean
 
 Place = tuple[str, ...]
 
-ADDED_UP = frozenset({"sentinels", "witnesses", "health", "follows_leader"})
-"""Lists of which each source may know a part."""
+ADDED_UP = frozenset({"sentinels", "witnesses", "health", "keep_slots", "url"})
+"""Lists of which each source may know a part. Each member of a Patroni cluster may use its own Consul agent."""
+CANDIDACY = ("priority", "nofailover")
+"""Keys of a member that never apply to other members."""
 DEFAULT_PORTS = {"postgres": 5432, "redis": 6379, "sentinel": 6379}
+DEFAULT_PRIORITY, HIGHEST_PRIORITY = 100, 1000
 
 
 @dataclass(slots=True)
@@ -22,45 +26,118 @@ class Draft:
     keys: Keys = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
     remarks: list[tuple[str, Remark]] = field(default_factory=list)
-    _said_by: dict[Place, str] = field(default_factory=dict)
+    problems: dict[str, None] = field(default_factory=dict)
+    """What the operator must still provide, in order and without repetition."""
+    _origins: dict[Place, str] = field(default_factory=dict)
+    _unnamed: set[str] = field(default_factory=set)
+    _group_wide: dict[str, list[tuple[int, Reading, str]]] = field(default_factory=dict)
 
     def take(self, reading: Reading, source: str) -> None:
-        """Add what another source says. Raises ConfigurationError where it contradicts an earlier one."""
-        self._part_namesakes(reading.keys)
-        self.keys = self._united(self.keys, reading.keys, (), source)
+        """Merge another source. Raises ConfigurationError where it contradicts an earlier one."""
+        self._separate_namesakes(reading)
+        self._match_nodes(reading)
+        self.keys = self._merged(self.keys, reading.keys, (), source)
         for name, secret in reading.secrets.items():
             if self.secrets.setdefault(name, secret) != secret:
-                first = self._said_by[("secret", name)]
+                first = self._origins[("secret", name)]
                 raise ConfigurationError((f"{name}: {first} and {source} have different passwords; all members must use the same one",))
-            self._said_by.setdefault(("secret", name), source)
+            self._origins.setdefault(("secret", name), source)
         self.remarks += [(source, remark) for remark in reading.remarks]
+        for group, (authority, settings) in reading.group_wide.items():
+            self._group_wide.setdefault(group, []).append((authority, settings, source))
 
-    def _part_namesakes(self, other: Keys) -> None:
-        """Keepalived's instance is often called as the database whose address it moves."""
-        if "groups" in self.keys and "groups" in other:
-            both = (self.groups(), below(other, "groups"))
-            for name in both[0].keys() & both[1].keys():
-                addresses = [groups for groups in both if groups[name].get("engine") == "service"]
-                if len(addresses) == 1:
-                    addresses[0][f"{name}-address"] = addresses[0].pop(name)
+    def has_group_of(self, reading: Reading) -> bool:
+        """Whether an earlier source described one of the reading's groups, so that the two belong to different members."""
+        known = self.groups() if "groups" in self.keys else {}
+        return any(known.get(name, {}).get("engine") == group["engine"] for name, group in below(reading.keys, "groups").items())
 
-    def _united(self, one: Keys, other: Keys, place: Place, source: str) -> Keys:
+    def settle(self) -> None:
+        """Resolve what depends on all sources together. Call it after the last one. Raises ConfigurationError."""
+        for candidates in self._group_wide.values():
+            highest = max(authority for authority, _, _ in candidates)
+            for authority, settings, source in candidates:
+                if authority == highest:
+                    self.take(settings, source)
+        for name, group in self.groups().items():
+            for witness in listed(group, "witnesses"):
+                below(group, "members").pop(str(witness), None)
+            self._fit_priorities(name, below(group, "members"))
+        self.join_addresses()
+
+    def _fit_priorities(self, group: str, members: Mapping[str, Keys]) -> None:
+        priorities = {name: value for name, member in members.items() if isinstance(value := member.get("priority"), int)}
+        high = sorted({value for value in priorities.values() if value > DEFAULT_PRIORITY})
+        if high and high[-1] > HIGHEST_PRIORITY:
+            step = max((HIGHEST_PRIORITY - DEFAULT_PRIORITY) // len(high), 1)
+            scaled = {value: DEFAULT_PRIORITY + step * rank for rank, value in enumerate(high, 1)}
+            for name, value in priorities.items():
+                members[name]["priority"] = scaled.get(value, value)
+            self.remarks.append((group, Remark("priority", f"rescaled to at most {HIGHEST_PRIORITY}, in the same order")))
+
+    def _separate_namesakes(self, reading: Reading) -> None:
+        """A keepalived instance often has the name of the database whose address it moves."""
+        if "groups" not in self.keys or "groups" not in reading.keys:
+            return
+        ours, theirs = self.groups(), below(reading.keys, "groups")
+        for name in [name for name in theirs if name in ours and "engine" in theirs[name]]:
+            new = f"{name}-address"
+            if ours[name]["engine"] == "service" != theirs[name]["engine"]:
+                ours[new] = ours.pop(name)
+                self._group_wide[new] = self._group_wide.pop(name, [])
+                for _, settings, _ in self._group_wide[new]:
+                    _rename_group(settings, name, new)
+            elif theirs[name]["engine"] == "service" != ours[name]["engine"]:
+                _rename_group(reading, name, new)
+
+    def _match_nodes(self, reading: Reading) -> None:
+        """Give a host one name in all sources. A name that a source states replaces one that was derived from the address."""
+        if "nodes" not in reading.keys:
+            return
+        known, unnamed = _only_node_by_address(self.keys), set(reading.unnamed)
+        for address, name in _only_node_by_address(reading.keys).items():
+            old = known.get(address, name)
+            if name in unnamed and _rename_node(reading.keys, name, old):
+                unnamed = unnamed - {name} | {old}
+            elif old in self._unnamed:
+                _rename_node(self.keys, old, name)
+        stated = below(reading.keys, "nodes").keys() - unnamed
+        self._unnamed = (self._unnamed | (unnamed - self.nodes().keys())) - stated
+
+    def _merged(self, one: Keys, other: Keys, place: Place, source: str) -> Keys:
         whole = dict(one)
         for key, value in other.items():
             here, before = (*place, key), whole.get(key)
             if isinstance(value, dict) and isinstance(before, dict | None):
-                whole[key] = self._united(before or {}, value, here, source)
+                whole[key] = self._merged(before or {}, value, here, source)
             elif before is None or before == value:
                 whole[key] = value
-                self._said_by.setdefault(here, source)
-            elif key in ADDED_UP and isinstance(before, list) and isinstance(value, list):
-                whole[key] = [*before, *(each for each in value if each not in before)]
+                self._origins.setdefault(here, source)
+            elif key in ADDED_UP:
+                whole[key] = [*dict.fromkeys(map(str, (*listed(one, key), *listed(other, key))))]
+            elif key == "durability":
+                whole[key] = "sync"
+                self.remarks.append((place[-1], Remark(key, "sync, because one of the sources replicates synchronously")))
+            elif key == "follows_leader":
+                whole[key] = self._common_followers(listed(one, key), listed(other, key), here, source)
             else:
-                first = self._said_by.get(here, "an earlier file")
-                raise ConfigurationError(
-                    (f"{'.'.join(here)}: conflicting values, {_shown(before)} in {first} and {_shown(value)} in {source}",)
-                )
+                first = self._origins.get(here, "an earlier file")
+                values = f"conflicting values, {clean(str(before), 80)} in {first} and {clean(str(value), 80)} in {source}"
+                raise ConfigurationError((f"{'.'.join(here)}: {values}; make them agree in a copy of one file",))
         return whole
+
+    def _common_followers(self, first: list[Value], other: list[Value], place: Place, source: str) -> list[Value]:
+        """All members share one list. Hosts often differ only in the name of the interface, which quorate can find by itself."""
+        if not first or not other:
+            return first or other
+        if (common := [*map(_without_interface, first)]) == [*map(_without_interface, other)]:
+            sentence = "differs between the hosts; each will use the interface that has an address in the VIP's network"
+            self.remarks.append((source, Remark(f"interface of {place[1]}", sentence, is_warning=True)))
+            return common
+        sentence = (
+            f"not imported, because they differ from those in {self._origins.get(place, 'an earlier file')}, which apply to all members"
+        )
+        self.remarks.append((source, Remark(f"addresses and scripts of {place[1]}", sentence, is_warning=True)))
+        return first
 
     def groups(self) -> dict[str, Keys]:
         """The groups by name."""
@@ -70,50 +147,50 @@ class Draft:
         """The nodes by name."""
         return below(self.keys, "nodes")
 
-    def call(self, address: str, name: str) -> None:
-        """The node at this address has this name, whatever a source called it."""
-        for old in [old for old, node in self.nodes().items() if node.get("address") == address and old != name]:
-            self.keys["nodes"] = _renamed(self.nodes(), old, name)
-            for group in self.groups().values():
-                group["members"] = _renamed(below(group, "members"), old, name)
-                if "witnesses" in group:
-                    group["witnesses"] = [name if each == old else each for each in listed(group, "witnesses")]
+    def call(self, address: str, name: str, keep: Collection[str] = ()) -> None:
+        """Rename the only node at this address, unless it is one of those to `keep`."""
+        old = _only_node_by_address(self.keys).get(address, name)
+        if old not in keep:
+            _rename_node(self.keys, old, name)
 
     def join_addresses(self) -> None:
-        """What moved an address beside a database moves with it from now on: such a group is the database's, not one of its own."""
+        """If there is exactly one database, keepalived's VIPs and scripts follow its leader instead of forming groups of their own."""
         databases = [name for name, group in self.groups().items() if group["engine"] != "service"]
         if len(databases) != 1:
             return
-        database = self.groups()[databases[0]]
+        database, count, obsolete = self.groups()[databases[0]], len(self.groups()), set()
         for name, group in list(self.groups().items()):
             if group["engine"] == "service" and "unit" not in below(group, "service"):
                 followers = [*listed(database, "follows_leader"), *listed(group, "follows_leader")]
                 database["follows_leader"] = followers
                 del self.groups()[name]
-                self._forget_strangers()
                 for check in listed(dict(below(group, "service")), "health"):
                     below(self.keys, "checks").pop(str(check), None)
+                    obsolete.add(f"vrrp_script {check}")
                     self.remarks.append(
                         (name, Remark(str(check), "skipped, because quorate knows the leader and needs no script to find it"))
                     )
                 self.remarks.append((name, Remark(name, f"the addresses of this instance now follow the leader of {databases[0]}")))
+        if len(self.groups()) < count:
+            self._remove_unused_nodes()
+            self.remarks = [(source, remark) for source, remark in self.remarks if remark.what not in obsolete]
 
-    def _forget_strangers(self) -> None:
-        """Nodes that only the address' own group had: the database's hosts are known by the names of its own source."""
+    def _remove_unused_nodes(self) -> None:
+        """Remove the nodes that no group uses any longer."""
         used = {node for each in self.groups().values() for node in (*below(each, "members"), *listed(each, "witnesses"))}
         for node in [node for node in self.nodes() if node not in used]:
             del self.nodes()[node]
 
     def say_once(self) -> None:
-        """What all members of a group have alike stands in the engine's section, and a usual port nowhere."""
+        """Move the keys that all members of a group share into the engine's section, and omit a default port."""
         for group in self.groups().values():
             engine, members = str(group["engine"]), below(group, "members")
             section = group.setdefault(engine, {})
             assert isinstance(section, dict)
             first: Keys = dict(next(iter(members.values()), {}))
             for key, value in first.items():
-                if key not in ("priority", "nofailover") and all(member.get(key) == value for member in members.values()):
-                    section.setdefault(key, value)
+                if key not in CANDIDACY and all(member.get(key) == value for member in members.values()):
+                    section[key] = value
                     for member in members.values():
                         del member[key]
             if section.get("port") == DEFAULT_PORTS.get(engine):
@@ -123,21 +200,56 @@ class Draft:
 
 
 def below(keys: Keys, name: str) -> dict[str, Keys]:
-    """The sections below a key, which is made where it is not there."""
+    """The sections below a key, which is added if it is missing."""
     found = keys.setdefault(name, {})
     assert isinstance(found, dict)
     return found  # type: ignore[return-value]  # sections of quorate.yaml are mappings
 
 
-def _renamed(keys: Mapping[str, Value], old: str, new: str) -> Keys:
-    return {new if key == old else key: value for key, value in keys.items()}
+def _only_node_by_address(keys: Keys) -> dict[str, str]:
+    """The node at each address that has exactly one."""
+    names: dict[str, list[str]] = {}
+    for name, node in below(keys, "nodes").items():
+        if "address" in node:
+            names.setdefault(str(node["address"]), []).append(name)
+    return {address: each[0] for address, each in names.items() if len(each) == 1}
+
+
+def _rename_node(keys: Keys, old: str, new: str) -> bool:
+    """Rename the node, unless the new name has an address already. A node of that name without an address is the same node."""
+    if old == new or "address" in below(keys, "nodes").get(new, {}):
+        return False
+
+    def rename(parent: Keys, section: str) -> None:
+        renamed: dict[str, Keys] = {}
+        for name, entry in below(parent, section).items():
+            renamed.setdefault(new if name == old else name, {}).update(entry)
+        parent[section] = {**renamed}
+
+    rename(keys, "nodes")
+    for group in below(keys, "groups").values():
+        if old in below(group, "members"):
+            rename(group, "members")
+        if "witnesses" in group:
+            group["witnesses"] = [new if each == old else each for each in listed(group, "witnesses")]
+    return True
+
+
+def _rename_group(reading: Reading, old: str, new: str) -> None:
+    groups = below(reading.keys, "groups")
+    groups[new] = groups.pop(old)
+    if old in reading.group_wide:
+        reading.group_wide[new] = reading.group_wide.pop(old)
+        _rename_group(reading.group_wide[new][1], old, new)
+
+
+def _without_interface(follower: Value) -> Value:
+    if isinstance(follower, dict) and isinstance(vip := follower.get("vip"), dict):
+        return {"vip": {key: value for key, value in vip.items() if key not in ("interface", "label")}}
+    return follower
 
 
 def listed(keys: Keys, name: str) -> list[Value]:
-    """What stands under a key, as a list."""
+    """The value of a key, as a list."""
     found = keys.get(name, [])
     return found if isinstance(found, list) else [found]
-
-
-def _shown(value: Value) -> str:
-    return f"{value:.80}" if isinstance(value, str) else str(value)

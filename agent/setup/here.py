@@ -14,7 +14,8 @@ from pathlib import Path
 import psycopg
 
 from agent.configuration.section import NAME_PATTERN
-from agent.setup.reading import Keys, Reading, name_at, node_at
+from agent.setup.postgres_safety import put_synchronous
+from agent.setup.reading import Keys, Reading, name_at
 from agent.toolkit.errors import QuorateError
 
 PROC = Path("/proc")
@@ -96,6 +97,18 @@ def places_of(server: RunningPostgres) -> Keys:
     return keys
 
 
+def read_replication(server: RunningPostgres, group: str) -> Reading:
+    """Whether the server replicates synchronously. Raises NotHere."""
+    with session(server) as connection:
+        ((names, is_standby),) = connection.execute("SELECT current_setting('synchronous_standby_names'), pg_is_in_recovery()").fetchall()
+    reading = Reading()
+    if names:
+        put_synchronous(reading, group, "synchronous_standby_names")
+    elif not is_standby:  # the primary may have a different setting
+        reading.put(("groups", group, "durability"), "async")
+    return reading
+
+
 def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Reading:
     """The primary and the standbys that stream from it. Raises NotHere, also on a standby: only the primary knows the others."""
     with session(server) as connection:
@@ -114,13 +127,12 @@ def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Re
             "SELECT DISTINCT application_name, host(client_addr) FROM pg_stat_replication"
             " WHERE state = 'streaming' AND client_addr IS NOT NULL AND application_name NOT IN ('pg_basebackup', 'pg_receivewal')"
         ).fetchall()
-    reading = Reading()
+    reading = read_replication(server, GROUP)
     keys: Keys = {**places_of(server), "port": server.port}
     reading.put(("groups", GROUP, "engine"), "postgres")
     own_address = address or own_address_towards(standbys[0][1] if standbys else None)
     for name, host in ((node, own_address), *((_name_of_standby(*each), each[1]) for each in standbys)):
-        reading.put(("nodes", name), node_at(host))
-        reading.put(("groups", GROUP, "members", name), dict(keys))
+        reading.put(("groups", GROUP, "members", reading.new_entry("nodes", name, {"address": host})), dict(keys))
     if listens in ("localhost", "127.0.0.1", ""):
         reading.remark(
             "listen_addresses", "other hosts cannot reach this Postgres. Run ALTER SYSTEM SET listen_addresses = '*' and restart it"

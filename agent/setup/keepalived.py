@@ -5,144 +5,143 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from ipaddress import ip_address
+from ipaddress import ip_interface
 
-from agent.setup.reading import NO_EQUAL, Keys, Reading, Value, name_at, name_of, node_at
-from agent.setup.words import without_comment, words_of
+from agent.setup.keepalived_syntax import Block, parse
+from agent.setup.placeholders import resolved
+from agent.setup.reading import NOT_IMPORTED, Keys, Reading, ThisHost, Value, host_of, name_of
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.units import format_duration
 
-DEEPEST = 20
-ADVERTS_UNTIL_DEAD = 3
-"""A backup takes over after so many silent intervals."""
 INSTEAD: Mapping[str, str] = {
-    "global_defs": "configure email and other channels under `notifications`; gratuitous ARP is sent automatically",
-    "virtual_server": "quorate is not a load balancer; keep this in keepalived, or let haproxy or nginx follow the leader",
-    "virtual_server_group": "quorate is not a load balancer",
+    "global_defs": "not imported; configure email and other channels under `notifications`. Gratuitous ARP is sent automatically",
+    **dict.fromkeys(
+        ("virtual_server", "virtual_server_group"),
+        "quorate is not a load balancer; keep this in keepalived, or let haproxy or nginx follow the leader",
+    ),
     "virtual_router_id": "not needed without VRRP; members are identified by the group name",
     "authentication": "not needed without VRRP; agents authenticate each other with the peer key",
-    "state": "the first leader is chosen by priority",
-    "include": "not followed; pass the included file with another --from",
-    "virtual_routes": "configure them as `routes` of the vip",
-    "smtp_alert": "configure recipients under `notifications`",
-    "use_vmac": "the VIP is assigned to the interface itself and announced by gratuitous ARP",
-    "garp_master_delay": "gratuitous ARP is sent as soon as the VIP is assigned",
-    "track_interface": "the leader steps down when it can reach neither Consul nor the other agents",
-    "notify": "`hook` has one command per event and passes no state argument; use on_elected and on_defeated",
+    "state": "not needed; the first leader is chosen by priority",
+    "smtp_alert": "not imported; configure recipients under `notifications`",
+    "use_vmac": "not imported; the VIP is assigned to the interface itself and announced by gratuitous ARP",
+    "garp_master_delay": "not imported; gratuitous ARP is sent as soon as the VIP is assigned",
 }
-READ = {
-    *("vrrp_instance", "vrrp_script", "vrrp_sync_group", "group", "interface", "priority", "advert_int", "nopreempt", "preempt_delay"),
-    *("unicast_src_ip", "unicast_peer", "virtual_ipaddress", "virtual_ipaddress_excluded", "track_script"),
+WARNINGS: Mapping[str, str] = {
+    **dict.fromkeys(
+        ("include", "includer", "includem", "includew", "includeb", "includea"),
+        "not followed; append the included files to a copy of this one",
+    ),
+    **dict.fromkeys(
+        ("track_interface", "track_process", "track_file", "track_bfd"),
+        "not imported, so it no longer causes a failover; add a check and list it in service.health",
+    ),
+    "virtual_routes": "not imported; configure them as `routes` of the vip",
+    "notify": "this script no longer runs; `hook` has one command for each event and passes no state argument",
+    "notify_stop": "this script no longer runs; on_defeated of `hook` runs when a leader steps down",
 }
-"""With HOOKS all that has its equal. Everything else is named."""
 HOOKS = {"notify_master": "on_elected", "notify_backup": "on_defeated", "notify_fault": "on_error"}
+IN_FILE = frozenset({"vrrp_instance", "vrrp_script", "vrrp_sync_group"})
+IN_SCRIPT = frozenset({"script", "interval", "timeout", "rise", "fall", "weight", "user"})
+IN_GROUP = frozenset(
+    {
+        *("group", "interface", "priority", "advert_int", "down_timer_adverts", "preempt", "nopreempt", "preempt_delay", "track_script"),
+        *("unicast_src_ip", "mcast_src_ip", "unicast_peer", "virtual_ipaddress", "virtual_ipaddress_excluded", *HOOKS),
+    }
+)
+"""The keywords that are imported. All others are reported."""
+ADDRESS_OPTIONS = frozenset({"dev", "label", "brd", "broadcast", "scope", "peer", "preferred_lft", "track_group"})
+"""The options of a virtual address that take a value."""
 MOST_ADDRESSES = 16
-"""Of one `vip`."""
+"""Limit of one `vip` entry."""
+RUNS_AS = "runs as the agent's user, not as {}; check that it has the privileges that it needs"
 
 
-@dataclass(slots=True)
-class Block:
-    """One line of keepalived.conf, with the contents of its braces."""
-
-    words: list[str]
-    inside: list[Block] = field(default_factory=list)
-
-    @property
-    def name(self) -> str:
-        return self.words[0]
-
-    def all(self, name: str) -> Iterator[Block]:
-        """Those of a name right inside."""
-        return (each for each in self.inside if each.name == name)
-
-    def value(self, name: str) -> str | None:
-        """What stands behind a word; the last one counts."""
-        found = [each.words[1:] for each in self.all(name)]
-        return " ".join(found[-1]) if found else None
-
-    def lines(self, name: str) -> list[list[str]]:
-        """The lines inside all blocks of a name."""
-        return [line.words for block in self.all(name) for line in block.inside]
-
-
-def blocks(text: str) -> Block:
-    """The whole file. Raises ConfigurationError with one line for braces that do not meet."""
-    whole = Block(["file"])
-    open_blocks = [whole]
-    for number, line in enumerate(text.splitlines(), 1):
-        for part in re.findall(r"""(?:"[^"]*"|'[^']*'|[^{}"'])+|[{}]|["']""", without_comment(line, "#!")):
-            here = open_blocks[-1]
-            if part == "{":
-                if not here.inside or len(open_blocks) > DEEPEST:
-                    raise ConfigurationError((f"line {number}: unexpected opening brace",))
-                open_blocks.append(here.inside[-1])
-            elif part == "}":
-                if len(open_blocks) == 1:
-                    raise ConfigurationError((f"line {number}: unmatched closing brace",))
-                open_blocks.pop()
-            else:
-                here.inside += [Block(words) for each in part.split(";") if (words := words_of(each))]
-    if len(open_blocks) > 1:
-        raise ConfigurationError((f"{' '.join(open_blocks[-1].words)}: missing closing brace",))
-    return whole
-
-
-def read(text: str, here: str) -> Reading:
-    """What it says. `here`: this node's name, which the file does not have. Raises ConfigurationError with one line."""
-    whole, reading = blocks(text), Reading()
-    instances = {" ".join(each.words[1:]): each for each in whole.all("vrrp_instance")}
+def read(text: str, host: ThisHost, file_name: str) -> Reading:
+    """Import one host's file. Another host's member is named after the file if it has no address. Raises ConfigurationError."""
+    file, reading = parse(text), Reading()
+    _refuse_preprocessing(file)
+    instances: dict[str, Block] = {}
+    for each in file.all("vrrp_instance"):
+        if instances.setdefault(each.name, each) is not each:
+            raise ConfigurationError((f"{each.place}: duplicate vrrp_instance; pass each host's file with its own --from",))
     if not instances:
-        raise ConfigurationError(("no `vrrp_instance` found; keepalived.conf needs one for each VIP",))
-    scripts = {each.words[1]: each for each in whole.all("vrrp_script") if len(each.words) > 1}
-    together = {each.words[1]: [line[0] for line in each.lines("group")] for each in whole.all("vrrp_sync_group") if len(each.words) > 1}
-    synced = {name for names in together.values() for name in names}
-    groups = {name: [instances[each] for each in names if each in instances] for name, names in together.items()}
-    groups |= {name: [instance] for name, instance in instances.items() if name not in synced}
-    for name, members in groups.items():
-        if members:
-            _read_group(reading, name_of(name), members, here)
-            _read_checks(reading, name_of(name), members, scripts)
-    for each in (*whole.inside, *(line for group in whole.all("vrrp_sync_group") for line in group.inside)):
-        if each.name not in READ:
-            reading.remark(" ".join(each.words), INSTEAD.get("notify" if each.name in HOOKS else each.name, NO_EQUAL))
+        raise ConfigurationError(("no `vrrp_instance` found; if it is in an included file, append that to a copy of this one",))
+    own = _own_node(reading, [*instances.values()], host, file_name)
+    groups: list[tuple[Block, list[Block]]] = []
+    for sync_group in file.all("vrrp_sync_group"):
+        names = [name for line in sync_group.lines("group") for name in line.words]
+        if missing := [name for name in names if name not in instances]:
+            reading.warn(
+                f"vrrp_sync_group {sync_group.name}",
+                f"skipped {', '.join(missing)}; expected an instance of this file that is in no other group",
+            )
+        if members := [instances.pop(name) for name in names if name in instances]:
+            groups.append((sync_group, [*members, sync_group]))
+    scripts = _Scripts(file, reading)
+    for head, blocks in (*groups, *((each, [each]) for each in instances.values())):
+        group = reading.new_entry("groups", head.name, {"engine": "service"})
+        _read_members(reading, group, blocks, own)
+        reading.put(("groups", group, "service"), {"runs": "everywhere"})
+        reading.put(("groups", group, "service", "health"), scripts.tracked_by(blocks) or None)
+        followers = [*(vip for block in blocks for vip in _vips(reading, block)), *_hooks(reading, group, blocks)]
+        reading.put(("groups", group, "follows_leader"), followers)
+        for block in blocks:
+            _report_rest(reading, block, IN_GROUP, group)
+    _report_rest(reading, file, IN_FILE, None)
     return reading
 
 
-def _read_group(reading: Reading, group: str, instances: Sequence[Block], here: str) -> None:
-    first = instances[0]
-    place = ("groups", group)
-    reading.put((*place, "engine"), "service")
-    own = first.value("unicast_src_ip")
-    reading.put(("nodes", here), node_at(own) if own else {})
-    reading.put((*place, "members", here), {"priority": min(int(first.value("priority") or 100), 1000)})
-    peers = list(dict.fromkeys(line[0] for each in instances for line in each.lines("unicast_peer")))
-    for peer in peers:
-        node = name_at(peer)
-        reading.put(("nodes", node), node_at(peer))
-        reading.put((*place, "members", node), {})
-    advert = float(first.value("advert_int") or 1)
-    reading.put((*place, "lease"), {"ttl": f"{ADVERTS_UNTIL_DEAD * advert:g}s", "renew": f"{advert:g}s"})
-    section: Keys = {"runs": "everywhere"}
-    if not any(True for _ in first.all("nopreempt")):
-        section |= {"preempt": True, "preempt_after": f"{max(float(first.value('preempt_delay') or 0), 1):g}s"}
-    reading.put((*place, "service"), section)
-    followers: list[Value] = [each for instance in instances for each in _vips(instance)]
-    hook: Keys = {ours: [*shlex.split(command)] for theirs, ours in HOOKS.items() if (command := first.value(theirs))}
-    if hook:
-        followers.append({"hook": hook})
-    reading.put((*place, "follows_leader"), followers)
-    for name in dict.fromkeys(each.name for instance in instances for each in instance.inside):
-        if name not in READ and name not in HOOKS:
-            reading.remark(f"{name} of {group}", INSTEAD.get(name, NO_EQUAL))
+def _refuse_preprocessing(file: Block) -> None:
+    """Conditional lines, parameters and loops make one file serve several hosts, so it is a template."""
+    for top in file.inside:
+        for line in top.walk() if top.keyword in IN_FILE else [top]:
+            if line.keyword.startswith(("@", "$", "~")):
+                what = "a conditional line (@), a parameter ($) or a loop (~)"
+                raise ConfigurationError((f"{line.place}: {what} makes the file a template; write out each host's values in a copy",))
 
 
-def _vips(instance: Block) -> Iterator[Value]:
-    """One for each interface and label. An address without a prefix stands alone."""
+def _own_node(reading: Reading, instances: Sequence[Block], host: ThisHost, file_name: str) -> str:
+    sources = (line for each in instances for keyword in ("unicast_src_ip", "mcast_src_ip") for line in each.all(keyword))
+    if (line := next(sources, None)) is not None:
+        address = host_of(line.name, line.place)
+        is_this_host = address == host.address if host.address else host.is_source
+        return reading.node_at(address, host.name if is_this_host else None)
+    if host.source_address:
+        return reading.node_at(host.source_address, host.name)
+    name = host.name if host.is_source else name_of(file_name)
+    return reading.new_entry("nodes", name if host.is_source or name != host.name else f"{name}-2", {})
+
+
+def _read_members(reading: Reading, group: str, blocks: Sequence[Block], own: str) -> None:
+    first = blocks[0]
+    priority, advert_s = first.number("priority", 100), first.duration_s("advert_int", 1)
+    peers = [reading.node_at(host_of(line.words[0], line.place)) for block in blocks for line in block.lines("unicast_peer")]
+    reading.put(("groups", group, "members"), {own: {"priority": priority}, **{peer: {} for peer in peers if peer != own}})
+    for keyword in ("priority", "advert_int", "preempt_delay"):
+        if len({block.value(keyword) for block in blocks if block.keyword == "vrrp_instance"}) > 1:
+            reading.remark(f"{keyword} of {group}", f"differs between the instances; that of {first.name} is used")
+    timing = Reading()
+    timing.put_lease(group, f"advert_int of {group}", round(first.number("down_timer_adverts", 3) * advert_s, 6), advert_s)
+    if not any(block.all("nopreempt") for block in blocks):
+        timing.put(("groups", group, "service"), {"preempt": True, "preempt_after": format_duration(first.duration_s("preempt_delay", 1))})
+    reading.group_wide[group] = (priority, timing)  # only the host with the highest priority can preempt all others
+
+
+def _vips(reading: Reading, instance: Block) -> Iterator[Value]:
+    """One entry for each interface and label. An address without a prefix length is a host address."""
     found: dict[tuple[str | None, str | None], list[Value]] = {}
-    for words in (*instance.lines("virtual_ipaddress"), *instance.lines("virtual_ipaddress_excluded")):
-        options = dict(zip(words[1::2], words[2::2], strict=False))
-        address = words[0] if "/" in words[0] else f"{words[0]}/{ip_address(words[0]).max_prefixlen}"
-        found.setdefault((options.get("dev") or instance.value("interface"), options.get("label")), []).append(address)
+    default = instance.value("interface")
+    for line in (*instance.lines("virtual_ipaddress"), *instance.lines("virtual_ipaddress_excluded")):
+        written, *rest = (resolved(word, line.place) for word in line.words)
+        try:
+            address = str(ip_interface(written))
+        except ValueError:
+            raise ConfigurationError((f"{line.place}: expected an IP address with an optional prefix, such as 192.0.2.100/24",)) from None
+        words = iter(rest)
+        options = {word.lower(): next(words, None) if word.lower() in ADDRESS_OPTIONS else None for word in words}
+        found.setdefault((options.pop("dev", None) or default, options.pop("label", None)), []).append(address)
+        if options:
+            reading.remark(f"{', '.join(options)} of {address}", NOT_IMPORTED)
     for (interface, label), addresses in found.items():
         for first in range(0, len(addresses), MOST_ADDRESSES):
             part = addresses[first : first + MOST_ADDRESSES]
@@ -150,21 +149,82 @@ def _vips(instance: Block) -> Iterator[Value]:
             yield {"vip": vip | ({"interface": interface} if interface else {}) | ({"label": label} if label else {})}
 
 
-def _read_checks(reading: Reading, group: str, instances: Sequence[Block], scripts: Mapping[str, Block]) -> None:
-    """A tracked script becomes a check, by which its host gives up."""
-    tracked = dict.fromkeys(line[0] for each in instances for line in each.lines("track_script"))
-    health: list[Value] = []
-    for name in tracked:
-        script = scripts.get(name)
-        command = None if script is None else script.value("script")
-        if script is None or command is None:
-            reading.remark(f"track_script {name}", "the file has no such vrrp_script")
-            continue
-        check: Keys = {"type": "exec", "command": ["/bin/sh", "-c", f"{command} || exit 2"]}
-        check["every"] = f"{float(script.value('interval') or 1):g}s"
-        reading.put(("checks", name_of(name)), check)
-        health.append(name_of(name))
-        if script.value("weight") not in (None, "0"):
-            reading.remark(f"weight of {name}", "ignored; a leader steps down when its check is unhealthy, regardless of priority")
-    if health:
-        reading.put(("groups", group, "service", "health"), health)
+def _hooks(reading: Reading, group: str, blocks: Sequence[Block]) -> Iterator[Value]:
+    """One entry for each instance or sync group that has scripts. The words after a script are its user and group."""
+    for block in blocks:
+        hook: Keys = {}
+        for line in (line for keyword in HOOKS if (line := block.last(keyword))):
+            command, *user = line.arguments
+            try:
+                words = shlex.split(_literal(command))
+            except ValueError:
+                raise ConfigurationError((f"{line.place}: a quote in the command is not closed",)) from None
+            hook[HOOKS[line.keyword]] = [*words] if words and words[0].startswith("/") else ["/usr/bin/env", *words]
+            runs_as = RUNS_AS.format(user[0] if user else "keepalived's script user")
+            reading.warn(f"{line.keyword} of {group}", f"{runs_as}. It is killed after the hook's timeout")
+        if hook:
+            yield {"hook": hook}
+
+
+class _Scripts:
+    """Turns each tracked script into a check, once."""
+
+    def __init__(self, file: Block, reading: Reading) -> None:
+        self._scripts = {each.name: each for each in file.all("vrrp_script")}
+        self._reading = reading
+        self._checks: dict[tuple[str, str], str | None] = {}
+
+    def tracked_by(self, blocks: Sequence[Block]) -> list[Value]:
+        """The names of the checks for the scripts that these instances track."""
+        names = []
+        for line in (line for block in blocks for line in block.lines("track_script")):
+            name, options = line.words[0], [word.lower() for word in line.words[1:]]
+            key = (name, next((word for word in options if word in ("reverse", "noreverse")), ""))
+            if key not in self._checks:
+                self._checks[key] = self._add(*key)
+            self._report_weight(name, options)
+            names.append(self._checks[key])
+        return [name for name in dict.fromkeys(names) if name is not None]
+
+    def _add(self, name: str, direction: str) -> str | None:
+        script = self._scripts.get(name)
+        if script is None or (line := script.last("script")) is None:
+            self._reading.warn(f"track_script {name}", "not imported, because the file has no such vrrp_script")
+            return None
+        weight = [word.lower() for each in script.all("weight")[-1:] for word in each.words]
+        self._report_weight(name, weight)
+        is_reversed = direction == "reverse" if direction else "reverse" in weight
+        command = f"{_literal(' '.join(line.arguments))} {'&& exit 2; exit 0' if is_reversed else '|| exit 2'}"
+        every_s = script.duration_s("interval", 1)
+        check: Keys = {
+            "type": "exec",
+            "command": ["/bin/sh", "-c", command],
+            "every": format_duration(every_s),
+            "timeout": format_duration(script.duration_s("timeout", every_s)),
+            "rise": script.number("rise", 1),
+            "fall": script.number("fall", 1),
+        }
+        added = self._reading.new_entry("checks", name, check)
+        self._reading.warn(f"vrrp_script {added}", RUNS_AS.format(script.value("user") or "keepalived's script user"))
+        _report_rest(self._reading, script, IN_SCRIPT, added)
+        return added
+
+    def _report_weight(self, name: str, words: list[str]) -> None:
+        if words[:1] == ["weight"] and words[1:2] != ["0"]:
+            self._reading.remark(f"weight of {name}", "ignored; a leader steps down when its check is unhealthy, regardless of priority")
+
+
+def _literal(command: str) -> str:
+    """The command with those dollar signs doubled that quorate.yaml would expand."""
+    return command.replace("$", "$$") if re.search(r"\$[${]", command) else command
+
+
+def _report_rest(reading: Reading, block: Block, imported: frozenset[str], owner: str | None) -> None:
+    for line in block.inside:
+        if line.keyword not in imported:
+            what = " ".join(line.words) if owner is None and (line.inside or line.keyword in WARNINGS) else line.keyword
+            what += "" if owner is None else f" of {owner}"
+            if line.keyword in WARNINGS:
+                reading.warn(what, WARNINGS[line.keyword])
+            else:
+                reading.remark(what, INSTEAD.get(line.keyword, NOT_IMPORTED))

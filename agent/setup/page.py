@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 import yaml
@@ -20,11 +21,12 @@ WIDTH = 140
 COMMENT_AT = 44
 FLAT_KEYS = 4
 """A section with so few plain values stands on one line."""
+_schema = cache(schema)
 
 
 def page(keys: Keys) -> str:
     """The whole file."""
-    words = schema()
+    words = _schema()
     rank = {name: number for number, name in enumerate(ORDER)}
     ordered = dict(sorted(keys.items(), key=lambda each: rank.get(each[0], len(rank))))
     return TOP + "\n".join(_section(ordered, words, words, 0)) + "\n"

@@ -2,148 +2,159 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Mapping
 
-import yaml
-
-from agent.setup.reading import Reading, host_and_port, name_of, seconds, with_port
-from agent.setup.settings import Setting, Settings
+from agent.configuration.document import Tree
+from agent.setup import patroni_cluster
+from agent.setup.postgres_safety import POSTGRES_PORT, TLS_PARAMETERS, put_tls
+from agent.setup.reading import WILDCARDS, Reading, ThisHost, host_and_port, name_of, with_port
+from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 
-POSTGRES_PORT = 5432
 API_PORT = 8008
-BYTES_PER_MIB = 1 << 20
 CONSUL = "quorate uses Consul instead; run a Consul server on three hosts (docs/install.md)"
-OWN_SETTINGS = "remains in the Postgres configuration files that Patroni wrote; quorate changes only replication settings"
-BEGINNING = "quorate adopts the running server; a member without data takes a base backup from the primary"
+LOGINS = {"replication": "replication", "rewind": "rewind", "admin": "superuser"}
 
 INSTEAD: Mapping[str, str] = {
+    **patroni_cluster.POSTGRESQL_INSTEAD,
     **dict.fromkeys(("etcd", "etcd3", "zookeeper", "exhibitor", "kubernetes", "raft"), CONSUL),
-    "namespace": "quorate stores all keys under coordination.consul.prefix",
+    "namespace": "not imported; quorate stores all keys under coordination.consul.prefix",
     "consul": "not imported; if it is needed to reach Consul, set it in coordination.consul",
-    "restapi": "use api.tls and api.tokens_file",
-    "restapi.listen": "",
-    "bootstrap": BEGINNING,
-    "bootstrap.pg_hba": "quorate does not manage pg_hba.conf; add the entries that `quorate init` prints",
-    "bootstrap.users": "quorate does not manage roles; create those that `quorate init` prints",
-    "bootstrap.dcs.retry_timeout": "a leader that cannot renew its lease contacts the other agents, and steps down when ttl expires",
-    "bootstrap.dcs.postgresql": OWN_SETTINGS,
-    "bootstrap.dcs.postgresql.use_pg_rewind": "",  # it always does so
-    "bootstrap.dcs.postgresql.use_slots": "",
-    "bootstrap.dcs.synchronous_mode_strict": "sync_timeout sets how long commits wait for an unresponsive standby",
-    "bootstrap.dcs.synchronous_node_count": "in sync mode, a commit waits for every standby in the sync set",
-    "postgresql": OWN_SETTINGS,
-    "postgresql.use_pg_rewind": "",
-    "postgresql.listen": "",  # it says no more than connect_address and Postgres' own file
-    "postgresql.pgpass": "each password is stored in its own file",
-    "postgresql.pg_hba": "quorate does not manage pg_hba.conf; add the entries that `quorate init` prints",
-    "postgresql.callbacks": "use vip, dns or hook under follows_leader",
-    "postgresql.create_replica_methods": "new members are always created with pg_basebackup",
-    "tags": "not supported; every standby streams from the primary and can be synchronous",
-    "log": "the agent logs to standard error",
-    "ctl": "`quorate` has its own options",
+    "restapi.authentication": "not imported; the API requires a token from api.tokens_file instead",
+    **dict.fromkeys(
+        (f"bootstrap.{key}" for key in ("initdb", "method", "post_init", "post_bootstrap", "users")),
+        "used only to create a cluster; quorate adopts the existing one",
+    ),
+    "bootstrap.pg_hba": patroni_cluster.HBA,
+    **dict.fromkeys(("tags.replicatefrom", "tags.nostream", "tags.clonefrom"), "not imported; every standby streams from the primary"),
+    "log": "not imported; the agent logs to standard error",
+    "ctl": "not needed; `quorate` has its own options",
+}
+WARNINGS: Mapping[str, str] = {
+    **patroni_cluster.POSTGRESQL_WARNINGS,
+    **dict.fromkeys(
+        (f"restapi.{key}" for key in ("certfile", "keyfile", "cafile", "verify_client")),
+        "not imported; the API uses plain HTTP until you set api.tls",
+    ),
+    **dict.fromkeys(("restapi.allowlist", "restapi.allowlist_include_members"), "not imported; the API accepts tokens from any address"),
+    "tags.nosync": "not supported; in sync mode, commits wait for this member too",
+    "tags.noloadbalance": "not supported; /groups/GROUP/replica does not exclude this member",
 }
 
 
-def read(text: str) -> Reading:
-    """What it says. Raises ConfigurationError with one line that names the place."""
-    settings, reading = Settings(_tree(text)), Reading()
-    scope, member = settings.text("scope"), settings.text("name")
-    if scope is None or not settings.has("postgresql"):
-        missing = "scope" if scope is None else "postgresql"
-        raise ConfigurationError((f"`{missing}` is missing; patroni.yml must set it",))
-    if member is None:
-        raise ConfigurationError(("`name` is missing; if it comes from PATRONI_NAME, add it to a copy of the file",))
-    group, node = name_of(scope), name_of(member)
-    if "$" in member:
-        reading.remark("name", f"the variable is not set here, so the node is named {node}")
-    reading.put(("groups", group, "engine"), "postgres")
-    _read_member(settings, reading, group, node)
-    _read_section(settings, reading, group)
-    _read_rules(settings, reading, group)
+def read(tree: Mapping[str, Tree], host: ThisHost) -> Reading:
+    """Import one member's file. Raises ConfigurationError with one line that names the place."""
+    settings, reading = Settings(tree), Reading()
+    if settings.has("citus"):
+        raise settings.error("citus", "a Citus cluster is not supported, because quorate does not update its coordinator after a failover")
+    scope, data_dir = settings.text("scope"), settings.text("postgresql.data_dir")
+    if scope is None or data_dir is None:
+        missing, variable = ("scope", "SCOPE") if scope is None else ("postgresql.data_dir", "POSTGRESQL_DATA_DIR")
+        raise ConfigurationError((f"`{missing}` is missing; if it comes from PATRONI_{variable}, add it to a copy of the file",))
+    name = settings.text("name")
+    if name is None and not host.is_source:
+        raise ConfigurationError(("`name` is missing, and --node names only the first file's member; add it to a copy of the file",))
+    if name is None:
+        reading.remark("name", f"not set, so the member is named {host.name}; use --node for another name")
+    group, node = reading.new_entry("groups", scope, {"engine": "postgres"}), name_of(name or host.name)
+    reading.group_wide[group] = patroni_cluster.read(settings, group, data_dir)
+    _read_addresses(settings, reading, group, node, host)
+    _read_paths(settings, reading, ("groups", group, "members", node), data_dir)
+    _read_tags(settings, reading, ("groups", group, "members", node))
+    _read_watchdog(settings, reading, node)
+    _read_logins(settings, reading, group)
     _read_consul(settings, reading, group)
-    settings.pass_over_what_is_off("tags")
-    reading.remark_rest(settings, INSTEAD)
+    patroni_cluster.read_postgresql(settings, reading, group)
+    reading.remark_rest(settings, INSTEAD, WARNINGS)
     return reading
 
 
-def _tree(text: str) -> dict[str, Setting]:
-    """As Patroni reads it: of a key that is given twice the last one counts."""
-    try:
-        tree = yaml.load(text, yaml.BaseLoader)  # noqa: S506 - it makes nothing but text, lists and mappings
-    except yaml.MarkedYAMLError as error:
-        line = "" if error.problem_mark is None else f"line {error.problem_mark.line + 1}: "
-        raise ConfigurationError((f"{line}invalid YAML: {error.problem}",)) from None
-    except (yaml.YAMLError, RecursionError):
-        raise ConfigurationError(("invalid YAML",)) from None
-    if not isinstance(tree, dict):
-        raise ConfigurationError(("expected keys and values, such as `scope:`",))
-    return tree
+def _read_addresses(settings: Settings, reading: Reading, group: str, node: str, host: ThisHost) -> None:
+    address, port = _endpoint(settings, "postgresql", POSTGRES_PORT)
+    api_address, api_port = _endpoint(settings, "restapi", API_PORT)
+    address = address or host.source_address or api_address
+    reading.put(("nodes", node), {})
+    reading.put(("nodes", node, "address"), address)
+    if address is not None:
+        reading.put(("nodes", node, "api"), with_port(api_address or address, api_port))
+    reading.put(("groups", group, "members", node), {"port": port})
 
 
-def _read_member(settings: Settings, reading: Reading, group: str, node: str) -> None:
-    connect = settings.text("postgresql.connect_address") or (settings.texts("postgresql.listen") or ("127.0.0.1",))[-1]
-    host, port = host_and_port(connect, POSTGRES_PORT)
-    api_host, api_port = host_and_port(settings.text("restapi.connect_address") or settings.text("restapi.listen") or host, API_PORT)
-    reading.put(("nodes", node, "address"), host)
-    reading.put(("nodes", node, "api"), with_port(host if api_host in ("0.0.0.0", "::", "*") else api_host, api_port))  # noqa: S104 - read
-    own = ("groups", group, "members", node)
-    reading.put(own, {})
-    reading.put((*own, "port"), port)
-    priority = settings.text("tags.failover_priority")
-    if settings.flag("tags.nofailover") or priority == "0":
-        reading.put((*own, "nofailover"), value=True)
-    elif priority is not None and priority.isdecimal() and priority != "1":
-        reading.put((*own, "priority"), min(100 * int(priority), 1000))
-    if (settings.text("watchdog.mode") or "off").lower() not in ("off", "false"):
-        reading.put(("nodes", node, "watchdog"), {"device": settings.text("watchdog.device") or "/dev/watchdog"})
+def _endpoint(settings: Settings, section: str, port: int) -> tuple[str | None, int]:
+    """The address and port at which others connect. The address is None if the file has only a wildcard."""
+    listed = [host_and_port(each, port, f"{section}.listen") for each in settings.texts(f"{section}.listen")]
+    hosts = sorted((host for host, _ in listed), key=lambda host: host in ("127.0.0.1", "::1", "localhost") or host in WILDCARDS)
+    port = listed[-1][1] if listed else port  # one port follows the list of addresses
+    if connect := settings.text(f"{section}.connect_address"):
+        address, port = host_and_port(connect, port, f"{section}.connect_address")
+        hosts = [address]
+    return None if not hosts or any(host in WILDCARDS for host in hosts) else hosts[0], port
 
 
-def _read_section(settings: Settings, reading: Reading, group: str) -> None:
-    place = ("groups", group, "postgres")
-    data_dir = settings.text("postgresql.data_dir")
-    if data_dir is None:
-        raise ConfigurationError(("`postgresql.data_dir` is missing; patroni.yml must set it",))
-    reading.put((*place, "data_dir"), _folder(data_dir))
-    bin_dir = settings.text("postgresql.bin_dir")
-    reading.put((*place, "bin_dir"), None if bin_dir is None else _folder(bin_dir))
-    config_dir = settings.text("postgresql.config_dir")
-    reading.put((*place, "config_file"), None if config_dir is None else f"{_folder(config_dir)}/postgresql.conf")
-    sockets = settings.texts("postgresql.parameters.unix_socket_directories")
-    if sockets:
-        reading.put((*place, "socket_dir"), _folder(data_dir) if sockets[0] == "." else _folder(sockets[0]))
-    for ours, theirs in (("admin", "superuser"), ("replication", "replication"), ("rewind", "rewind")):
-        user, password = (settings.text(f"postgresql.authentication.{theirs}.{word}") for word in ("username", "password"))
-        reading.put((*place, ours), reading.login(ours, user, password))
+def _read_paths(settings: Settings, reading: Reading, member: tuple[str, ...], data_dir: str) -> None:
+    reading.put((*member, "data_dir"), posixpath.normpath(data_dir))
+    if bin_dir := settings.text("postgresql.bin_dir"):
+        reading.put((*member, "bin_dir"), posixpath.normpath(bin_dir))
+    if config_dir := settings.text("postgresql.config_dir"):
+        reading.put((*member, "config_file"), posixpath.normpath(f"{config_dir}/postgresql.conf"))
+    reading.put((*member, "socket_dir"), patroni_cluster.socket_dir(settings, data_dir))
 
 
-def _folder(path: str) -> str:
-    return path.rstrip("/") or "/"
+def _read_tags(settings: Settings, reading: Reading, member: tuple[str, ...]) -> None:
+    nofailover, priority = settings.flag("tags.nofailover"), settings.number("tags.failover_priority", 1)
+    if nofailover or priority <= 0:
+        reading.put((*member, "nofailover"), value=True)
+    elif priority != 1:
+        reading.put((*member, "priority"), 100 * priority)  # Patroni's default is 1 and quorate's 100; the draft rescales large values
+    if (sync_priority := settings.number("tags.sync_priority", 1)) != 1:
+        report = reading.warn if sync_priority <= 0 else reading.remark
+        report("tags.sync_priority", WARNINGS["tags.nosync"])
+    settings.skip_if_off("tags.nosync", "tags.noloadbalance", "tags.clonefrom", "tags.nostream")
 
 
-def _read_rules(settings: Settings, reading: Reading, group: str) -> None:
-    place = ("groups", group)
-    reading.put((*place, "lease", "ttl"), seconds(settings.text("bootstrap.dcs.ttl")) or "30s")
-    reading.put((*place, "lease", "renew"), seconds(settings.text("bootstrap.dcs.loop_wait")) or "10s")
-    lag = settings.text("bootstrap.dcs.maximum_lag_on_failover")
-    if lag is not None and lag.isdecimal():
-        reading.put((*place, "max_lag"), f"{int(lag) // BYTES_PER_MIB}MiB" if int(lag) % BYTES_PER_MIB == 0 else f"{lag}B")
-    mode = (settings.text("bootstrap.dcs.synchronous_mode") or "off").lower()
-    reading.put((*place, "durability"), "async" if mode in ("off", "false", "no") else "sync")
+def _read_watchdog(settings: Settings, reading: Reading, node: str) -> None:
+    device = settings.text("watchdog.device")
+    mode = (settings.text("watchdog.mode") or ("automatic" if device else "off")).lower()
+    if mode.startswith(("auto", "require")):
+        reading.put(("nodes", node, "watchdog"), {"device": device or "/dev/watchdog"})
+    if mode.startswith("require"):
+        reading.warn("watchdog.mode", "the device is used, but a member on which it cannot be opened may still become the leader")
+
+
+def _read_logins(settings: Settings, reading: Reading, group: str) -> None:
+    section = "postgresql.authentication" if settings.has("postgresql.authentication") else "postgresql"  # as in Patroni before 1.0
+    connections = {}
+    for ours, theirs in LOGINS.items():
+        if settings.has(place := f"{section}.{theirs}"):
+            user = settings.text(f"{place}.username") or ("postgres" if ours == "admin" else None)
+            reading.put(("groups", group, "postgres", ours), reading.login(ours, user, settings.verbatim(f"{place}.password")))
+            connections[place] = {
+                name: value
+                for name in TLS_PARAMETERS
+                if (value := (settings.verbatim if name == "sslpassword" else settings.text)(f"{place}.{name}"))
+            }
+    put_tls(reading, group, connections)
 
 
 def _read_consul(settings: Settings, reading: Reading, group: str) -> None:
     if not settings.has("consul"):
         return
+    place = ("coordination", "consul")
     url = settings.text("consul.url")
     if url is None:
-        host, port = host_and_port(settings.text("consul.host") or "127.0.0.1", int(settings.text("consul.port") or 8500))
-        url = f"{settings.text('consul.scheme') or 'http'}://{with_port(host, port)}"
-    reading.put(("coordination", "consul", "url"), url)
-    if token := settings.text("consul.token"):
-        reading.put(("coordination", "consul", "token_file"), reading.keep_secret("consul.token", token))
-    for ours, theirs in (("ca_file", "cacert"), ("cert", "cert"), ("key", "key")):
-        reading.put(("coordination", "consul", ours), settings.text(f"consul.{theirs}"))
+        host, port = host_and_port(settings.text("consul.host") or "127.0.0.1", settings.number("consul.port", 8500), "consul.host")
+        url = f"{(settings.text('consul.scheme') or 'http').lower()}://{with_port(host, port)}"
+    reading.put((*place, "url"), url)
+    if token := settings.verbatim("consul.token"):
+        reading.put((*place, "token_file"), reading.keep_secret("consul.token", token))
+    if url.startswith("https:"):
+        cert = settings.text("consul.cert")
+        reading.put((*place, "ca_file"), settings.text("consul.cacert"))
+        reading.put((*place, "cert"), cert)
+        reading.put((*place, "key"), settings.text("consul.key") or cert)  # the certificate's file may contain the key
+        if settings.flag("consul.verify") is False:
+            reading.remark("consul.verify", "quorate always verifies Consul's certificate; set coordination.consul.ca_file")
     if settings.flag("consul.register_service"):
         reading.put(("groups", group, "follows_leader"), [{"consul_service": {"name": group}}])
         reading.remark("consul.register_service", f"only the primary is registered as service {group} in the Consul catalogue")

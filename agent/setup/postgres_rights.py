@@ -101,12 +101,13 @@ def make_role(connection: psycopg.Connection, login: Login, options: LiteralStri
     return f"role {login.user}: {'privileges and password updated' if is_there else 'created'}"
 
 
-def lines(wanted: Iterable[Role], database: str, addresses: Iterable[str]) -> Iterator[str]:
-    """Of pg_hba.conf. The first line that fits counts there, so they belong to its top."""
+def lines(wanted: Iterable[Role], database: str, addresses: Iterable[str], *, requires_tls: bool = False) -> Iterator[str]:
+    """The pg_hba.conf entries for the roles. They belong at the top of the file, because the first match counts."""
+    kind = "hostssl" if requires_tls else "host"
     for role in wanted:
         where = "replication" if "REPLICATION" in role.options else database
         for address in addresses:
-            yield f'host  {where}  "{role.user}"  {_as_network(address)}  scram-sha-256'
+            yield f'{kind}  {where}  "{role.user}"  {_as_network(address)}  scram-sha-256'
 
 
 def _as_network(address: str) -> str:

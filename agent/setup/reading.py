@@ -1,42 +1,79 @@
-"""The settings imported from one source, in the structure of quorate.yaml. All importers return this, so one merge serves all."""
+"""The settings imported from one source, in the structure of quorate.yaml. All importers return this, so one merge serves all.
+
+The rule for importers: a setting is carried over with its meaning, or a remark says that it was not. The remark is a warning if a safety
+property is lost.
+"""
 
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from agent.configuration.address import is_number
+from agent.configuration.model import Group, Quorum
+from agent.configuration.references import SHORTEST_TTL_S
+from agent.setup.placeholders import REFERENCE, is_password_placeholder, resolved
 from agent.setup.settings import Settings
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.hosts import is_host
+from agent.toolkit.secrets import LONGEST_SECRET_BYTES
+from agent.toolkit.units import format_duration
+from agent.toolkit.words import clean
 
 Value: TypeAlias = "str | int | bool | list[Value] | dict[str, Value]"
 Keys: TypeAlias = dict[str, Value]
 
 SECRETS_FOLDER = "/etc/quorate"
 LONGEST_NAME = 63
-API_PORT = 8480
+MOST_ENTRIES = 256
+"""Limit on the nodes, the groups and the checks of one source."""
+WILDCARDS = ("0.0.0.0", "::", "*")  # noqa: S104 - recognised, not bound
+NOT_IMPORTED = "not imported"
+
+
+@dataclass(frozen=True, slots=True)
+class ThisHost:
+    """The node on which `quorate init` runs. `is_source` says that the file is taken to be this host's, unless it shows otherwise."""
+
+    name: str
+    address: str | None = None
+    is_source: bool = True
+
+    @property
+    def source_address(self) -> str | None:
+        """The address of the file's host, for a file that does not state it."""
+        return self.address if self.is_source else None
 
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """A note on a source setting that has no equivalent in quorate.yaml, or works differently."""
+    """A note on a setting that was not imported, or that works differently. `what` names the setting as the source does."""
 
     what: str
-    """Where it stands there."""
     sentence: str
-    """What quorate does instead, or what is left to do."""
+    is_warning: bool = False
 
 
 @dataclass(slots=True)
 class Reading:
-    """The result of one import. `keys` is a part of quorate.yaml, and `secrets` maps file names to their contents."""
+    """The result of one import. `keys` is a part of quorate.yaml, and `secrets` maps file names to their contents.
+
+    Methods that take values from a source raise ConfigurationError if they are unusable.
+    """
 
     keys: Keys = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
     remarks: list[Remark] = field(default_factory=list)
+    unnamed: set[str] = field(default_factory=set)
+    """Nodes whose names were derived from their hosts. Another source may know their real names."""
+    group_wide: dict[str, tuple[int, Reading]] = field(default_factory=dict)
+    """By group: settings on which members' files may differ, with this source's authority. Only the highest authority counts."""
 
     def put(self, place: Iterable[str], value: Value | None) -> None:
-        """Put a value where quorate.yaml has it. None: it is not known."""
+        """Set a value, unless it is None."""
         if value is None:
             return
         *above, last = place
@@ -47,39 +84,93 @@ class Reading:
             found = below
         found[last] = value
 
+    def new_entry(self, section: str, text: str, entry: Keys) -> str:
+        """Add a node, group or check, and return its name. The name is numbered if `name_of(text)` is taken."""
+        entries = self.keys.setdefault(section, {})
+        assert isinstance(entries, dict)
+        if len(entries) >= MOST_ENTRIES:
+            raise ConfigurationError((f"the file has more than {MOST_ENTRIES} {section}",))
+        name = base = name_of(text)
+        number = 1
+        while name in entries:
+            number += 1
+            name = f"{base[: LONGEST_NAME - 5]}-{number}"
+        entries[name] = entry
+        return name
+
+    def node_at(self, host: str, name: str | None = None, *, kind: str = "node", index: int = 0) -> str:
+        """The name of the host's node, which is added if it is new. `index` selects among several nodes on the host."""
+        nodes = self.keys.get("nodes", {})
+        assert isinstance(nodes, dict)
+        known = [each for each, node in nodes.items() if isinstance(node, dict) and node.get("address") == host]
+        if index < len(known):
+            return known[index]
+        added = self.new_entry("nodes", name or name_at(host, kind), {"address": host})
+        if name is None:
+            self.unnamed.add(added)
+        return added
+
+    def add_members(self, group: str, servers: Iterable[tuple[str, int]], names: Mapping[str, str], kind: str = "node") -> None:
+        """Add a member for each host and port. Servers on one host get a node each. `names` has the known node names by host."""
+        unique = list(dict.fromkeys(servers))
+        hosts = {host: number for number, host in enumerate(dict.fromkeys(host for host, _ in unique))}
+        seen: Counter[str] = Counter()
+        for host, port in sorted(unique, key=lambda server: (hosts[server[0]], server[1])):  # each member's file has its own order
+            self.put(("groups", group, "members", self.node_at(host, names.get(host), kind=kind, index=seen[host])), {"port": port})
+            seen[host] += 1
+
+    def put_lease(self, group: str, what: str, ttl_s: float, renew_s: float) -> None:
+        """Set the nearest lease that quorate accepts. `what` names the source's settings."""
+        if ttl_s <= 0:
+            raise ConfigurationError((f"{what}: expected a time greater than 0",))
+        ttl = max(ttl_s, SHORTEST_TTL_S)
+        renew = min(renew_s if 0 < 2 * renew_s < ttl else round(ttl / 3, 1), Quorum().patience)
+        self.put(("groups", group, "lease", "ttl"), format_duration(ttl))
+        self.put(("groups", group, "lease", "renew"), format_duration(renew))
+        if ttl > Group.model_fields["cooldown"].default:
+            self.put(("groups", group, "cooldown"), format_duration(ttl))
+        if (ttl, renew) != (ttl_s, renew_s):
+            self.remark(what, f"adjusted to quorate's limits; lease.ttl is {format_duration(ttl)} and lease.renew {format_duration(renew)}")
+
     def keep_secret(self, name: str, secret: str) -> str:
-        """Put a password into a file of its own; the file's path as the configuration has it."""
+        """Store a secret for a file of its own, and return that file's path."""
+        if is_password_placeholder(secret):
+            raise ConfigurationError((f"the value for {name} is a placeholder; render the template first",))
+        if re.search("[\0\n\r\ud800-\udfff]", secret) or len(secret.encode()) >= LONGEST_SECRET_BYTES:
+            raise ConfigurationError((f"the value for {name} must be one line of text, shorter than {LONGEST_SECRET_BYTES} bytes",))
         self.secrets[name] = secret
         return f"{SECRETS_FOLDER}/{name}"
 
-    def login(self, name: str, user: str | None, password: str | None) -> Value | None:
-        """A login as the configuration has it; None: nobody said who."""
-        if user is None:
-            return None
+    def password(self, name: str, password: str | None) -> Keys:
+        """The keys for a password. A reference to an environment variable stays one."""
         if password is None:
-            return {"user": user}
-        if "${" in password:  # quorate.yaml knows variables, too; a file does not
-            return {"user": user, "password": password}
-        return {"user": user, "password_file": self.keep_secret(f"{name}.password", password)}
+            return {}
+        if REFERENCE.fullmatch(password):
+            return {"password": password}
+        return {"password_file": self.keep_secret(f"{name}.password", password)}
+
+    def login(self, name: str, user: str | None, password: str | None) -> Value | None:
+        """The keys for a user and password, or None if the source has neither."""
+        keys: Keys = {"user": user} if user else {}
+        return keys | self.password(name, password) or None
 
     def remark(self, what: str, sentence: str) -> None:
-        """Once each."""
-        if (said := Remark(what, sentence)) not in self.remarks:
-            self.remarks.append(said)
+        self.remarks.append(Remark(what, sentence))
 
-    def remark_rest(self, settings: Settings, instead: Mapping[str, str]) -> None:
-        """What was not used, with what quorate does instead. `instead`: by place or the beginning of one; empty: nothing is lost."""
-        told: dict[str, list[str]] = {}
-        for place in settings.left_over():
-            steps = place.split(".")
-            known = next((known for n in range(len(steps), 0, -1) if (known := ".".join(steps[:n])) in instead), None)
-            told.setdefault(NO_EQUAL if known is None else instead[known], []).append(place)
-        for sentence, places in told.items():
-            if sentence:
-                self.remark(", ".join(places), sentence)
+    def warn(self, what: str, sentence: str) -> None:
+        """Report a safety property that is lost, or a value that had to be guessed."""
+        self.remarks.append(Remark(what, sentence, is_warning=True))
 
-
-NO_EQUAL = "quorate has no equivalent setting"
+    def remark_rest(self, settings: Settings, instead: Mapping[str, str], warnings: Mapping[str, str]) -> None:
+        """Report the settings that were not read. The tables match a place or its beginning; an empty sentence means nothing is lost."""
+        table = {place.lower(): (sentence, each is warnings) for each in (instead, warnings) for place, sentence in each.items()}
+        places: dict[tuple[str, bool], list[str]] = {}
+        for place in settings.unread(table):
+            steps = place.lower().split(".", 8)
+            starts = (".".join(steps[:length]) for length in range(len(steps), 0, -1))
+            entry = next((table[start] for start in starts if start in table), (NOT_IMPORTED, False))
+            places.setdefault(entry, []).append(settings.prefix + place)
+        self.remarks += [Remark(", ".join(each), sentence, is_warning) for (sentence, is_warning), each in places.items() if sentence]
 
 
 def name_of(text: str) -> str:
@@ -89,28 +180,25 @@ def name_of(text: str) -> str:
 
 
 def name_at(host: str, kind: str = "node") -> str:
-    """A name for the node at this host, where nobody says one."""
-    return name_of(f"{kind}-{host}" if host[:1].isdigit() else host)
+    """A name for the node at this host, if no source has one."""
+    return name_of(f"{kind}-{host}" if is_number(host) else host)
 
 
-def node_at(address: str) -> Keys:
-    """A node whose services and whose agent answer there."""
-    return {"address": address, "api": with_port(address, API_PORT)}
+def host_of(text: str, place: str) -> str:
+    """The text as a host name or IP address. Raises ConfigurationError."""
+    host = resolved(text, place)
+    if not is_host(host):
+        raise ConfigurationError((f"{place}: expected a host name or an IP address, not {clean(host, 60) or 'an empty value'}",))
+    return host
 
 
-def host_and_port(text: str, port: int) -> tuple[str, int]:
-    """`HOST:PORT`, `[ADDRESS]:PORT` or a host alone, whose port is the given one."""
-    matched = re.fullmatch(r"(\[[^\]]+\]|\$\{[^}]*\}|[^:]+)(?::([0-9]{1,5}))?", text)
-    if matched is None:
-        return text, port  # an IPv6 address alone
-    return matched[1].strip("[]"), int(matched[2] or port)
+def host_and_port(text: str, port: int, place: str) -> tuple[str, int]:
+    """The parts of `HOST:PORT` or `[ADDRESS]:PORT`. A host alone gets the given port. Raises ConfigurationError."""
+    if matched := re.fullmatch(r"(\[[^\]]+\]|[^:]+)(?::([0-9]{1,5}))?", text):
+        text, port = matched[1].strip("[]"), int(matched[2] or port)
+    return text if text in WILDCARDS else host_of(text, place), port
 
 
 def with_port(host: str, port: int) -> str:
-    """Both in one, as URLs have it."""
-    return f"[{host}]:{port}" if ":" in host and "$" not in host else f"{host}:{port}"
-
-
-def seconds(text: str | None) -> str | None:
-    """A duration for quorate.yaml out of a number of seconds."""
-    return f"{text}s" if text is not None and re.fullmatch(r"[0-9]+(\.[0-9]+)?", text) and float(text) > 0 else None
+    """`HOST:PORT`, with brackets around an IPv6 address."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

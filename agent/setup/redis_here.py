@@ -13,7 +13,7 @@ from actions.instance_process import all_pids
 from agent.configuration.loader import read_text
 from agent.setup import sentinel
 from agent.setup.here import ANSWER_S, NotHere, own_address_towards
-from agent.setup.reading import Keys, Reading, name_at, node_at
+from agent.setup.reading import Keys, Reading, ThisHost
 from agent.watchdog.process import title_of
 
 GROUP = "redis-main"
@@ -51,16 +51,14 @@ def read_redis(server: RunningRedis, node: str, address: str | None) -> Reading:
         raise NotHere(f"Redis on port {server.port} was started without a configuration file, which quorate needs in order to start it")
     if server.is_sentinel:  # it writes down what it has learnt
         own = address or own_address_towards(_first_master(facts))
-        return sentinel.read(read_text(Path(facts["config_file"])), own, node)
+        return sentinel.read(read_text(Path(facts["config_file"])), ThisHost(node, own))
     if facts["role"] != "master":
         raise NotHere(f"the local Redis is a replica of {facts['master_host']}; run `quorate init` on the primary's host")
     replicas = [facts[f"slave{number}"] for number in range(facts["connected_slaves"])]
     own = address or own_address_towards(replicas[0]["ip"] if replicas else None)
     reading = Reading()
     reading.put(("groups", GROUP, "engine"), "redis")
-    for name, host, port in ((node, own, server.port), *((name_at(each["ip"], "redis"), each["ip"], each["port"]) for each in replicas)):
-        reading.put(("nodes", name), node_at(host))
-        reading.put(("groups", GROUP, "members", name), {"port": port})
+    reading.add_members(GROUP, [(own, server.port), *((str(each["ip"]), each["port"]) for each in replicas)], {own: node}, "redis")
     section: Keys = {"data_dir": facts["dir"], "config_file": facts["config_file"]}
     if Path(facts["executable"]).is_file():  # one that was found on PATH says a path that is not there
         section["bin_dir"] = str(Path(facts["executable"]).parent)

@@ -2,110 +2,189 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
+from collections import Counter
 from collections.abc import Mapping
 
 from psycopg import ProgrammingError
 from psycopg.conninfo import conninfo_to_dict
 
-from agent.setup.reading import Reading, host_and_port, name_of, node_at
-from agent.setup.settings import Setting, Settings
+from agent.configuration.address import is_number
+from agent.setup.placeholders import resolved
+from agent.setup.postgres_safety import PAUSE, POSTGRES_PORT, put_synchronous, put_tls
+from agent.setup.reading import Keys, Reading, ThisHost, host_and_port, host_of, name_of
+from agent.setup.settings import Settings, integer
 from agent.setup.words import without_comment
 from agent.toolkit.errors import ConfigurationError
 
-POSTGRES_PORT = 5432
-DETECTS = "lease.ttl sets how soon an unresponsive primary is replaced"
-OWN_HANDS = "quorate promotes, repoints and clones standbys itself"
-LOGS = "the agent logs to standard error"
+GROUP = "postgres"
+"""The group's name if the source has none."""
+DETECTS = "not imported; lease.ttl sets how soon an unresponsive primary is replaced"
+BUILT_IN = "not used; quorate starts, stops, promotes, repoints and clones servers itself"
+LOGS = "not imported; the agent logs to standard error"
+LOCATION = "not imported; quorate may promote a member in any location. Set nofailover or priority on remote members"
 INSTEAD: Mapping[str, str] = {
-    "node": "",
-    "node_id": "",
-    "failover": "",
-    **dict.fromkeys(("promote_command", "follow_command", "service_promote_command", "rsync_options", "ssh_options"), OWN_HANDS),
+    **dict.fromkeys(("node", "node_id"), ""),
+    **dict.fromkeys(("promote_command", "follow_command", "rsync_options", "ssh_options"), BUILT_IN),
+    **dict.fromkeys((f"service_{verb}_command" for verb in ("start", "stop", "restart", "reload", "promote")), BUILT_IN),
     **dict.fromkeys(("master_response_timeout", "reconnect_attempts", "reconnect_interval", "monitor_interval_secs"), DETECTS),
-    **dict.fromkeys(("async_query_timeout", "retry_promote_interval_secs", "primary_visibility_consensus"), DETECTS),
+    **dict.fromkeys(("async_query_timeout", "retry_promote_interval_secs"), DETECTS),
+    **dict.fromkeys(
+        ("primary_visibility_consensus", "standby_disconnect_on_failover"), "not needed; the lease and fencing prevent split brain"
+    ),
     **dict.fromkeys(("loglevel", "logfacility", "logfile", "log_level", "log_facility", "log_file", "log_status_interval"), LOGS),
-    "use_replication_slots": "quorate creates a slot for each standby",
-    "witness_sync_interval": "a node in `witnesses` only votes, and has no database",
+    "use_replication_slots": "not needed; quorate creates a slot for each standby",
+    "witness_sync_interval": "not needed; a node in `witnesses` only votes, and has no database",
+}
+WARNINGS: Mapping[str, str] = {
+    **dict.fromkeys(("include", "include_if_exists", "include_dir"), "not followed; append the included settings to a copy of the file"),
+    "location": LOCATION,
+    "failover_validation_command": "this command no longer runs, so it cannot prevent a failover",
+    "child_nodes_disconnect_command": "this command no longer runs; a primary is fenced when its lease expires",
+    "event_notification_command": "this command no longer runs; use `notifications`, or vip, dns or hook under follows_leader",
+    "recovery_min_apply_delay": "not imported; keep it in postgresql.conf, and set nofailover on this member",
+    **dict.fromkeys(("restore_command", "archive_cleanup_command"), "not imported; set it in postgresql.conf on every member"),
+    "tablespace_mapping": "not imported; a base backup uses the primary's tablespace paths",
+}
+IMAGE_INSTEAD: Mapping[str, str] = {
+    "REPMGR_NODE_ID": "",
+    "REPMGR_USER": "ignored by the image, which reads REPMGR_USERNAME (default: repmgr)",
+    **dict.fromkeys(("REPMGR_PRIMARY_HOST", "REPMGR_PRIMARY_PORT"), "not needed; the running primary becomes the first leader"),
+    **dict.fromkeys(
+        (f"{prefix}_{name}" for prefix in ("POSTGRESQL", "POSTGRES") for name in ("PASSWORD", "PASSWORD_FILE")),
+        "not needed; applications keep their own credentials",
+    ),
+}
+IMAGE_WARNINGS: Mapping[str, str] = {
+    "REPMGR_NODE_LOCATION": LOCATION,
+    "POSTGRESQL_ENABLE_TLS": "not imported; members verify each other's certificates only if you set postgres.tls",
 }
 
-_LINE = re.compile(r"\s*([A-Za-z_][\w.]*)\s*(?:=\s*|\s)(.*)")
+_LINE = re.compile(r"([A-Za-z_][\w.]*+)\s*+=?\s*+(.*)")
+_QUOTED = re.compile(r"""(?:'((?:''|\\.|[^'\\])*+)'|"([^"]*+)")\s*+(?:#.*)?""")
 
 
-def read(text: str) -> Reading:
-    """What it says. Raises ConfigurationError with one line."""
-    settings, reading = Settings(_lines(text)), Reading()
-    conninfo = settings.text("conninfo")
-    node = settings.text("node_name")
-    if conninfo is None or node is None:
+def read(text: str, host: ThisHost) -> Reading:
+    """Import one member's repmgr.conf. Raises ConfigurationError with one line."""
+    settings, reading = Settings(_parse(text)), Reading()
+    conninfo, name = settings.verbatim("conninfo"), settings.text("node_name")
+    if conninfo is None or name is None:
         raise ConfigurationError((f"`{'conninfo' if conninfo is None else 'node_name'}` is missing; repmgr.conf must set it",))
     try:
-        link = conninfo_to_dict(conninfo)
-    except ProgrammingError:
-        raise ConfigurationError(("conninfo is not a valid connection string",)) from None
-    group, member = name_of(settings.text("cluster") or "postgres"), name_of(node)
-    host, port = str(link.get("host") or node), int(link.get("port") or POSTGRES_PORT)
-    reading.put(("groups", group, "engine"), "postgres")
-    reading.put(("nodes", member), node_at(host))
-    reading.put(("groups", group, "members", member), {"port": port})
-    priority = settings.text("priority") or "100"
-    if priority.startswith("-") or priority == "0":
-        reading.put(("groups", group, "members", member, "nofailover"), value=True)
-    elif priority.isdecimal() and priority != "100":
-        reading.put(("groups", group, "members", member, "priority"), min(int(priority), 1000))
-    _read_section(settings, reading, group, link)
-    if (settings.text("failover") or "automatic") == "manual":
-        reading.remark("failover", "set to manual; for the same effect, run `quorate pause GROUP` after the first start")
-    reading.remark_rest(settings, INSTEAD)
+        parameters = {key: str(value) for key, value in conninfo_to_dict(conninfo).items() if value}
+    except (ProgrammingError, UnicodeError):
+        raise settings.error("conninfo", "expected a connection string, such as 'host=192.0.2.11 user=repmgr'") from None
+    password = parameters.pop("password", None)
+    parameters = {key: value if key == "sslpassword" else resolved(value, "conninfo") for key, value in parameters.items()}
+    group, node = reading.new_entry("groups", settings.text("cluster") or GROUP, {"engine": "postgres"}), name_of(name)
+    address = next((each for key in ("host", "hostaddr") if (each := parameters.get(key, "/"))[:1] != "/"), host.source_address)
+    reading.put(("nodes", node), {} if address is None else {"address": host_of(address, "conninfo")})
+    member: Keys = {"port": integer(parameters.get("port", str(POSTGRES_PORT)), "port of conninfo"), **_candidacy(settings, "priority")}
+    for ours, theirs, file in (
+        ("data_dir", "data_directory", ""),
+        ("bin_dir", "pg_bindir", ""),
+        ("config_file", "config_directory", "postgresql.conf"),
+    ):
+        if directory := settings.text(theirs):
+            member[ours] = posixpath.normpath(posixpath.join(directory, file))
+    reading.put(("groups", group, "members", node), member)
+    user = settings.text("replication_user") or parameters.get("user")
+    reading.put(("groups", group, "postgres", "replication"), reading.login("replication", user, password))
+    put_tls(reading, group, {"conninfo": parameters})
+    if "service" in parameters:
+        reading.warn("conninfo", "the connection service file was not read; check the port, the user and postgres.tls")
+    _read_failover(settings, reading, "failover", "manual")
+    reading.remark_rest(settings, INSTEAD, WARNINGS)
     return reading
 
 
-def _lines(text: str) -> dict[str, Setting]:
-    """The last of two equal keys counts, as for repmgr. A value in quotes ends with them; others at the line's end."""
-    found: dict[str, Setting] = {}
-    for line in text.splitlines():
-        matched = _LINE.fullmatch(line) if not line.lstrip().startswith("#") else None
-        if matched is not None:
-            value = matched[2].strip()
-            quoted = re.match(r"'((?:''|[^'])*)'|\"([^\"]*)\"(?=\s*(?:#|$))", value)
-            whole = (quoted[1] or quoted[2] or "").replace("''", "'") if quoted else without_comment(value, "#").strip()
-            found[matched[1].replace(".", "_")] = whole
+def _parse(text: str) -> dict[str, str]:
+    """The settings by key. As in repmgr, the last of two equal keys counts."""
+    found = {}
+    for number, line in enumerate(map(str.strip, text.split("\n")), 1):
+        if not line or line.startswith("#"):
+            continue
+        if (matched := _LINE.fullmatch(line)) is None:
+            raise ConfigurationError((f"line {number}: expected KEY=VALUE",))
+        if quoted := _QUOTED.fullmatch(matched[2]):
+            value = quoted[2] or re.sub(r"'(')|\\(.)", r"\1\2", quoted[1] or "")
+        elif matched[2].startswith("'"):
+            raise ConfigurationError((f"line {number}: expected one value in quotes, followed by at most a comment",))
+        else:
+            value = without_comment(matched[2], "#").strip()
+        found[matched[1].lower().replace(".", "_")] = value
     return found
 
 
-def _read_section(settings: Settings, reading: Reading, group: str, link: Mapping[str, object]) -> None:
-    place = ("groups", group, "postgres")
-    data_dir = settings.text("data_directory")
-    reading.put((*place, "data_dir"), data_dir)
+def _candidacy(settings: Settings, place: str) -> Keys:
+    priority = settings.number(place, 100)
+    return {"nofailover": True} if priority <= 0 else {} if priority == 100 else {"priority": priority}
+
+
+def _read_failover(settings: Settings, reading: Reading, place: str, default: str) -> None:
+    mode = settings.text(place)
+    if (mode or default).lower() not in ("manual", "automatic"):
+        raise settings.error(place, "expected manual or automatic")
+    if (mode or default).lower() == "manual":
+        reading.warn(place, f"{'set to manual' if mode else 'manual by default'}, but {PAUSE}")
+
+
+def read_environment(settings: Settings, reading: Reading) -> None:
+    """Import the REPMGR_* and POSTGRESQL_* variables of Bitnami's image and its relatives. Raises ConfigurationError with one line."""
+    reading.put(("groups", GROUP, "engine"), "postgres")
+    _read_partners(settings, reading)
+    section = ("groups", GROUP, "postgres")
+    data_dir = settings.text("POSTGRESQL_DATA_DIR") or settings.text("PGDATA")
+    reading.put((*section, "data_dir"), data_dir or "/bitnami/postgresql/data")
     if data_dir is None:
-        reading.remark("data_directory", "not set in the file; set data_dir in --answers")
-    bin_dir = settings.text("pg_bindir")
-    reading.put((*place, "bin_dir"), None if bin_dir is None else bin_dir.rstrip("/"))
-    user, password = settings.text("replication_user") or link.get("user"), link.get("password")
-    reading.put((*place, "replication"), reading.login("replication", str(user) if user else None, str(password) if password else None))
-
-
-def read_environment(variables: Mapping[str, str]) -> Reading:
-    """Of the images that run repmgr: REPMGR_ and POSTGRESQL_ variables."""
-    settings, reading, group = Settings(dict(variables)), Reading(), "postgres"
-    partners = settings.texts("REPMGR_PARTNER_NODES")
-    own, network = settings.text("REPMGR_NODE_NAME"), settings.text("REPMGR_NODE_NETWORK_NAME")
-    if not partners and own is None:
-        raise ConfigurationError(("neither REPMGR_PARTNER_NODES nor REPMGR_NODE_NAME is set, so the members are unknown",))
-    default = int(settings.text("POSTGRESQL_PORT_NUMBER") or POSTGRES_PORT)
-    reading.put(("groups", group, "engine"), "postgres")
-    for each in dict.fromkeys((*partners, *([network or own] if own else []))):
-        host, port = host_and_port(str(each), default)
-        node = name_of(host.partition(".")[0])
-        reading.put(("nodes", node), node_at(host))
-        reading.put(("groups", group, "members", node), {"port": port})
-    section = ("groups", group, "postgres")
-    reading.put((*section, "data_dir"), settings.text("POSTGRESQL_DATA_DIR") or "/bitnami/postgresql/data")
-    admin = settings.text("POSTGRESQL_USERNAME") or settings.text("POSTGRESQL_USER") or "postgres"
-    reading.put((*section, "admin"), reading.login("admin", admin, settings.text("POSTGRESQL_PASSWORD")))
+        reading.remark("POSTGRESQL_DATA_DIR", "not set, so the default of Bitnami's image is assumed; check data_dir and config_file")
+    is_superuser = (_aliased(settings, "USERNAME") or _aliased(settings, "USER") or "postgres") == "postgres"
+    names = (*(("PASSWORD",) if is_superuser else ()), "POSTGRES_PASSWORD")  # otherwise PASSWORD is the application's
+    variables = [f"{prefix}_{name}" for name in names for prefix in ("POSTGRESQL", "POSTGRES")]
+    reading.put((*section, "admin"), {"user": "postgres", **_password(settings, reading, "admin", variables)})
     user = settings.text("REPMGR_USERNAME") or "repmgr"
-    reading.put((*section, "replication"), reading.login("replication", user, settings.text("REPMGR_PASSWORD")))
-    if (primary := settings.text("REPMGR_PRIMARY_HOST")) is not None:
-        reading.remark("REPMGR_PRIMARY_HOST", f"not needed; the running primary ({primary}) becomes the first leader")
-    reading.remark_rest(settings, {"REPMGR_USER": "ignored by the image, which reads REPMGR_USERNAME (default: repmgr)"})
-    return reading
+    reading.put((*section, "replication"), {"user": user, **_password(settings, reading, "replication", ["REPMGR_PASSWORD"])})
+    if settings.number("POSTGRESQL_NUM_SYNCHRONOUS_REPLICAS", settings.number("POSTGRES_NUM_SYNCHRONOUS_REPLICAS", 0)) > 0:
+        put_synchronous(reading, GROUP, "POSTGRESQL_NUM_SYNCHRONOUS_REPLICAS")
+    _read_failover(settings, reading, "REPMGR_FAILOVER", "automatic")
+    settings.skip_if_off("POSTGRESQL_ENABLE_TLS")
+    reading.remark_rest(settings, IMAGE_INSTEAD, IMAGE_WARNINGS)
+
+
+def _aliased(settings: Settings, name: str) -> str | None:
+    return settings.text(f"POSTGRESQL_{name}") or settings.text(f"POSTGRES_{name}")
+
+
+def _password(settings: Settings, reading: Reading, login: str, variables: list[str]) -> Keys:
+    for variable in variables:
+        if file := settings.text(f"{variable}_FILE"):
+            return {"password_file": file}
+        if password := settings.verbatim(variable):
+            return reading.password(login, password)
+    return {}
+
+
+def _read_partners(settings: Settings, reading: Reading) -> None:
+    port = settings.number("POSTGRESQL_PORT_NUMBER", settings.number("REPMGR_PORT_NUMBER", POSTGRES_PORT))
+    servers = [host_and_port(each, port, "REPMGR_PARTNER_NODES") for each in settings.texts("REPMGR_PARTNER_NODES")]
+    name, network_name = settings.text("REPMGR_NODE_NAME"), settings.text("REPMGR_NODE_NETWORK_NAME")
+    if not servers and not name and not network_name:
+        raise ConfigurationError(("neither REPMGR_PARTNER_NODES nor REPMGR_NODE_NAME is set, so the members are unknown",))
+    short = {host: host if is_number(host) else host.partition(".")[0] for host, _ in servers}
+    counts = Counter(short.values())
+    names = {host: label for host, label in short.items() if counts[label] == 1 and not is_number(host)}
+    written = network_name or name or ""
+    own = written if written in short else next((host for host, label in names.items() if label == written.partition(".")[0]), None)
+    if own is None and (network_name or not servers):
+        own = host_of(written, "REPMGR_NODE_NETWORK_NAME")
+        servers.append((own, port))
+    is_named = own is not None and name is not None
+    reading.add_members(GROUP, servers, names | ({own: name} if own and name else {}))
+    reading.unnamed |= {reading.node_at(host) for host, _ in servers if not (is_named and host == own)}
+    if own is not None:
+        node = reading.node_at(own)
+        for key, value in _candidacy(settings, "REPMGR_NODE_PRIORITY").items():
+            reading.put(("groups", GROUP, "members", node, key), value)
+        if (settings.text("REPMGR_NODE_TYPE") or "").lower() == "witness":
+            reading.put(("groups", GROUP, "witnesses"), [node])

@@ -5,98 +5,156 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from agent.setup.reading import Reading, Value, name_at, name_of, node_at, with_port
+from agent.configuration.address import is_only_here
+from agent.setup.placeholders import resolved
+from agent.setup.reading import Keys, Reading, ThisHost, Value, host_of, with_port
+from agent.setup.settings import Settings, integer
 from agent.setup.words import words_of
 from agent.toolkit.errors import ConfigurationError
 
 SENTINEL_PORT = 26379
 DECIDES = "remains in effect, because Sentinel keeps managing failover"
 INSTEAD: Mapping[str, str] = {
-    "auth-user": "applies to the Redis servers; quorate queries only Sentinel",
-    "auth-pass": "applies to the Redis servers; quorate queries only Sentinel",
+    **dict.fromkeys(("myid", "config-epoch", "leader-epoch", "current-epoch"), ""),
+    **dict.fromkeys(("auth-user", "auth-pass"), "applies to the Redis servers; quorate queries only Sentinel"),
     "notification-script": "can stay; have it also call `quorate sentinel-event` (config/examples/redis-sentinel)",
-    "client-reconfig-script": "use vip, dns or hook under follows_leader instead",
+    "client-reconfig-script": "Sentinel keeps running it; remove it if vip, dns or hook under follows_leader replaces it",
 }
+WARNINGS: Mapping[str, str] = {
+    "include": "not followed; append the included settings to a copy of the file",
+    "tls-ca-cert-dir": "not imported; set sentinel.tls.ca to a file of CA certificates",
+    **dict.fromkeys(("tls-key-file-pass", "tls-client-key-file-pass"), "not imported; sentinel.tls.key must not have a passphrase"),
+}
+ONE_VALUE = frozenset(
+    {
+        *("port", "requirepass", "aclfile", "tls-port", "tls-auth-clients", "tls-ca-cert-file"),
+        *("tls-cert-file", "tls-key-file", "tls-client-cert-file", "tls-client-key-file"),
+        *("sentinel announce-ip", "sentinel announce-port", "sentinel sentinel-user", "sentinel sentinel-pass"),
+    }
+)
 
 
 @dataclass(slots=True)
 class _Master:
-    """A master and who is known beside it."""
+    """The servers of one monitored master, beginning with the master, and the other Sentinels."""
 
-    address: tuple[str, int]
-    replicas: list[tuple[str, int]] = field(default_factory=list)
+    servers: list[tuple[str, int]] = field(default_factory=list)
     sentinels: list[tuple[str, int]] = field(default_factory=list)
+    is_monitored: bool = False
 
 
-def read(text: str, address: str | None = None, node: str | None = None) -> Reading:
-    """What it says. `address` and `node`: of its host, where they are known. Raises ConfigurationError with one line."""
-    masters: dict[str, _Master] = {}
-    own: dict[str, list[str]] = {}
-    others: dict[str, list[str]] = {}
-    for number, line in enumerate(text.splitlines(), 1):
-        words = words_of(line) if not line.lstrip().startswith("#") else []
-        match [word.lower() if place < 2 else word for place, word in enumerate(words)]:
-            case ["sentinel", "monitor", name, host, port, *_] if port.isdecimal():
-                masters[name] = _Master((host, int(port)))
-            case ["sentinel", "monitor", *_]:
-                raise ConfigurationError((f"line {number}: expected sentinel monitor NAME ADDRESS PORT QUORUM",))
-            case ["sentinel", "known-replica" | "known-slave", name, host, port, *_] if name in masters and port.isdecimal():
-                masters[name].replicas.append((host, int(port)))
-            case ["sentinel", "known-sentinel", name, host, port, *_] if name in masters and port.isdecimal():
-                masters[name].sentinels.append((host, int(port)))
-            case ["sentinel", "announce-ip", announced]:
-                address = announced
-            case ["sentinel", what, *_]:
-                others.setdefault(what, []).append(f"sentinel {what}")
-            case [key, *values]:
-                own[key] = values
-    if not masters:
-        raise ConfigurationError(("no `sentinel monitor` line found; sentinel.conf must have one",))
-    return _reading(masters, own, others, address or _bound(own), node)
+@dataclass(slots=True)
+class _File:
+    """The parsed file. `users` has the ACL rules of each user, and `options` the names of all other `sentinel` directives."""
+
+    masters: dict[str, _Master] = field(default_factory=dict)
+    values: dict[str, str] = field(default_factory=dict)
+    users: dict[str, list[str]] = field(default_factory=dict)
+    options: dict[str, None] = field(default_factory=dict)
+
+    def add(self, words: list[str], place: str) -> None:
+        length = 2 if words[0].lower() == "sentinel" else 1
+        key, values = " ".join(words[:length]).lower(), words[length:]
+        if key in ("sentinel monitor", "sentinel known-replica", "sentinel known-slave", "sentinel known-sentinel"):
+            self._add_server(key, values, place)
+        elif key in ONE_VALUE and len(values) != 1:
+            raise ConfigurationError((f"{place}: {key} takes exactly one value, and no comment after it",))
+        elif key in ONE_VALUE or key in WARNINGS or key == "bind":
+            self.values[key] = " ".join(values)
+        elif key == "user" and values:
+            self.users[values[0]] = values[1:]
+        elif key.startswith("sentinel "):
+            self.options[key.removeprefix("sentinel ")] = None
+
+    def _add_server(self, key: str, values: list[str], place: str) -> None:
+        if len(values) < 3:
+            raise ConfigurationError((f"{place}: expected {key} NAME ADDRESS PORT{' QUORUM' if key == 'sentinel monitor' else ''}",))
+        master = self.masters.setdefault(resolved(values[0], place), _Master())
+        server = (host_of(values[1], place), integer(values[2], place))
+        if key == "sentinel monitor":
+            master.servers.insert(0, server)
+            master.is_monitored = True
+        else:
+            (master.sentinels if key == "sentinel known-sentinel" else master.servers).append(server)
 
 
-def _reading(
-    masters: Mapping[str, _Master], own: Mapping[str, list[str]], others: Mapping[str, list[str]], here: str | None, own_name: str | None
-) -> Reading:
-    reading = Reading()
-    tls_port = _port(own, "tls-port")
-    port = tls_port or _port(own, "port") or SENTINEL_PORT
-    for name, master in masters.items():
-        group = ("groups", name_of(name))
-        reading.put((*group, "engine"), "sentinel")
-        for host, own_port in (master.address, *master.replicas):
-            node = own_name if own_name and host == here else name_at(host, "redis")
-            reading.put(("nodes", node), node_at(host))
-            reading.put((*group, "members", node), {"port": own_port})
-        sentinels: list[Value] = [with_port(*each) for each in master.sentinels]
-        reading.put((*group, "sentinel", "sentinels"), [with_port(here or "127.0.0.1", port), *sentinels])
-        reading.put((*group, "sentinel", "master"), name)
-        if tls_port:
-            reading.put((*group, "sentinel", "tls"), _tls(own))
-        if here is None:
-            reading.remark("port", "the file does not give this Sentinel's address; replace 127.0.0.1 with it")
-    for what in others:
-        if what not in ("myid", "config-epoch", "leader-epoch", "current-epoch"):
-            reading.remark(f"sentinel {what}", INSTEAD.get(what, DECIDES))
-    if "requirepass" in own:
-        place = reading.keep_secret("sentinel.password", own["requirepass"][0])
-        for name in masters:
-            reading.put(("groups", name_of(name), "sentinel", "password_file"), place)
+def read(text: str, host: ThisHost) -> Reading:
+    """Import one Sentinel's file. Raises ConfigurationError with one line."""
+    file, reading = _parse(text), Reading()
+    settings = Settings(file.values)
+    tls_port = settings.number("tls-port", 0)
+    port = settings.number("sentinel announce-port", 0) or tls_port or settings.number("port", SENTINEL_PORT)
+    address = _own_address(settings, host)
+    if address is None and host.is_source:
+        address = "127.0.0.1"
+        if not all(is_only_here(each) for master in file.masters.values() for each, _ in master.servers):
+            reading.warn("bind", "the file does not give this Sentinel's address, so 127.0.0.1 is assumed; set it with --address")
+    own = [] if address is None else [(address, port)]
+    section = _login(file, settings, reading) | ({"tls": _tls(settings)} if tls_port else {})
+    for name, master in file.masters.items():
+        group = reading.new_entry("groups", name, {"engine": "sentinel"})
+        reading.add_members(group, master.servers, {host.address: host.name} if host.address else {}, "redis")
+        sentinels: list[Value] = [with_port(*each) for each in dict.fromkeys((*own, *master.sentinels))]
+        reading.put(("groups", group, "sentinel"), {"sentinels": sentinels, "master": name, **section})
+    for option in file.options:
+        if sentence := INSTEAD.get(option, DECIDES):
+            reading.remark(f"sentinel {option}", sentence)
+    for key, sentence in WARNINGS.items():
+        if settings.has(key):
+            reading.warn(key, sentence)
     return reading
 
 
-def _port(own: Mapping[str, list[str]], key: str) -> int:
-    said = (own.get(key) or [""])[0]
-    return int(said) if said.isdecimal() else 0
+def _parse(text: str) -> _File:
+    file = _File()
+    for number, line in enumerate(text.split("\n"), 1):
+        try:
+            if not line.lstrip().startswith("#") and (words := words_of(line)):
+                file.add(words, f"line {number}")
+        except ValueError as error:
+            raise ConfigurationError((f"line {number}: {error}",)) from None
+    if not file.masters or not all(master.is_monitored for master in file.masters.values()):
+        raise ConfigurationError(("a `sentinel monitor` line is missing; sentinel.conf must have one for each master",))
+    return file
 
 
-def _bound(own: Mapping[str, list[str]]) -> str | None:
-    """The address it listens on, where that is one that others reach."""
-    return next((each for each in own.get("bind", ()) if each.strip("-*") not in ("", "0.0.0.0", "::", "127.0.0.1", "::1")), None)  # noqa: S104
+def _own_address(settings: Settings, host: ThisHost) -> str | None:
+    listed = (each.lstrip("-") for each in settings.texts("bind"))
+    bound = [each for each in listed if each not in ("*", "::*") and not is_only_here(each)]
+    if announced := settings.text("sentinel announce-ip"):
+        return host_of(announced, "sentinel announce-ip")
+    return host_of(bound[0], "bind") if bound and host.source_address not in bound else host.source_address
 
 
-def _tls(own: Mapping[str, list[str]]) -> Value:
+def _login(file: _File, settings: Settings, reading: Reading) -> Keys:
+    """The default user's credentials if they work, then those with which the Sentinels log in to each other, then any other user's."""
+    passwords = {
+        user: next((rule[1:] for rule in reversed(rules) if rule.startswith(">")), None)
+        for user, rules in file.users.items()
+        if "on" in map(str.lower, rules)
+    }
+    is_default_on = "default" in passwords or "default" not in file.users
+    candidates = [
+        ("default", (passwords.get("default") or settings.verbatim("requirepass")) if is_default_on else None),
+        (settings.text("sentinel sentinel-user") or "default", settings.verbatim("sentinel sentinel-pass")),
+    ]
+    is_open = is_default_on and "nopass" in file.users.get("default", ["nopass"]) and not settings.verbatim("aclfile")
+    for user, password in candidates if is_open else [*candidates, *passwords.items()]:
+        if password:
+            if (user, password) not in candidates:
+                reading.remark(
+                    f"user {user}", "quorate logs in to the Sentinels as this user; check that it may run SENTINEL and SUBSCRIBE"
+                )
+            return ({} if user == "default" else {"user": user}) | reading.password("sentinel", password)
+    if not is_open:
+        what = "aclfile" if settings.has("aclfile") else "user"
+        reading.warn(what, "the file has no password for this Sentinel; if it needs one, set sentinel.user and sentinel.password_file")
+    return {}
+
+
+def _tls(settings: Settings) -> Keys:
     files = {"ca": "tls-ca-cert-file"}
-    if (own.get("tls-auth-clients") or ["yes"])[0] != "no":
-        files |= {"cert": "tls-cert-file", "key": "tls-key-file"}
-    return {ours: own[theirs][0] for ours, theirs in files.items() if own.get(theirs)}
+    if (settings.text("tls-auth-clients") or "yes").lower() != "no":
+        prefix = "tls-client" if settings.has("tls-client-cert-file") else "tls"
+        files |= {"cert": f"{prefix}-cert-file", "key": f"{prefix}-key-file"}
+    return {ours: path for ours, theirs in files.items() if (path := settings.text(theirs))}

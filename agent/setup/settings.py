@@ -1,72 +1,113 @@
-"""Another tool's settings, with a record of which were read. The unread ones have no equivalent and are reported."""
+"""Another tool's settings, with a record of which were read, so that all others can be reported."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import TypeAlias
+import re
+from collections.abc import Collection, Iterator, Mapping
 
-Setting: TypeAlias = "str | list[Setting] | dict[str, Setting] | None"
+from agent.configuration.document import Tree
+from agent.setup.placeholders import resolved
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.words import clean
+
+ON, OFF = ("true", "yes", "on", "1"), ("false", "no", "off", "0")
+_Steps = tuple[str, ...]
 
 
 class Settings:
-    """A settings file as a `tree` of mappings, lists and text. Paths are dotted, as in `postgresql.listen`."""
+    """A tree of mappings, lists and text. A place is a dotted path, as in `postgresql.listen`, and matches in any letter case.
 
-    def __init__(self, tree: Mapping[str, Setting]) -> None:
-        self._tree = tree
-        self._used: set[tuple[str, ...]] = set()
+    The accessors raise ConfigurationError for a value of the wrong type and for a placeholder. `prefix` precedes places in messages.
+    """
 
-    def get(self, place: str) -> Setting:
-        """What stands there, with all that is below it, which is then used; None: nothing."""
-        found = self._find(place)
-        if found is not None:
-            self._used.add(tuple(place.split(".")))
-        return found
+    def __init__(self, tree: Mapping[str, Tree], prefix: str = "") -> None:
+        self._tree: Tree = dict(tree)
+        self.prefix = prefix
+        self._used: set[_Steps] = set()
 
     def has(self, place: str) -> bool:
-        """Whether anything stands there. It is not used by that."""
+        """Whether the place has a value. This does not count as reading it."""
         return self._find(place) is not None
 
-    def _find(self, place: str) -> Setting:
-        found: Setting = dict(self._tree)
-        for step in place.split("."):
-            if not isinstance(found, dict) or step not in found:
-                return None
-            found = found[step]
+    def get(self, place: str) -> Tree:
+        """The value, or None. It counts as read, with everything below it."""
+        if (found := self._find(place)) is not None:
+            self._used.add(_steps(place))
         return found
 
-    def pass_over_what_is_off(self, place: str) -> None:
-        """Settings below it that say no ask for nothing."""
-        below = self._find(place)
-        for name in below if isinstance(below, dict) else ():
-            if str(below[name]).lower() in ("false", "no", "off"):  # type: ignore[index, call-overload]
-                self.get(f"{place}.{name}")
+    def _find(self, place: str) -> Tree:
+        found = self._tree
+        for step in _steps(place):
+            found = next((found[key] for key in reversed(found) if key.lower() == step), None) if isinstance(found, dict) else None
+        return found
+
+    def section(self, place: str) -> dict[str, Tree]:
+        """The mapping at the place, which is empty if there is none."""
+        found = self.get(place) or {}
+        if not isinstance(found, dict):
+            raise self.error(place, "expected keys and values")
+        return found
+
+    def verbatim(self, place: str) -> str | None:
+        """The text as it is written, for values that may contain a password."""
+        found = self.get(place)
+        if isinstance(found, (dict, list)):
+            raise self.error(place, "expected a single value; if it is a placeholder, render the template first")
+        return None if found in (None, "") else str(found)
 
     def text(self, place: str) -> str | None:
-        """The text there; None: there is none."""
-        found = self.get(place)
-        return found.strip() or None if isinstance(found, str) else None
+        """The text, or None if it is missing or empty."""
+        return resolved(self.verbatim(place) or "", self.prefix + place).strip() or None
 
     def texts(self, place: str) -> tuple[str, ...]:
-        """A list of texts, which may also be written as one with commas or blanks."""
-        found = self.get(place)
-        if isinstance(found, str):
-            return tuple(found.replace(",", " ").split())
-        return tuple(each.strip() for each in found if isinstance(each, str)) if isinstance(found, list) else ()
+        """The items of a text that are separated by commas, semicolons or whitespace."""
+        return tuple(re.findall(r"[^\s,;]+", self.text(place) or ""))
 
     def flag(self, place: str) -> bool | None:
-        """Yes or no in any spelling of YAML's; None: neither."""
-        said = (self.text(place) or "").lower()
-        return True if said in ("true", "yes", "on", "1") else False if said in ("false", "no", "off", "0") else None
+        """The boolean, or None if it is missing."""
+        text = self.text(place)
+        if text is not None and text.lower() not in (*ON, *OFF):
+            raise self.error(place, f"expected true or false, not {clean(text, 40)}")
+        return None if text is None else text.lower() in ON
 
-    def left_over(self) -> Iterator[str]:
-        """The places that nobody asked for. A mapping of which nothing was used is one place."""
-        return self._left_over(dict(self._tree), ())
+    def number(self, place: str, default: int) -> int:
+        """The integer, or the default if it is missing."""
+        text = self.text(place)
+        return default if text is None else integer(text, self.prefix + place)
 
-    def _left_over(self, found: Setting, steps: tuple[str, ...]) -> Iterator[str]:
-        if steps in self._used:
+    def error(self, place: str, sentence: str) -> ConfigurationError:
+        """The error to raise for the value at the place."""
+        return ConfigurationError((f"{self.prefix}{place}: {sentence}",))
+
+    def skip_if_off(self, *places: str) -> None:
+        """Count these as read if they are false, because then nothing is lost."""
+        for place in places:
+            if isinstance(found := self._find(place), str) and found.lower() in OFF:
+                self.get(place)
+
+    def unread(self, known: Collection[str] = ()) -> Iterator[str]:
+        """The places that were not read. A mapping is one place, unless a part of it was read or is among the `known` places."""
+        split = {steps[:length] for steps in (*self._used, *map(_steps, known)) for length in range(len(steps))}
+        return self._unread(self._tree, (), split | {()})
+
+    def _unread(self, found: Tree, keys: _Steps, split: set[_Steps]) -> Iterator[str]:
+        steps = tuple(key.lower() for key in keys)
+        if steps in self._used or found in (None, "", {}, []):
             return
-        if isinstance(found, dict) and (not steps or any(used[: len(steps)] == steps for used in self._used)):
-            for name, below in found.items():
-                yield from self._left_over(below, (*steps, name))
+        if isinstance(found, dict) and steps in split:
+            for key, below in found.items():
+                yield from self._unread(below, (*keys, key), split)
         else:
-            yield ".".join(steps)
+            yield ".".join(keys)
+
+
+def integer(text: str, place: str) -> int:
+    """The text as an integer. Raises ConfigurationError."""
+    text = resolved(text, place)
+    if not re.fullmatch(r"[-+]?[0-9]{1,18}", text):
+        raise ConfigurationError((f"{place}: expected an integer, not {clean(text, 40) or 'an empty value'}",))
+    return int(text)
+
+
+def _steps(place: str) -> _Steps:
+    return tuple(place.lower().split("."))

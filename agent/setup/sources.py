@@ -1,51 +1,114 @@
-"""Detects the format of a file and calls its importer: Patroni, keepalived, Sentinel, repmgr or environment variables."""
+"""Detects the format of a file and calls its importer: Patroni, keepalived, Sentinel, repmgr, Compose or environment variables."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
-from agent.setup import container_names, keepalived, patroni, repmgr, sentinel
-from agent.setup.reading import Reading
-from agent.setup.words import words_of
+from agent.setup import container_names, keepalived, patroni, repmgr, sentinel, variables
+from agent.setup.placeholders import PLACEHOLDER, refuse_template
+from agent.setup.reading import Reading, ThisHost
+from agent.setup.settings import Settings
+from agent.setup.words import without_comment
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.words import clean
 
-KNOWN = "patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf or a file of environment variables"
-BYTE_ORDER_MARK = "\ufeff"
-"""Windows puts it before the text."""
-_VARIABLE = re.compile(r"\s*(?:export\s+)?([A-Z][A-Z0-9_]*)=(.*)")
+KNOWN = "patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or a file of environment variables"
+SERVICES = f"REPMGR_PARTNER_NODES, {' or '.join(container_names.SERVICES)}"
+MOST_LINES = 20_000
+MOST_SERVICES = 32
+UNDECODABLE = "\ufffd"
 
 
-def read(path: Path, here: str, address: str | None = None) -> Reading:
-    """What the file says. `here` and `address`: this node's. Raises ConfigurationError with one line that names the file."""
-    text = read_text(path).removeprefix(BYTE_ORDER_MARK)
+def read(path: Path, host: ThisHost) -> dict[str, Reading]:
+    """The file's readings by source: one, or one for each service of a Compose file. Raises ConfigurationError with one line."""
+    text = re.sub(r"\r+\n?", "\n", read_text(path, errors="replace").removeprefix("\ufeff"))
     try:
-        return _read(text, here, address)
+        if "\0" in text:
+            raise ConfigurationError(("the file contains NUL bytes; if it is UTF-16 or UTF-32 text, save it as UTF-8",))
+        if text.count("\n") > MOST_LINES:
+            raise ConfigurationError((f"the file has more than {MOST_LINES} lines",))
+        readings = {f"{path}{part}": reading for part, reading in _read(text, host, path.stem)}
+        if UNDECODABLE in repr([(each.keys, each.secrets) for each in readings.values()]):
+            raise ConfigurationError((_undecodable(text),))
     except ConfigurationError as error:
-        raise ConfigurationError(tuple(f"{path}: {problem}" for problem in error.problems)) from None
-    except ValueError as error:
-        raise ConfigurationError((f"{path}: invalid number, address or command ({error})",)) from None
+        problem = _undecodable(text) if UNDECODABLE in error.problems[0] else error.problems[0]
+        raise ConfigurationError((f"{path}: {clean(problem, 400)}",)) from None
+    return readings
 
 
-def _read(text: str, here: str, address: str | None) -> Reading:
-    if re.search(r"^\s*vrrp_instance\b", text, re.MULTILINE):
-        return keepalived.read(text, here)
-    if re.search(r"^\s*sentinel\s+monitor\b", text, re.MULTILINE | re.IGNORECASE):
-        return sentinel.read(text, address, here if address else None)
-    if re.search(r"^\s*conninfo\s*=", text, re.MULTILINE):
-        return repmgr.read(text)
-    if re.search(r"^scope\s*:", text, re.MULTILINE):
-        return patroni.read(text)
-    variables = {found[1]: _value(found[2]) for line in text.splitlines() if (found := _VARIABLE.fullmatch(line))}
-    if any(name.startswith("REPMGR_") for name in variables):
-        return repmgr.read_environment(variables)
-    if variables:
-        return container_names.read(variables, here)
-    raise ConfigurationError((f"unknown file format; expected {KNOWN}",))
+def _undecodable(text: str) -> str:
+    """Comments may be in any encoding, but values may not."""
+    lines = (number for number, line in enumerate(text.split("\n"), 1) if UNDECODABLE in without_comment(line, "#!"))
+    number = next(lines, None)
+    return f"line {number}: invalid UTF-8; save the file as UTF-8" if number else "an escape sequence in a value is not valid UTF-8"
 
 
-def _value(written: str) -> str:
-    """Without its quotes, where it has them: shells take them away, Docker does not."""
-    words = words_of(written)
-    return words[0] if written[:1] in ("'", '"') and words else written.strip()
+def _read(text: str, host: ThisHost, file_name: str) -> Iterator[tuple[str, Reading]]:
+    def has_line(start: str) -> bool:
+        return re.search(rf"^[^\S\n]*+{start}", text, re.MULTILINE | re.IGNORECASE) is not None
+
+    if has_line(r"""["']?services["']?[^\S\n]*+:""") and not has_line(r"scope[^\S\n]*+:"):
+        yield from _read_compose(text, host)
+        return
+    refuse_template(text)
+    if has_line(r"(?:vrrp_instance|vrrp_script|global_defs)\b"):
+        yield "", keepalived.read(text, host, file_name)
+    elif has_line(r"sentinel[^\S\n]++(?:monitor|myid|known-)"):
+        yield "", sentinel.read(text, host)
+    elif has_line(r"""\{?[^\S\n]*+["']?(?:scope|restapi|bootstrap)["']?[^\S\n]*+:"""):
+        yield "", patroni.read(_yaml(text), host)
+    elif has_line(r"conninfo\b"):
+        yield "", repmgr.read(text, host)
+    elif variables.ASSIGNMENT.search(text):
+        reading = Reading()
+        if not _read_variables(variables.read_file(text, reading), reading, host):
+            raise ConfigurationError((f"found no service to import; expected the variable {SERVICES}, or `conninfo` in a repmgr.conf",))
+        yield "", reading
+    else:
+        raise ConfigurationError((f"unknown file format; expected {KNOWN}",))
+
+
+def _read_compose(text: str, host: ThisHost) -> Iterator[tuple[str, Reading]]:
+    try:
+        tree = _yaml(text)
+    except ConfigurationError:
+        refuse_template(text)  # only now, because a valid Compose file may contain Docker's own templates
+        raise
+    count = 0
+    for name, environment, reading in variables.read_compose(tree):
+        try:
+            if _read_variables(environment, reading, host):
+                count += 1
+                yield f" (service {clean(name, 60)})", reading
+        except ConfigurationError as error:
+            raise ConfigurationError((f"service {name}: {error.problems[0]}",)) from None
+        if count > MOST_SERVICES:
+            raise ConfigurationError((f"the file has more than {MOST_SERVICES} services to import",))
+    if not count:
+        raise ConfigurationError((f"no service sets {SERVICES}; if they are in an env_file, pass the output of `docker compose config`",))
+
+
+def _read_variables(environment: Mapping[str, str], reading: Reading, host: ThisHost) -> bool:
+    """Import the variables, if they describe a service. Return whether they do."""
+    is_repmgr = "REPMGR_PARTNER_NODES" in environment or "REPMGR_NODE_NAME" in environment
+    if not is_repmgr and not any(environment.get(name) for name in container_names.SERVICES):
+        return False
+    variables.refuse_templates(environment)
+    if is_repmgr:
+        repmgr.read_environment(Settings(environment), reading)
+    else:
+        container_names.read(Settings(environment), reading, host)
+    return True
+
+
+def _yaml(text: str) -> dict[str, Tree]:
+    try:
+        return read_foreign_document(text)
+    except UnreadableDocument as error:
+        line = "".join(text.split("\n")[error.line - 1 : error.line])
+        sentence = "the line has a placeholder; render the template first" if PLACEHOLDER.search(line) else error.sentence
+        raise ConfigurationError((f"line {error.line}: {sentence}",)) from None

@@ -1,25 +1,34 @@
-"""Splits configuration lines into words as most tools do: whitespace separates, quotes group, and a marker starts a comment."""
+"""Splits configuration lines into words as Redis and keepalived do: whitespace separates, quotes group, and a backslash escapes."""
 
 from __future__ import annotations
 
 import re
 
-_WORD = re.compile(r"""\s*(?:"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|([^\s"']\S*))""")
+QUOTED = r"""(?:"(?:\\.|[^"\\])*+"|'(?:\\'|[^'])*+')"""
+_WORD = re.compile(rf"{QUOTED}|\S++")
+_ESCAPE = re.compile(rb"\\(?:x([0-9A-Fa-f]{2})|(.))")
+_CONTROLS = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"a": b"\a", b"b": b"\b"}
 
 
 def words_of(line: str) -> list[str]:
-    """The words. A quotation mark counts only where a word begins: passwords may hold one."""
-    words, at = [], 0
-    while (found := _WORD.match(line, at)) is not None:
-        quoted = found[1] if found[1] is not None else found[2]
-        words.append(found[3] if quoted is None else re.sub(r"\\(.)", r"\1", quoted))
-        at = found.end()
-    rest = line[at:].strip()
-    return [*words, rest] if rest else words  # a quotation mark that nobody closed
+    """The words of a line. A quotation mark counts only at the start of a word, because passwords may contain one. Raises ValueError."""
+    return [unquoted(found[0]) for found in _WORD.finditer(line)]
+
+
+def unquoted(word: str) -> str:
+    """The word without its quotes and escapes. Bytes that are not UTF-8 become U+FFFD. Raises ValueError if the quote is not closed."""
+    if word[0] not in "\"'":
+        return word
+    if not re.fullmatch(QUOTED, word):
+        raise ValueError("a quote is not closed")
+    if word[0] == "'":
+        return word[1:-1].replace("\\'", "'")
+    content = _ESCAPE.sub(lambda found: bytes([int(found[1], 16)]) if found[1] else _CONTROLS.get(found[2], found[2]), word[1:-1].encode())
+    return content.decode(errors="replace")
 
 
 def without_comment(line: str, signs: str) -> str:
-    """The line up to a comment: a sign at its begin or behind a blank, outside of quotes."""
+    """The line up to its comment, which begins with one of the signs, at the start or after whitespace, and outside quotes."""
     quote = ""
     for at, character in enumerate(line):
         if quote:

@@ -78,6 +78,31 @@ def test_without_apply_it_prints_what_is_to_do(primary: PostgresServer, tmp_path
     assert tmp_path.stat().st_uid == os.geteuid(), "a folder that was there stays whose it was"
 
 
+@pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)
+def test_a_synchronous_primary_stays_synchronous(primary: PostgresServer, tmp_path: Path) -> None:
+    primary.psql("ALTER SYSTEM SET synchronous_standby_names = 'pg2'")
+    primary.psql("SELECT pg_reload_conf()")
+    eventually(lambda: primary.psql("SHOW synchronous_standby_names") == "pg2")
+    source, output = tmp_path / "repmgr.conf", tmp_path / "quorate.yaml"
+    source.write_text(f"node_name=pg1\nconninfo='host=127.0.0.1 sslmode=require'\ndata_directory='{primary.data_dir}'\n")
+    for words in (("--data-dir", primary.data_dir, "--address", "127.0.0.1"), ("--from", source)):
+        done = init(*words, "--node", "pg1", "--output", output)
+        (group,) = load(output, {}).groups.values()
+        assert (done.returncode, group.durability) == (0, "sync")
+    assert 'hostssl  replication  "replicator"' in done.stdout
+
+
+def test_a_password_that_sentinel_rewrote_is_read_back(tmp_path: Path) -> None:
+    program, password = require_part("Redis"), "Grün-Secret"
+    with RedisServer(program) as master, SentinelServer(program, master, 1, password=password) as sentinel:
+        master.start()
+        sentinel.start()
+        source = sentinel.directory / "sentinel.conf"
+        eventually(lambda: "Gr\\xc3\\xbcn" in source.read_text())
+        done = init("--from", source, "--output", tmp_path / "quorate.yaml")
+    assert (done.returncode, (tmp_path / "sentinel.password").read_text()) == (0, f"{password}\n")
+
+
 @pytest.mark.parametrize("part", ["Redis", "Valkey"])
 def test_a_master_and_a_sentinel_are_found_and_a_replica_is_refused(part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program, output, answers = require_part(part), tmp_path / "etc" / "quorate.yaml", tmp_path / "answers.yaml"

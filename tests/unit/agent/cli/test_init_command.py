@@ -26,7 +26,7 @@ def test_another_tools_file_becomes_a_configuration(quorate: Run, tmp_path: Path
     source.write_text(PATRONI)
     ran = quorate("init", "--from", source, "--member", "pg2=192.0.2.12", "--output", output, "--yes")
     assert (ran.code, ran.out) == (0, f"wrote {output}\n")
-    assert f"{source}: tags: " in ran.err
+    assert f"\nwarning: {source}: tags.nosync: " in f"\n{ran.err}"
     assert "hunter2" not in ran.err + output.read_text()
     password = output.with_name("replication.password")
     assert (password.read_text(), password.stat().st_mode & 0o777) == ("hunter2\n", 0o600)
@@ -52,6 +52,14 @@ def test_what_is_left_to_do_is_told_and_is_exit_1(quorate: Run, tmp_path: Path) 
     assert ran.code == 1
     assert "action required: " in ran.err
     assert ".data_dir: " in ran.err
+
+
+def test_an_unknown_address_is_exit_1_and_remarks_stay_text(quorate: Run, tmp_path: Path) -> None:
+    source = tmp_path / "patroni.yml"
+    source.write_text(PATRONI.replace("192.0.2.11:5432", "'*:5432'") + '"key\\u009b2J": 1\n')
+    ran = quorate("init", "--from", source, "--member", "pg2=192.0.2.12", "--output", tmp_path / "quorate.yaml", "--yes")
+    assert (ran.code, ran.err.count("action required: the address of pg1")) == (1, 1)
+    assert f"{source}: key 2J: not imported" in ran.err
 
 
 def test_a_file_that_cannot_be_read_leaves_nothing(quorate: Run, tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -40,11 +41,12 @@ def test_members_witnesses_consul_and_an_address_are_added(patroni: Path, tmp_pa
 
 def test_a_group_of_one_is_told_that_nobody_can_take_over(patroni: Path, tmp_path: Path) -> None:
     """A patroni.yml names its own host alone, and the file that it becomes is right all the same."""
-    ((group, remark),) = whole(InitOptions("pg1", sources=(patroni,)), tmp_path).remarks
+    _, (group, remark) = whole(InitOptions("pg1", sources=(patroni,)), tmp_path).remarks
     assert (group, remark.what) == ("shop", "members")
     assert remark.sentence.startswith("pg1 is the only member")
     assert "--member" in remark.sentence
-    assert not whole(InitOptions("pg1", sources=(patroni,), members=("pg2=192.0.2.12",)), tmp_path).remarks
+    remarks = whole(InitOptions("pg1", sources=(patroni,), members=("pg2=192.0.2.12",)), tmp_path).remarks
+    assert [remark.what for _, remark in remarks] == ["bootstrap.dcs"]
 
 
 def test_answers_hold_whatever_a_file_says(patroni: Path, tmp_path: Path) -> None:
@@ -55,9 +57,23 @@ def test_answers_hold_whatever_a_file_says(patroni: Path, tmp_path: Path) -> Non
     assert group["postgres"]["data_dir"] == "/other"
 
 
-def test_what_is_no_pair_is_one_line(patroni: Path, tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="--member pg2: expected NAME=ADDRESS"):
-        whole(InitOptions("pg1", sources=(patroni,), members=("pg2",)), tmp_path)
+@pytest.mark.parametrize(
+    ("options", "start"),
+    [
+        ({"members": ("pg2",)}, "--member pg2: expected NAME=ADDRESS"),
+        ({"members": ("pg2=<address>",)}, "--member: <address> is a placeholder"),
+        ({"address": "0.0.0.0"}, "--address: 0.0.0.0 is a wildcard"),  # noqa: S104 - refused
+    ],
+)
+def test_an_unusable_option_is_one_line(patroni: Path, tmp_path: Path, options: dict[str, Any], start: str) -> None:
+    with pytest.raises(UsageError, match=f"^{start}"):
+        whole(InitOptions("pg1", sources=(patroni,), **options), tmp_path)
+
+
+def test_an_option_never_merges_two_nodes(patroni: Path, tmp_path: Path) -> None:
+    wishes = InitOptions("pg1", sources=(patroni,), members=("a=192.0.2.12", "b=192.0.2.12"), witnesses=("w=192.0.2.11",))
+    apis = {name: node["api"] for name, node in whole(wishes, tmp_path).nodes().items()}
+    assert apis == {"pg1": "192.0.2.11:8008", "a": "192.0.2.12:8480", "b": "192.0.2.12:8481", "w": "192.0.2.11:8480"}
 
 
 def test_answers_that_are_no_yaml_name_their_line(tmp_path: Path) -> None:

@@ -1,61 +1,79 @@
-"""The environment names of container stacks."""
+"""The environment variables of container stacks."""
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
-from agent.setup import container_names
-from agent.toolkit.errors import ConfigurationError
+from tests.unit.agent.setup.imports import imported, refusal
 
-STACK = {
-    "HA_NODE_ID": "node-1",
-    "HA_CLUSTER_NODES": "node-1:192.0.2.1:8080,node-2=192.0.2.2,node-3@192.0.2.3",
-    "DATABASE_PRIMARY_URL": "postgresql://app:pw@192.0.2.1:5433/shop",
-    "DATABASE_REPLICA_URL": "postgres://app@192.0.2.2/shop",
-    "REDIS_SENTINEL_HOSTS": "192.0.2.1:26380 192.0.2.4",
-    "REDIS_MASTER_NAME": "cache",
-    "LEADER_ELECTION_TIMEOUT": "5000",
-    "HEALTH_CHECK_INTERVAL": "10",
-    "SHOP": "1",
-}
+STACK = """\
+HA_NODE_ID=node-1
+HA_CLUSTER_NODES=node-1:192.0.2.1:8080,node-2=192.0.2.2,node-3@192.0.2.3
+DATABASE_PRIMARY_URL=postgresql://app:${UNSET_HERE}@192.0.2.1:5433/shop
+DATABASE_REPLICA_URL=postgres://app@node-2/shop
+REDIS_SENTINEL_HOSTS=192.0.2.1:26380 192.0.2.4
+REDIS_MASTER_NAME=cache
+LEADER_ELECTION_TIMEOUT=5000
+HEALTH_CHECK_INTERVAL=10
+SHOP=1
+"""
+REDIS = "REDIS_SENTINEL_HOSTS=192.0.2.1\n"
 
 
-def test_what_they_say() -> None:
-    reading = container_names.read(STACK, "host")
-    assert {name: node["address"] for name, node in reading.keys["nodes"].items()} == {
-        "node-1": "192.0.2.1", "node-2": "192.0.2.2", "node-3": "192.0.2.3", "node-192-0-2-4": "192.0.2.4",
-    }  # fmt: skip
-    postgres, redis = reading.keys["groups"]["postgres"], reading.keys["groups"]["redis"]
+def test_a_complete_file(tmp_path: Path) -> None:
+    result = imported(tmp_path, STACK)
+    assert result.addresses == {"node-1": "192.0.2.1", "node-2": "192.0.2.2", "node-3": "192.0.2.3", "node-192-0-2-4": "192.0.2.4"}
+    postgres, redis = result.keys["groups"]["postgres"], result.keys["groups"]["redis"]
     assert postgres["members"] == {"node-1": {"port": 5433}, "node-2": {"port": 5432}}
     assert postgres["witnesses"] == ["node-3"]
     assert postgres["lease"] == {"ttl": "5s", "renew": "1s"}
     assert redis["sentinel"] == {"sentinels": ["192.0.2.1:26380", "192.0.2.4:26379"], "master": "cache"}
-    assert reading.keys["defaults"] == {"every": "10s"}
-    assert "SHOP" in {remark.what for remark in reading.remarks}
-    assert not reading.secrets, "applications keep their own passwords"
+    assert result.keys["defaults"] == {"every": "10s"}
+    assert "SHOP" in result.remarks
 
 
 @pytest.mark.parametrize(("written", "ttl"), [("30", "30s"), ("2500ms", "2500ms"), ("1m", "1m")])
-def test_a_time_with_or_without_its_unit(written: str, ttl: str) -> None:
-    assert container_names.read(STACK | {"LEADER_ELECTION_TIMEOUT": written}, "h").keys["groups"]["postgres"]["lease"]["ttl"] == ttl
+def test_a_time_with_or_without_its_unit(tmp_path: Path, written: str, ttl: str) -> None:
+    assert imported(tmp_path, f"{STACK}LEADER_ELECTION_TIMEOUT={written}").keys["groups"]["postgres"]["lease"]["ttl"] == ttl
 
 
-def test_what_is_missing_or_wrong_is_one_line() -> None:
-    with pytest.raises(ConfigurationError, match="neither DATABASE_PRIMARY_URL nor REDIS_SENTINEL_HOSTS"):
-        container_names.read({"HA_NODE_ID": "a"}, "h")
-    with pytest.raises(ConfigurationError, match="DATABASE_PRIMARY_URL: expected postgresql://"):
-        container_names.read({"DATABASE_PRIMARY_URL": "mysql://a"}, "h")
-    with pytest.raises(ConfigurationError, match="LEADER_ELECTION_TIMEOUT: expected a duration"):
-        container_names.read(STACK | {"LEADER_ELECTION_TIMEOUT": "soon"}, "h")
+def test_a_stack_without_postgres_has_no_lease(tmp_path: Path) -> None:
+    result = imported(tmp_path, REDIS + "LEADER_ELECTION_TIMEOUT=5")
+    assert ("LEADER_ELECTION_TIMEOUT" in result.remarks, result.problems) == (True, ())
 
 
-def test_a_stack_without_postgres_has_no_lease() -> None:
-    reading = container_names.read({key: value for key, value in STACK.items() if not key.startswith("DATABASE")}, "h")
-    assert [*reading.keys["groups"]] == ["redis"]
-    assert "LEADER_ELECTION_TIMEOUT" in {remark.what for remark in reading.remarks}
+def test_servers_on_one_host_get_a_node_each(tmp_path: Path) -> None:
+    text = f"{REDIS}REDIS_HOSTS=192.0.2.1:7000,192.0.2.1:7001\nDATABASE_PRIMARY_URL=postgres://192.0.2.1\n"
+    groups = imported(tmp_path, text + "DATABASE_REPLICA_URL=postgres://192.0.2.1:5434").keys["groups"]
+    assert [[member["port"] for member in group["members"].values()] for group in groups.values()] == [[5432, 5434], [7000, 7001]]
 
 
-def test_a_second_server_on_one_host_is_named_and_does_not_replace_the_first() -> None:
-    reading = container_names.read(STACK | {"DATABASE_REPLICA_URL": "postgres://app@192.0.2.1:5434/shop"}, "h")
-    assert reading.keys["groups"]["postgres"]["members"] == {"node-1": {"port": 5433}}
-    assert any("192.0.2.1:5434 was skipped" in remark.sentence for remark in reading.remarks)
+@pytest.mark.parametrize(
+    ("line", "master", "warnings"),
+    [("REDIS_SENTINEL_MASTER_NAME=cache", "cache", set()), ("REDIS_TLS=true", "mymaster", {"REDIS_MASTER_NAME", "REDIS_TLS"})],
+)
+def test_a_guessed_master_name_and_lost_tls_are_warnings(tmp_path: Path, line: str, master: str, warnings: set[str]) -> None:
+    result = imported(tmp_path, REDIS + line)
+    assert (result.group["sentinel"]["master"], result.warnings) == (master, warnings)
+
+
+def test_verified_tls_is_kept_without_the_applications_certificate(tmp_path: Path) -> None:
+    result = imported(tmp_path, "DATABASE_PRIMARY_URL=postgres://db/shop?sslmode=verify-full&sslrootcert=/ca&sslcert=/app")
+    assert result.group["postgres"]["tls"] == {"mode": "verify-full", "ca": "/ca"}
+
+
+@pytest.mark.parametrize(
+    ("text", "start"),
+    [
+        ("HA_NODE_ID=a", "found no service to import"),
+        ("DATABASE_PRIMARY_URL=mysql://a", "DATABASE_PRIMARY_URL: expected postgresql://"),
+        ("DATABASE_PRIMARY_URL=postgresql://app:hunter2/@192.0.2.1/shop", "DATABASE_PRIMARY_URL: expected postgresql://"),
+        (REDIS + "LEADER_ELECTION_TIMEOUT=soon", "LEADER_ELECTION_TIMEOUT: expected a duration"),
+    ],
+)
+def test_an_unusable_file_is_refused_without_its_password(tmp_path: Path, text: str, start: str) -> None:
+    problem = refusal(tmp_path, text)
+    assert problem.startswith(f"file0: {start}")
+    assert "hunter2" not in problem

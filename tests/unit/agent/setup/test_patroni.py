@@ -1,11 +1,15 @@
-"""patroni.yml."""
+"""patroni.yml, and the cluster-wide settings that belong to it."""
 
 from __future__ import annotations
 
-import pytest
+from pathlib import Path
+from typing import Any
 
-from agent.setup import patroni
-from agent.toolkit.errors import ConfigurationError
+import pytest
+import yaml
+
+from agent.setup.assembly import overlay
+from tests.unit.agent.setup.imports import imported, refusal
 
 FILE = """\
 scope: Shop
@@ -13,7 +17,7 @@ name: pg-a
 restapi: {listen: 0.0.0.0:8008, connect_address: 192.0.2.11:8008}
 consul: {host: 192.0.2.9:8500, scheme: https, token: t0k3n, register_service: "on"}
 bootstrap:
-  dcs: {ttl: 20, loop_wait: 5, maximum_lag_on_failover: 3000000, synchronous_mode: on, retry_timeout: 10}
+  dcs: {ttl: 20, loop_wait: 5, maximum_lag_on_failover: 3000001, synchronous_mode: on, retry_timeout: 10}
   initdb: [data-checksums]
 postgresql:
   listen: 0.0.0.0:5432
@@ -24,49 +28,162 @@ postgresql:
   parameters: {unix_socket_directories: ".", shared_buffers: 1GB}
   authentication:
     superuser: {username: postgres, password: "s:u"}
-    replication: {username: repl, password: "${REPL}"}
+    replication: {username: repl, password: "${REPL:-x}"}
 watchdog: {mode: required}
 tags: {nofailover: false, failover_priority: 3, nosync: true}
 """
 
 
-def test_what_it_says() -> None:
-    reading = patroni.read(FILE)
-    assert reading.keys["nodes"] == {"pg-a": {"address": "192.0.2.11", "api": "192.0.2.11:8008", "watchdog": {"device": "/dev/watchdog"}}}
-    assert reading.keys["coordination"] == {"consul": {"url": "https://192.0.2.9:8500", "token_file": "/etc/quorate/consul.token"}}
-    group = reading.keys["groups"]["shop"]
-    assert group["members"]["pg-a"]["port"] == 5433, "of two equal keys the last one counts, as for Patroni"
-    assert group["members"]["pg-a"]["priority"] == 300
-    assert group["postgres"] == {
-        "data_dir": "/srv/pg",
-        "bin_dir": "/usr/lib/postgresql/15/bin",
-        "socket_dir": "/srv/pg",
-        "admin": {"user": "postgres", "password_file": "/etc/quorate/admin.password"},
-        "replication": {"user": "repl", "password": "${REPL}"},
-    }
-    assert group["lease"] == {"ttl": "20s", "renew": "5s"}
-    assert (group["max_lag"], group["durability"]) == ("3000000B", "sync")
+def member(number: int = 1, more: str = "{}", dcs: str | None = None) -> str:
+    """A minimal file, overlaid with `more` and with `dcs` as bootstrap.dcs."""
+    keys: Any = {"scope": "shop", "name": f"pg{number}", "postgresql": {"listen": f"192.0.2.1{number}", "data_dir": "/nonexistent"}}
+    overlay(keys, yaml.safe_load(more) | ({} if dcs is None else {"bootstrap": {"dcs": yaml.safe_load(dcs)}}))
+    return yaml.safe_dump(keys)
+
+
+def test_a_complete_file(tmp_path: Path) -> None:
+    result = imported(tmp_path, FILE)
+    assert result.keys["nodes"] == {"pg-a": {"address": "192.0.2.11", "api": "192.0.2.11:8008", "watchdog": {"device": "/dev/watchdog"}}}
+    assert result.keys["coordination"] == {"consul": {"url": "https://192.0.2.9:8500", "token_file": f"{tmp_path}/consul.token"}}
+    group, section = result.group, result.group["postgres"]
+    assert group["members"] == {"pg-a": {"priority": 300}}
+    assert section["port"] == 5433, "of two equal keys the last one counts, as for Patroni"
+    assert (section["data_dir"], section["bin_dir"], section["socket_dir"]) == ("/srv/pg", "/usr/lib/postgresql/15/bin", "/srv/pg")
+    assert (section["admin"]["user"], result.password(section["admin"])) == ("postgres", "s:u")
+    assert section["replication"] == {"user": "repl", "password": "x"}
+    assert (group["lease"], group["max_lag"], group["durability"]) == ({"ttl": "20s", "renew": "5s"}, "3000001B", "sync")
     assert group["follows_leader"] == [{"consul_service": {"name": "shop"}}]
-    assert reading.secrets == {"admin.password": "s:u", "consul.token": "t0k3n"}
+    assert {"bootstrap.dcs.retry_timeout", "bootstrap.initdb", "postgresql.parameters.shared_buffers", "tags.nosync"} <= result.remarks
+    assert "tags.nofailover" not in result.remarks
 
 
-def test_what_has_no_equal_is_named() -> None:
-    told = {place for remark in patroni.read(FILE).remarks for place in remark.what.split(", ")}
-    assert {"bootstrap.dcs.retry_timeout", "bootstrap.initdb", "postgresql.parameters.shared_buffers", "tags.nosync"} <= told
-    assert "tags.nofailover" not in told
+def test_the_current_cluster_settings_override_every_members_bootstrap_section(tmp_path: Path) -> None:
+    (tmp_path / "patroni.dynamic.json").write_text('{"ttl": 40, "loop_wait": 5, "synchronous_mode": true, "standby_cluster": null}')
+    local = member(1, f"postgresql: {{data_dir: {tmp_path}}}", "{ttl: 30, standby_cluster: {host: 198.51.100.5}}")
+    result = imported(tmp_path, member(2, dcs="ttl: 30"), local)
+    assert (result.group["durability"], result.group["lease"]) == ("sync", {"ttl": "40s", "renew": "5s"})
+    assert not result.warnings
+
+
+@pytest.mark.parametrize("content", [None, "{", "[]"])
+def test_without_them_the_bootstrap_section_counts_with_a_warning(tmp_path: Path, content: str | None) -> None:
+    if content is not None:
+        (tmp_path / "patroni.dynamic.json").write_text(content)
+    result = imported(tmp_path, member(2), member(1, f"postgresql: {{data_dir: {tmp_path}}}", "{ttl: 40, synchronous_mode: true}"))
+    assert (result.group["durability"], result.group["lease"]["ttl"]) == ("sync", "40s")
+    (warning,) = (remark for _, remark in result.draft.remarks if remark.is_warning)
+    assert "patronictl show-config" in warning.sentence
 
 
 @pytest.mark.parametrize(
-    ("text", "sentence"),
+    ("text", "key", "expected"),
     [
-        ("name: a\npostgresql: {}", "`scope` is missing"),
-        ("scope: a\nname: b\npostgresql: {listen: x}", "`postgresql.data_dir` is missing"),
-        ("scope: [", "line 1: invalid YAML"),
-        ("- scope", "expected keys and values"),
-        ("[" * 5000, "invalid YAML"),
+        (member(dcs="postgresql: {parameters: {synchronous_standby_names: '*'}}"), "durability", "sync"),
+        (member(more="postgresql: {parameters: {synchronous_standby_names: pg2}}"), "durability", "sync"),
+        (member(dcs="postgresql: {parameters: {synchronous_standby_names: ''}}"), "durability", "async"),
+        (member(dcs="synchronous_mode: quorum"), "durability", "sync"),
+        (member(dcs="synchronous_mode: 0"), "durability", "async"),
+        (member(dcs="primary_start_timeout: 45"), "restart_timeout", "45s"),
+        (member(dcs="master_start_timeout: 45"), "on_crash", "restart"),
+        (member(dcs="{ttl: 20, failsafe_mode: false}"), "lease", {"ttl": "20s", "renew": "6700ms", "failsafe": False}),
+        (member(dcs="{ttl: 90, loop_wait: 20}"), "lease", {"ttl": "90s", "renew": "10s"}),
+    ],
+    ids=lambda value: "file" if "scope" in str(value) else str(value),
+)
+def test_group_settings_keep_their_meaning(tmp_path: Path, text: str, key: str, expected: object) -> None:
+    result = imported(tmp_path, text)
+    assert (result.group[key], result.problems) == (expected, ())
+
+
+@pytest.mark.parametrize(
+    ("more", "dcs", "place"),
+    [
+        ("{}", "pause: true", "bootstrap.dcs.pause"),
+        ("{}", "{synchronous_mode: on, synchronous_mode_strict: on}", "bootstrap.dcs.synchronous_mode_strict"),
+        ("{}", "{synchronous_mode: on, synchronous_node_count: 2}", "bootstrap.dcs.synchronous_node_count"),
+        ("{}", "slots: {cdc: {type: logical, database: shop, plugin: pgoutput}}", "bootstrap.dcs.slots.cdc"),
+        ("{}", "postgresql: {use_pg_rewind: false}", "bootstrap.dcs.postgresql.use_pg_rewind"),
+        ("{}", "postgresql: {recovery_conf: {recovery_min_apply_delay: 1h}}", "bootstrap.dcs.postgresql.recovery_conf"),
+        ("postgresql: {pre_promote: /bin/fence}", "{}", "postgresql.pre_promote"),
+        ("postgresql: {parameters_primary: {archive_mode: on}}", "{}", "postgresql.parameters_primary"),
+        ("postgresql: {authentication: {rewind: {sslcrl: /crl}}}", "{}", "sslcrl of postgresql.authentication.rewind"),
+        ("restapi: {certfile: /c}", "{}", "restapi.certfile"),
+        ("watchdog: {mode: required}", "{}", "watchdog.mode"),
+        ("tags: {nosync: true}", "{}", "tags.nosync"),
     ],
 )
-def test_a_file_that_is_broken_or_partial_is_one_line(text: str, sentence: str) -> None:
-    with pytest.raises(ConfigurationError, match=sentence) as caught:
-        patroni.read(text)
-    assert len(caught.value.problems) == 1
+def test_a_safety_property_that_is_lost_is_a_warning(tmp_path: Path, more: str, dcs: str, place: str) -> None:
+    assert imported(tmp_path, member(1, more, dcs)).warnings == {"bootstrap.dcs", place}
+
+
+def test_what_is_switched_off_is_no_warning(tmp_path: Path) -> None:
+    text = member(1, "tags: {nosync: false}", "{pause: false, synchronous_mode_strict: false}")
+    assert imported(tmp_path, text).warnings == {"bootstrap.dcs"}
+
+
+def test_permanent_slots_are_kept_except_those_of_members(tmp_path: Path) -> None:
+    text = member(dcs="slots: {dr_site: {type: physical}, barman: , pg1: , pg_2: {type: physical}}")
+    assert imported(tmp_path, text, members=("pg-2=192.0.2.12",)).group["postgres"]["keep_slots"] == ["barman", "dr_site"]
+
+
+def test_the_strictest_tls_applies_between_members_and_to_the_checks(tmp_path: Path) -> None:
+    logins = "{replication: {username: r, sslmode: require}, rewind: {username: w, sslmode: verify-full, sslrootcert: /my ca.pem}}"
+    result = imported(tmp_path, member(more=f"postgresql: {{authentication: {logins}}}"))
+    assert (result.group["postgres"]["tls"], result.problems) == ({"mode": "verify-full", "ca": "/my ca.pem"}, ())
+    assert result.keys["checks"]["pg1-shop-alive"]["dsn"].endswith(" sslmode=verify-full sslrootcert='/my ca.pem'")
+
+
+def test_priorities_keep_their_order(tmp_path: Path) -> None:
+    files = [member(number, f"tags: {{failover_priority: {priority}}}") for number, priority in enumerate((-1, 1, 2, 10, 30, 5000))]
+    result = imported(tmp_path, *files)
+    never, *others = result.group["members"].values()
+    priorities = [each.get("priority", 100) for each in others]
+    assert (never, priorities, result.problems) == ({"nofailover": True}, sorted(set(priorities)), ())
+
+
+def test_an_added_member_does_not_inherit_tags(tmp_path: Path) -> None:
+    result = imported(tmp_path, member(more="tags: {nofailover: true}"), members=("pg2=192.0.2.12",))
+    assert (result.group["members"], result.problems) == ({"pg1": {"nofailover": True}, "pg2": {}}, ())
+
+
+def test_members_may_have_their_own_paths_and_consul_agents(tmp_path: Path) -> None:
+    files = [member(n, f"{{postgresql: {{data_dir: /data/{n}}}, consul: {{host: 192.0.2.1{n}}}}}") for n in (1, 2)]
+    result = imported(tmp_path, *files)
+    assert result.group["members"] == {"pg1": {"data_dir": "/data/1"}, "pg2": {"data_dir": "/data/2"}}
+    assert (result.keys["coordination"]["consul"]["url"], result.problems) == (["http://192.0.2.11:8500", "http://192.0.2.12:8500"], ())
+
+
+@pytest.mark.parametrize(
+    ("listen", "address"), [("0.0.0.0:5433", "192.0.2.21"), ("*:5433", "192.0.2.21"), ("192.0.2.31,127.0.0.1:5433", "192.0.2.31")]
+)
+def test_the_options_give_the_name_and_the_address_that_the_file_lacks(tmp_path: Path, listen: str, address: str) -> None:
+    result = imported(tmp_path, member(more=f"{{name: , postgresql: {{listen: '{listen}'}}}}"), address="192.0.2.21")
+    assert (result.addresses, result.group["postgres"]["port"]) == ({"here": address}, 5433)
+
+
+def test_they_apply_only_to_the_first_file(tmp_path: Path) -> None:
+    files = [member(number, "postgresql: {listen: 0.0.0.0}") for number in (1, 2)]
+    result = imported(tmp_path, *files, address="192.0.2.21")
+    assert (result.addresses, len(result.draft.problems)) == ({"pg1": "192.0.2.21", "pg2": None}, 1)
+    assert refusal(tmp_path, files[0], member(more="name:")).startswith("file1: `name` is missing")
+
+
+@pytest.mark.parametrize(
+    ("text", "start"),
+    [
+        ("restapi: {}\nname: a", "`scope` is missing"),
+        ("scope: a\nname: b\npostgresql: {listen: x}", "`postgresql.data_dir` is missing"),
+        ("scope: [", "line "),
+        ("scope: " + "[" * 5000, "line 1: the file is nested deeper"),
+        ("scope: &a0 x\n" + "".join(f"k{n}: &a{n + 1} [{f'*a{n},' * 9}]\n" for n in range(10)) + "tags: {x: *a10}", "line "),
+        (member(dcs="standby_cluster: {host: 198.51.100.5}"), "bootstrap.dcs.standby_cluster: "),
+        (member(dcs="standby_cluster: {restore_command: cp}"), "bootstrap.dcs.standby_cluster: "),
+        (member(more="citus: {group: 0}"), "citus: "),
+        (member(dcs="synchronous_mode: ture"), "bootstrap.dcs.synchronous_mode: expected true or false"),
+        (member(dcs="ttl: soon"), "bootstrap.dcs.ttl: expected an integer"),
+        (member(more="tags: {nofailover: [true]}"), "tags.nofailover: expected a single value"),
+    ],
+    ids=lambda value: value[:30],
+)
+def test_an_unusable_file_is_refused_with_its_place(tmp_path: Path, text: str, start: str) -> None:
+    assert refusal(tmp_path, text).startswith(f"file0: {start}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.setup.reading import NO_EQUAL, Reading, Remark, host_and_port, name_of, seconds, with_port
+from agent.setup.reading import NOT_IMPORTED, Reading, Remark, host_and_port, name_of, with_port
 from agent.setup.settings import Settings
 
 
@@ -13,15 +13,15 @@ def test_a_password_goes_into_a_file_but_a_variable_stays() -> None:
     assert reading.login("admin", "postgres", "hunter2") == {"user": "postgres", "password_file": "/etc/quorate/admin.password"}
     assert reading.secrets == {"admin.password": "hunter2"}
     assert reading.login("rewind", "r", "${REWIND}") == {"user": "r", "password": "${REWIND}"}
-    assert reading.login("rewind", None, "x") is None
+    assert reading.login("rewind", None, None) is None
     assert "rewind.password" not in reading.secrets
 
 
 def test_what_is_left_over_is_told_once_for_each_reason() -> None:
     reading = Reading()
     settings = Settings({"a": {"b": "1", "c": "2"}, "d": "3", "e": "4"})
-    reading.remark_rest(settings, {"a": "elsewhere", "a.c": "elsewhere", "d": ""})
-    assert reading.remarks == [Remark("a", "elsewhere"), Remark("e", NO_EQUAL)]
+    reading.remark_rest(settings, {"a": "elsewhere", "a.c": "elsewhere", "d": ""}, {"a.b": "lost"})
+    assert reading.remarks == [Remark("a.b", "lost", is_warning=True), Remark("a.c", "elsewhere"), Remark("e", NOT_IMPORTED)]
 
 
 @pytest.mark.parametrize(
@@ -38,13 +38,8 @@ def test_names_are_made_fit(text: str, expected: str) -> None:
         ("pg1", ("pg1", 1)),
         ("[2001:db8::1]:5433", ("2001:db8::1", 5433)),
         ("2001:db8::1", ("2001:db8::1", 1)),
-        ("${HOST}:5433", ("${HOST}", 5433)),
     ],
 )
 def test_host_and_port(text: str, expected: tuple[str, int]) -> None:
-    assert host_and_port(text, 1) == expected
-    assert host_and_port(with_port(*expected), 1) == expected
-
-
-def test_seconds_are_a_duration() -> None:
-    assert [seconds(each) for each in ("30", "0.5", "0", "30s", None)] == ["30s", "0.5s", None, None, None]
+    assert host_and_port(text, 1, "place") == expected
+    assert host_and_port(with_port(*expected), 1, "place") == expected

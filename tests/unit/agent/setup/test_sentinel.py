@@ -1,16 +1,16 @@
-"""sentinel.conf."""
+"""sentinel.conf. With a file that a real Sentinel rewrote: tests/integration/test_init.py."""
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
-from agent.setup import sentinel
-from agent.toolkit.errors import ConfigurationError
+from tests.unit.agent.setup.imports import imported, refusal
 
 FILE = """\
 bind 192.0.2.21 127.0.0.1
 port 26380
-requirepass "s e"
 sentinel monitor Cache 192.0.2.31 6380 2
 sentinel auth-pass Cache {x,~
 sentinel known-replica Cache 192.0.2.32 6380
@@ -18,30 +18,81 @@ sentinel known-sentinel Cache 192.0.2.22 26379 d72f
 """
 
 
-def test_what_it_says() -> None:
-    reading = sentinel.read(FILE)
-    group = reading.keys["groups"]["cache"]
-    assert group["members"] == {"redis-192-0-2-31": {"port": 6380}, "redis-192-0-2-32": {"port": 6380}}
-    assert group["sentinel"] == {
-        "sentinels": ["192.0.2.21:26380", "192.0.2.22:26379"],
-        "master": "Cache",
-        "password_file": "/etc/quorate/sentinel.password",
-    }
-    assert reading.secrets == {"sentinel.password": "s e"}
-    assert [remark.what for remark in reading.remarks] == ["sentinel auth-pass"]
+def test_a_complete_file(tmp_path: Path) -> None:
+    result = imported(tmp_path, FILE)
+    assert result.group["members"] == {"redis-192-0-2-31": {}, "redis-192-0-2-32": {}}
+    assert result.group["sentinel"] == {"sentinels": ["192.0.2.21:26380", "192.0.2.22:26379"], "master": "Cache", "port": 6380}
+    assert (result.remarks, result.problems) == ({"sentinel auth-pass"}, ())
 
 
-def test_tls_and_what_the_file_does_not_know() -> None:
-    text = "tls-port 26380\ntls-ca-cert-file /ca\ntls-cert-file /c\ntls-key-file /k\nsentinel monitor m redis.example.test 6379 1"
-    reading = sentinel.read(text)
-    assert reading.keys["groups"]["m"]["sentinel"]["tls"] == {"ca": "/ca", "cert": "/c", "key": "/k"}
-    assert {remark.what for remark in reading.remarks} == {"port"}
-    without = sentinel.read(text + "\ntls-auth-clients no")
-    assert without.keys["groups"]["m"]["sentinel"]["tls"] == {"ca": "/ca"}
+@pytest.mark.parametrize(
+    ("lines", "user", "password"),
+    [
+        ("requirepass MixedCase", None, "MixedCase"),
+        ('requirepass "gr\\xc3\\xbcn \\"x\\""', None, 'grün "x"'),
+        ("requirepass 'a\\b'", None, "a\\b"),
+        ('requirepass ""', None, None),
+        ("requirepass one\nuser default on #5e88 ~* +@all", None, "one"),
+        ("user default on >one ~* +@all", None, "one"),
+        ("user default on nopass ~* +@all\nuser other on >two +@all", None, None),
+        ("user default off\nuser gone off >one\nuser watcher on >two +@all", "watcher", "two"),
+        ("aclfile /etc/users.acl\nsentinel sentinel-user watcher\nsentinel sentinel-pass two", "watcher", "two"),
+    ],
+)
+def test_the_login(tmp_path: Path, lines: str, user: str | None, password: str | None) -> None:
+    result = imported(tmp_path, FILE + lines)
+    assert (result.group["sentinel"].get("user"), result.draft.secrets.get("sentinel.password")) == (user, password)
+    assert not result.warnings
 
 
-def test_a_broken_line_is_named() -> None:
-    with pytest.raises(ConfigurationError, match="line 2: expected sentinel monitor NAME ADDRESS PORT QUORUM"):
-        sentinel.read("port 1\nsentinel monitor m 192.0.2.1")
-    with pytest.raises(ConfigurationError, match="no `sentinel monitor`"):
-        sentinel.read("port 26379")
+@pytest.mark.parametrize(
+    ("line", "place"),
+    [("aclfile /a", "aclfile"), ("user default on #5e88", "user"), ("include /b", "include"), ("tls-ca-cert-dir /c", "tls-ca-cert-dir")],
+)
+def test_what_may_be_needed_to_connect_is_a_warning(tmp_path: Path, line: str, place: str) -> None:
+    assert imported(tmp_path, FILE + line).warnings == {place}
+
+
+def test_tls_and_an_unknown_address(tmp_path: Path) -> None:
+    text = "tls-port 26380\ntls-ca-cert-file /CA\ntls-cert-file /c\ntls-key-file /k\nsentinel monitor m redis.example.test 6379 1"
+    result = imported(tmp_path, text)
+    assert (result.group["sentinel"]["tls"], result.warnings) == ({"ca": "/CA", "cert": "/c", "key": "/k"}, {"bind"})
+    assert imported(tmp_path, text + "\ntls-auth-clients no").group["sentinel"]["tls"] == {"ca": "/CA"}
+
+
+def test_servers_on_one_host_get_a_node_each_whichever_is_the_master(tmp_path: Path) -> None:
+    files = (
+        f"port {own}\nsentinel monitor m 127.0.0.1 {master} 2\nsentinel known-replica m 127.0.0.1 {replica}"
+        for own, master, replica in ((26379, 6379, 6380), (26380, 6380, 6379))
+    )
+    result = imported(tmp_path, *files)
+    assert ([each["port"] for each in result.group["members"].values()], result.problems) == ([6379, 6380], ())
+
+
+def test_only_the_first_file_has_this_hosts_address(tmp_path: Path) -> None:
+    text = "sentinel monitor m 192.0.2.11 6379 2\nsentinel known-replica m 192.0.2.12 6379\n"
+    result = imported(
+        tmp_path, text, text + "port 1", text + "sentinel announce-ip 192.0.2.13\nsentinel announce-port 2", address="192.0.2.11"
+    )
+    assert result.addresses == {"here": "192.0.2.11", "redis-192-0-2-12": "192.0.2.12"}
+    assert result.group["sentinel"]["sentinels"] == ["192.0.2.11:26379", "192.0.2.13:2"]
+
+
+def test_masters_with_similar_names_stay_apart(tmp_path: Path) -> None:
+    groups = imported(tmp_path, FILE + "sentinel monitor cache 192.0.2.31 6381 2").keys["groups"]
+    assert {name: group["sentinel"]["master"] for name, group in groups.items()} == {"cache": "Cache", "cache-2": "cache"}
+
+
+@pytest.mark.parametrize(
+    ("line", "start"),
+    [
+        ("sentinel monitor m 192.0.2.1", "line 7: expected sentinel monitor NAME ADDRESS PORT QUORUM"),
+        ("sentinel known-replica m 192.0.2.1 6379", "a `sentinel monitor` line is missing"),
+        ("requirepass", "line 7: requirepass takes exactly one value"),
+        ('requirepass "open', "line 7: a quote is not closed"),
+        ('requirepass "a\\nb"', "the value for sentinel.password must be one line"),
+        ('requirepass "\\xfc"', "an escape sequence in a value is not valid UTF-8"),
+    ],
+)
+def test_an_unusable_file_is_refused_with_its_place(tmp_path: Path, line: str, start: str) -> None:
+    assert refusal(tmp_path, FILE + line).startswith(f"file0: {start}")

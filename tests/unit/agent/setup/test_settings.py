@@ -11,24 +11,23 @@ def test_what_nobody_asked_for_is_left_over_as_a_whole_where_nothing_of_it_was()
     settings = Settings(FILE)
     assert settings.text("name") == "pg1"
     assert settings.flag("tags.clonefrom") is True
-    assert [*settings.left_over()] == ["tags.nosync", "log", "hosts"]
+    assert [*settings.unread()] == ["tags.nosync", "log", "hosts"]
 
 
 def test_to_look_whether_it_is_there_is_no_use() -> None:
     settings = Settings(FILE)
     assert settings.has("log")
     assert not settings.has("name.below")
-    assert "log" in settings.left_over()
+    assert "log" in settings.unread()
 
 
 def test_what_says_no_asks_for_nothing() -> None:
     settings = Settings(FILE)
-    settings.pass_over_what_is_off("tags")
-    assert "tags.clonefrom" in settings.left_over()
-    assert "tags.nosync" not in settings.left_over()
+    settings.skip_if_off("tags.nosync", "tags.clonefrom")
+    assert "tags.clonefrom" in settings.unread()
+    assert "tags.nosync" not in settings.unread()
 
 
 def test_a_list_may_be_one_text() -> None:
-    assert Settings(FILE).texts("hosts") == ("a", "b")
     assert Settings({"listen": "127.0.0.1, 192.0.2.1"}).texts("listen") == ("127.0.0.1", "192.0.2.1")
     assert Settings(FILE).texts("nothing") == ()

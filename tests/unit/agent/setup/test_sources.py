@@ -1,52 +1,148 @@
-"""Whose file it is."""
+"""What holds for every format: other ways of saving a file, templates, and damaged or oversized input."""
 
 from __future__ import annotations
 
+import re
+import resource
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
+from agent.toolkit.errors import ConfigurationError
+from tests.unit.agent.setup.imports import SAMPLES, Imported, imported, refusal
+
+
+def keys_in(case: Callable[[str], str]) -> Callable[[str], str]:
+    """Changes the first word of each line that has a value or opens a block."""
+    return lambda text: re.sub(r"(?m)^ *(?!pg-)[A-Za-z_]+(?=[ :=])", lambda found: case(found[0]), text)
+
+
+SAME: dict[str, Callable[[str], str | bytes]] = {
+    "crlf": lambda text: text.replace("\n", "\r\n"),
+    "cr": lambda text: text.replace("\n", "\r"),
+    "byte order mark": lambda text: text.partition("\n")[2].encode("utf-8-sig"),
+    "utf-16": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
+    "comment in gbk": lambda text: "# 主库\n".encode("gbk") + text.encode(),
+    "blank lines": lambda text: "\n" + text.replace("\n", "\n\n  \n"),
+    "trailing spaces": lambda text: text.replace("\n", "  \n"),
+    "no final newline": str.rstrip,
+    "upper-case keys": keys_in(str.upper),
+    "lower-case keys": keys_in(str.lower),
+}
+REFUSED = {"latin-1": r"line \d+: invalid UTF-8", "utf-16-le": "UTF-16", "utf-32": "UTF-32"}
+
+
+def outcome(result: Imported) -> object:
+    passwords = [secret for secret in result.draft.secrets.values() if "eheim" in secret]
+    return result.keys, passwords, {place.lower() for place in result.warnings}
+
+
+@pytest.mark.parametrize("name", SAMPLES)
+def test_a_file_that_was_saved_differently_gives_the_same_result_or_names_the_cause(tmp_path: Path, name: str) -> None:
+    expected = outcome(imported(tmp_path, SAMPLES[name]))
+    assert "ü" in str(expected)
+    for variant, save in SAME.items():
+        assert outcome(imported(tmp_path, save(SAMPLES[name]))) == expected, variant
+    for encoding, cause in REFUSED.items():
+        assert re.search(cause, refusal(tmp_path, SAMPLES[name].encode(encoding))), encoding
+
+
+@pytest.mark.parametrize("name", SAMPLES)
+def test_a_template_or_a_placeholder_is_refused_by_name(tmp_path: Path, name: str) -> None:
+    for mark in ("{{ host }}", "{{ .Values.host }}", "<%= @host %>", "{HOST}", "<host>", "$HOST", "${UNSET_HERE}", "@HOST@", "__HOST__"):
+        text = re.sub(r"192\.0\.2\.11|pg-1", mark, SAMPLES[name])
+        assert re.search("template|placeholder", refusal(tmp_path, text)), mark
+    assert "template" in refusal(tmp_path, "{% if sync %}\n" + SAMPLES[name] + "{% endif %}\n")
+
+
+@pytest.mark.parametrize("name", [name for name in SAMPLES if name != "keepalived"])
+def test_a_password_is_refused_only_if_it_is_clearly_a_placeholder(tmp_path: Path, name: str) -> None:
+    assert "placeholder" in refusal(tmp_path, SAMPLES[name].replace("Geheim-ü", "<password>"))
+    assert "<a>{b}%c%" in imported(tmp_path, SAMPLES[name].replace("Geheim-ü", "<a>{b}%c%")).draft.secrets.values()
+
+
+@pytest.mark.parametrize("line", ["@lb1 priority 150", "$PRIORITY=150", "priority $PRIORITY"])
+def test_keepaliveds_own_preprocessing_is_a_template(tmp_path: Path, line: str) -> None:
+    assert re.match("file0: line 8: .*template", refusal(tmp_path, SAMPLES["keepalived"].replace("priority 150", line)))
+
+
+def test_markup_in_a_comment_or_a_docker_command_is_no_template(tmp_path: Path) -> None:
+    text = "# {{ managed }}\n" + SAMPLES["keepalived"].replace("/usr/local/bin/Web-ok", "docker inspect -f '{{.State.Running}}'")
+    assert "{{.State.Running}}" in imported(tmp_path, text).keys["checks"]["web"]["command"][2]
+
+
+def test_a_variable_that_is_set_is_expanded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SET_HERE", "192.0.2.21")
+    assert imported(tmp_path, SAMPLES["patroni"].replace("192.0.2.11", "${SET_HERE}")).addresses == {"pg1": "192.0.2.21"}
+
+
+def test_another_file_is_refused(tmp_path: Path) -> None:
+    assert refusal(tmp_path, "127.0.0.1 localhost\n").startswith("file0: unknown file format; expected patroni.yml")
+
+
+PIECES = (
+    *("", " ", "\n", "\t", '"', "'", "\\", "{", "}", "[", "]", ":", ",", ";", "=", "#", "$", "${", "*", "&a ", "*a", "~", "- ", "/", "%"),
+    *("0", "-1", "9" * 5000, "1e999", "nan", "²", "٣", "\xa0", "\x1b[2J", "\x85", '"\\0"', '"\\ud800"', "[]", "{}", "null", "::", "[::1]"),
+)
+"""Pieces that are special in one of the formats."""
+
+
+@st.composite
+def damaged(draw: st.DrawFn) -> str:
+    """A sample in which a few words or separators are replaced, by special pieces or by words of any sample."""
+    parts = re.findall(r"[\w.-]+|.", draw(st.sampled_from([*SAMPLES.values()])), re.DOTALL)
+    words = sorted(set(re.findall(r"[\w.-]+", "".join(SAMPLES.values()))))
+    for _ in range(draw(st.integers(1, 3))):
+        parts[draw(st.integers(0, len(parts) - 1))] = draw(st.sampled_from(PIECES) | st.sampled_from(words))
+    return "".join(parts)
+
+
+@settings(derandomize=True, max_examples=300)
+@given(st.lists(damaged(), min_size=1, max_size=2))
+def test_damaged_files_give_a_result_or_one_printable_line(texts: list[str]) -> None:
+    problems: tuple[str, ...] = ("imported",)
+    with tempfile.TemporaryDirectory() as directory:
+        try:
+            imported(Path(directory), *texts)
+        except ConfigurationError as error:
+            problems = error.problems
+    assert [problem.isprintable() and len(problem) < 600 for problem in problems] == [True]
+
+
+LARGE = """
+import contextlib, pathlib, sys
 from agent.setup import sources
+from agent.setup.reading import ThisHost
 from agent.toolkit.errors import ConfigurationError
 
-FILES = {
-    "patroni.yml": "scope: a\nname: b\npostgresql: {data_dir: /d}\n",
-    "keepalived.conf": "vrrp_instance A {\n virtual_ipaddress { 192.0.2.1/24 }\n}\n",
-    "sentinel.conf": "sentinel monitor m 192.0.2.1 6379 2\n",
-    "repmgr.conf": "node_name=a\nconninfo='host=a'\n",
-    "repmgr.env": 'export REPMGR_PARTNER_NODES="a,b"\n',
-    "stack.env": "REDIS_SENTINEL_HOSTS='192.0.2.1'\n",
-}
+for path in sorted(pathlib.Path(sys.argv[1]).iterdir()):
+    print(path.name, flush=True)
+    with contextlib.suppress(ConfigurationError):
+        sources.read(path, ThisHost("here"))
+"""
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-@pytest.mark.parametrize("name", FILES)
-def test_each_is_known_by_what_is_in_it_however_it_was_saved(name: str, encoding: str, tmp_path: Path) -> None:
-    file = tmp_path / "unnamed"
-    file.write_bytes(FILES[name].replace("\n", "\r\n").encode(encoding))
-    assert sources.read(file, "here").keys["groups"]
+def limit_resources() -> None:
+    """Far more than linear parsers need, and far less than a quadratic one would."""
+    resource.setrlimit(resource.RLIMIT_CPU, (60, 60))
+    resource.setrlimit(resource.RLIMIT_DATA, (512 << 20, 512 << 20))
 
 
-def test_another_file_is_one_line_that_names_it(tmp_path: Path) -> None:
-    file = tmp_path / "hosts"
-    file.write_text("127.0.0.1 localhost\n")
-    with pytest.raises(ConfigurationError, match=f"{file}: unknown file format; expected patroni.yml"):
-        sources.read(file, "here")
-
-
-@pytest.mark.parametrize(
-    "text",
-    [
-        "vrrp_instance A {\n priority $PRIO\n}",
-        "vrrp_instance A {\n virtual_ipaddress { $VIP }\n}",
-        'vrrp_instance A {\n notify_master "it\'s"\n}',
-        "REPMGR_PARTNER_NODES=a\nPOSTGRESQL_PORT_NUMBER=x",
-        "DATABASE_PRIMARY_URL=postgresql://app:hunter2/@192.0.2.1/shop",
-    ],
-)
-def test_a_value_that_is_none_is_one_line_without_a_password(text: str, tmp_path: Path) -> None:
-    file = tmp_path / "file"
-    file.write_text(text)
-    with pytest.raises(ConfigurationError, match=f"^{file}: ") as caught:
-        sources.read(file, "here")
-    assert "hunter2" not in str(caught.value)
+@pytest.mark.slow
+def test_large_repetitive_files_need_bounded_time_and_memory(tmp_path: Path) -> None:
+    size = 300_000
+    for name in ("keepalived", "sentinel", "repmgr", "stack"):
+        for number, piece in enumerate((" ", " \n", '"', "'\\", "{{", "${", "a;", "x=${x}${x}\n")):
+            (tmp_path / f"{name}{number}").write_text(f"{SAMPLES[name]}x={piece * (size // len(piece))}!")
+    (tmp_path / "doubling").write_text(SAMPLES["image"] + "A=aa\n" + "A=${A}${A}\n" * 100)
+    (tmp_path / "peers").write_text(f"vrrp_instance a {{ unicast_peer {{ {';'.join(f'h{n}' for n in range(19_000))} }} }}")
+    (tmp_path / "merges").write_text("scope: &a0 {a: b}\n" + "".join(f"k{n}: &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in range(60)))
+    command = [sys.executable, "-c", LARGE, tmp_path]
+    done = subprocess.run(command, preexec_fn=limit_resources, capture_output=True, text=True, check=False, timeout=600)
+    assert done.returncode == 0, f"{done.stdout.split()[-1:]}: {done.stderr[-1000:]}"

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from agent.setup.words import without_comment, words_of
 
@@ -13,7 +15,6 @@ from agent.setup.words import without_comment, words_of
         ('dir "/var/lib/a b"', ["dir", "/var/lib/a b"]),
         ("auth-pass m AB{c0'1d\"E", ["auth-pass", "m", "AB{c0'1d\"E"]),
         ('x \'it is\' "a \\"b\\""', ["x", "it is", 'a "b"']),
-        ('open "never closed', ["open", '"never closed']),
         ("  \t ", []),
     ],
 )
@@ -25,3 +26,12 @@ def test_a_comment_begins_behind_a_blank_and_not_in_quotes() -> None:
     assert without_comment("a b # c", "#!") == "a b "
     assert without_comment('say "x # y" ! z', "#!") == 'say "x # y" '
     assert without_comment("pass a#b", "#!") == "pass a#b"
+
+
+@settings(derandomize=True)
+@given(st.lists(st.text()))
+def test_words_that_redis_escaped_are_read_back(words: list[str]) -> None:
+    def escaped(byte: int) -> str:
+        return f"\\{chr(byte)}" if byte in b'"\\' else chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}"
+
+    assert words_of(" ".join(f'"{"".join(map(escaped, word.encode()))}"' for word in words)) == words

@@ -1,0 +1,112 @@
+"""Parses keepalived.conf into a tree of lines. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from agent.setup.placeholders import resolved
+from agent.setup.settings import integer
+from agent.setup.words import QUOTED, unquoted
+from agent.toolkit.errors import ConfigurationError
+
+DEEPEST = 20
+MOST_ITEMS = 20_000
+_TOKEN = re.compile(rf"[#!].*|{QUOTED}|[{{}};]|(?:\$\{{[^\s{{}}]*+\}}|[^\s{{}};#!])++")
+
+
+@dataclass(slots=True)
+class Block:
+    """One line of keepalived.conf, with the contents of its braces. The accessors raise ConfigurationError for unusable values."""
+
+    words: list[str]
+    line: int = 0
+    inside: list[Block] = field(default_factory=list)
+
+    @property
+    def keyword(self) -> str:
+        return self.words[0].lower()
+
+    @property
+    def place(self) -> str:
+        return f"line {self.line}"
+
+    @property
+    def arguments(self) -> list[str]:
+        """The words after the keyword, of which there must be one."""
+        if len(self.words) < 2 or not self.words[1].strip():
+            hint = "; if the braces are a placeholder, render the template first" if self.inside else ""
+            raise ConfigurationError((f"{self.place}: {self.keyword} needs a value{hint}",))
+        return self.words[1:]
+
+    @property
+    def name(self) -> str:
+        """The first argument, such as the name of an instance."""
+        return resolved(self.arguments[0], self.place)
+
+    def all(self, keyword: str) -> list[Block]:
+        """The lines directly inside that begin with the keyword."""
+        return [each for each in self.inside if each.keyword == keyword]
+
+    def last(self, keyword: str) -> Block | None:
+        return next(reversed(self.all(keyword)), None)
+
+    def value(self, keyword: str) -> str | None:
+        """The first argument of the keyword's last line."""
+        return None if (line := self.last(keyword)) is None else line.name
+
+    def number(self, keyword: str, default: int) -> int:
+        return default if (line := self.last(keyword)) is None else integer(line.name, line.place)
+
+    def duration_s(self, keyword: str, default_s: float) -> float:
+        """A time in seconds. As in keepalived, 0 selects the default."""
+        line = self.last(keyword)
+        if line is not None and not re.fullmatch(r"[0-9]{0,7}\.[0-9]{1,6}|[0-9]{1,7}", line.name):
+            raise ConfigurationError((f"{line.place}: {keyword} must be a number of seconds",))
+        return default_s if line is None else float(line.name) or default_s
+
+    def lines(self, keyword: str) -> list[Block]:
+        """The lines inside all blocks of the keyword."""
+        return [line for block in self.all(keyword) for line in block.inside]
+
+    def walk(self) -> Iterator[Block]:
+        """This line, and all lines inside it at any depth."""
+        yield self
+        for each in self.inside:
+            yield from each.walk()
+
+
+def parse(text: str) -> Block:
+    """The whole file. Raises ConfigurationError with one line for braces or quotes that do not match."""
+    open_blocks = [Block(["file"])]
+    for count, (number, item) in enumerate(_items(text)):
+        here = open_blocks[-1]
+        if count > MOST_ITEMS:
+            raise ConfigurationError((f"the file has more than {MOST_ITEMS} statements and braces",))
+        if isinstance(item, list):
+            here.inside.append(Block(item, number))
+        elif item == "{" and here.inside and len(open_blocks) <= DEEPEST:
+            open_blocks.append(here.inside[-1])
+        elif item == "}" and len(open_blocks) > 1:
+            open_blocks.pop()
+        else:
+            raise ConfigurationError((f"line {number}: {'unexpected opening' if item == '{' else 'unmatched closing'} brace",))
+    if len(open_blocks) > 1:
+        raise ConfigurationError((f"{open_blocks[-1].place}: the closing brace of this block is missing",))
+    return open_blocks[0]
+
+
+def _items(text: str) -> Iterator[tuple[int, str | list[str]]]:
+    """Each brace and the words of each statement, with the line number."""
+    for number, line in enumerate(text.split("\n"), 1):
+        words: list[str] = []
+        for piece in (*_TOKEN.findall(line), ";"):
+            if piece in ("{", "}", ";"):
+                yield from ((number, item) for item in (words, piece) if item and item != ";")
+                words = []
+            elif piece[0] not in "#!":
+                try:
+                    words.append(unquoted(piece))
+                except ValueError as error:
+                    raise ConfigurationError((f"line {number}: {error}",)) from None

@@ -1,0 +1,145 @@
+"""Imports Patroni's cluster-wide (dynamic) configuration.
+
+`bootstrap.dcs` in patroni.yml counts only when a cluster is created. The current values are in the DCS, and each member keeps a copy of
+them in its data directory.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from agent.configuration.document import UnreadableDocument, read_foreign_document
+from agent.configuration.loader import read_text
+from agent.setup.postgres_safety import CONTINUES_ALONE, PAUSE, put_synchronous
+from agent.setup.reading import NOT_IMPORTED, Reading, Value
+from agent.setup.settings import Settings
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.units import format_size
+
+DYNAMIC_FILE = "patroni.dynamic.json"
+DEFAULTS, BOOTSTRAP, CURRENT = range(3)
+"""The authority of the places that the settings can come from."""
+ROLES = ("primary", "replica", "standby_leader")
+IN_FILES = "not imported; Postgres keeps reading these from the files that Patroni wrote"
+HBA = "not imported; pg_hba.conf stays in effect, and must also admit quorate's roles (docs/install.md#postgres)"
+
+POSTGRESQL_INSTEAD: Mapping[str, str] = {
+    **dict.fromkeys(("postgresql.parameters", "postgresql.pg_ident", "postgresql.custom_conf"), IN_FILES),
+    **dict.fromkeys(("postgresql.use_unix_socket", "postgresql.use_unix_socket_repl"), ""),
+    "postgresql.pg_hba": HBA,
+    "postgresql.pgpass": "not needed; each password is stored in its own file",
+    "postgresql.create_replica_methods": "not imported; new members are always created with pg_basebackup",
+    "postgresql.pg_ctl_timeout": "not imported; see postgres.start_timeout and postgres.stop_timeout",
+}
+"""For the `postgresql` section, which both patroni.yml and the cluster-wide configuration have."""
+POSTGRESQL_WARNINGS: Mapping[str, str] = {
+    **{
+        f"postgresql.{name}_{role}": "not imported; each member keeps the settings of its present role, also after a failover"
+        for name in ("parameters", "pg_hba", "pg_ident")
+        for role in ROLES
+    },
+    "postgresql.recovery_conf": "not imported, and Patroni writes these only on standbys; set them in postgresql.conf where needed",
+    "postgresql.callbacks": "these scripts no longer run; use vip, dns or hook under follows_leader",
+    "postgresql.pre_promote": "this script no longer runs before a promotion; see remote_fence",
+    "postgresql.before_stop": "this script no longer runs before Postgres stops",
+}
+INSTEAD: Mapping[str, str] = {
+    **POSTGRESQL_INSTEAD,
+    "retry_timeout": "not needed; a leader that cannot renew its lease contacts the other agents, and steps down when ttl expires",
+    **dict.fromkeys(("primary_stop_timeout", "master_stop_timeout"), "not imported; see postgres.stop_timeout"),
+    "ignore_slots": "not needed; quorate drops only its own slots",
+}
+WARNINGS: Mapping[str, str] = {
+    **POSTGRESQL_WARNINGS,
+    "pause": f"Patroni is paused, but {PAUSE}",
+    "synchronous_mode_strict": f"not supported; {CONTINUES_ALONE}",
+}
+
+
+def read(local: Settings, group: str, data_dir: str) -> tuple[int, Reading]:
+    """The authority of the best available copy, and its settings. `local` is patroni.yml. Raises ConfigurationError."""
+    reading, path = Reading(), Path(data_dir, DYNAMIC_FILE)
+    initial = local.section("bootstrap.dcs")
+    try:
+        authority, settings = CURRENT, Settings(read_foreign_document(read_text(path)), f"{DYNAMIC_FILE}:")
+        reading.remark("bootstrap.dcs", f"not used; the current cluster-wide settings were read from {path}")
+    except (ConfigurationError, UnreadableDocument) as error:
+        authority, settings = BOOTSTRAP if initial else DEFAULTS, Settings(initial, "bootstrap.dcs.")
+        cause = error.problems[0] if isinstance(error, ConfigurationError) else f"{path} is not valid JSON"
+        reading.warn(
+            "bootstrap.dcs",
+            f"later changes, such as synchronous_mode, may be missing ({cause}). Run this command on a member, or replace bootstrap.dcs "
+            "in a copy of the file with the output of `patronictl show-config`",
+        )
+    if any(settings.get(f"standby_cluster.{key}") for key in ("host", "port", "restore_command")):
+        sentence = "a standby cluster is not supported, because quorate would make its leader writable; promote it with Patroni first"
+        raise settings.error("standby_cluster", sentence)
+    reading.put_lease(group, f"{settings.prefix}ttl", settings.number("ttl", 30), settings.number("loop_wait", 10))
+    if settings.flag("failsafe_mode") is False:
+        reading.put(("groups", group, "lease", "failsafe"), value=False)
+    if settings.has("maximum_lag_on_failover"):
+        reading.put(("groups", group, "max_lag"), format_size(max(settings.number("maximum_lag_on_failover", 0), 0)))
+    if (restart_s := settings.number("primary_start_timeout", settings.number("master_start_timeout", 0))) > 0:
+        reading.put(("groups", group, "on_crash"), "restart")
+        reading.put(("groups", group, "restart_timeout"), f"{restart_s}s")
+    _read_durability(settings, reading, group)
+    _read_slots(settings, reading, group)
+    read_postgresql(settings, reading, group)
+    reading.put(("groups", group, "postgres", "socket_dir"), socket_dir(settings, data_dir))
+    settings.skip_if_off("pause", "synchronous_mode_strict")
+    reading.remark_rest(settings, INSTEAD, WARNINGS)
+    return authority, reading
+
+
+def read_postgresql(settings: Settings, reading: Reading, group: str) -> None:
+    """Read the keys of a `postgresql` section that decide whether data can be lost."""
+    for parameters in ("parameters", "parameters_primary"):
+        if settings.verbatim(place := f"postgresql.{parameters}.synchronous_standby_names"):
+            put_synchronous(reading, group, settings.prefix + place)
+    for name in ("use_pg_rewind", "remove_data_directory_on_rewind_failure", "remove_data_directory_on_diverged_timelines"):
+        if settings.flag(f"postgresql.{name}") is False:
+            reading.warn(f"{settings.prefix}postgresql.{name}", "quorate rewinds or reinitialises a diverged member automatically")
+    if settings.flag("postgresql.use_slots") is False:
+        reading.remark(f"{settings.prefix}postgresql.use_slots", "quorate always creates a slot for each standby")
+
+
+def socket_dir(settings: Settings, data_dir: str) -> str | None:
+    """The first of unix_socket_directories, which may be relative to the data directory."""
+    directories = settings.texts("postgresql.parameters.unix_socket_directories")
+    return posixpath.normpath(posixpath.join(data_dir, directories[0])) if directories else None
+
+
+def _read_durability(settings: Settings, reading: Reading, group: str) -> None:
+    is_quorum = (settings.text("synchronous_mode") or "").lower() == "quorum"
+    count = settings.number("synchronous_node_count", 1)
+    if not is_quorum and not settings.flag("synchronous_mode"):
+        reading.put(("groups", group, "durability"), "async")
+        return
+    reading.put(("groups", group, "durability"), "sync")
+    if is_quorum:
+        reading.remark(
+            f"{settings.prefix}synchronous_mode", "imported as `durability: sync`; commits wait for every standby in the sync set"
+        )
+    if count > 1:
+        reading.warn(
+            f"{settings.prefix}synchronous_node_count", "commits wait for every standby in the sync set, which has no minimum size"
+        )
+
+
+def _read_slots(settings: Settings, reading: Reading, group: str) -> None:
+    physical: dict[str, None] = {}
+    for section in ("slots", "permanent_slots", "permanent_replication_slots"):
+        for name, definition in settings.section(section).items():
+            place = f"{settings.prefix}{section}.{name}"
+            slot = Settings(definition if isinstance(definition, dict) else {}, f"{place}.")
+            if slot.has("plugin") or (slot.text("type") or "physical").lower() != "physical":
+                reading.warn(place, "quorate does not keep logical slots, so a failover loses this one; see docs/status.md#warnings")
+            elif slot.text("cluster_type") == "standby" or not re.fullmatch("[a-z0-9_]{1,63}", name):
+                reading.warn(place, f"{NOT_IMPORTED}, because the name is invalid or the slot is only for a standby cluster")
+            else:
+                physical[name] = None
+    names: list[Value] = [*physical]
+    reading.put(("groups", group, "postgres", "keep_slots"), names or None)

@@ -1,0 +1,45 @@
+"""Recognises templates and placeholders, which would otherwise be imported as names, addresses or passwords. Pure."""
+
+from __future__ import annotations
+
+import os
+import re
+
+from agent.configuration.document import expand
+from agent.setup.words import without_comment
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.words import clean
+
+REFERENCE = re.compile(r"\$\{[A-Za-z_]\w*+(?::-[^{}]*+)?\}", re.ASCII)
+"""An environment variable, as quorate.yaml and Compose write it."""
+LONGEST_VALUE = 4096
+
+_TEMPLATE = re.compile(r"\{\{[^{}]*+\}\}|\{%[-+]?\s*+(?:if|for|set|include|extends|raw)\b|<%[-= ]")
+_FORMAT_ARGUMENT = re.compile(r"\b(?:docker|podman|kubectl) ")
+PLACEHOLDER = re.compile(r"\$?\{[\w.-]++\}|<[\w .-]++>|\$[A-Za-z_]\w*+|%\w++%|@\w++@|\b__[A-Z][A-Z_]*+(?<=__)")
+
+
+def refuse_template(text: str) -> None:
+    """Raise ConfigurationError if the text has Jinja, Go or ERB markup. Docker's own `--format '{{...}}'` in a script is not markup."""
+    for number, line in enumerate(text.split("\n"), 1):
+        if _TEMPLATE.search(line) and _TEMPLATE.search(without_comment(line, "#!")) and not _FORMAT_ARGUMENT.search(line):
+            raise ConfigurationError((f"line {number}: the file is a template; render it first, or pass the file that is installed",))
+
+
+def resolved(value: str, place: str) -> str:
+    """The value with `${NAME}` replaced from the environment. Raises ConfigurationError for any placeholder that remains."""
+    if len(value) > LONGEST_VALUE:
+        raise ConfigurationError((f"{place}: the value is longer than {LONGEST_VALUE} characters",))
+    if "${" in value:
+        try:
+            return expand(value, os.environ)
+        except ValueError as error:
+            raise ConfigurationError((f"{place}: the value is a placeholder, and {error}",)) from None
+    if found := PLACEHOLDER.search(value):
+        raise ConfigurationError((f"{place}: {clean(found[0])} is a placeholder; render the template first",))
+    return value
+
+
+def is_password_placeholder(password: str) -> bool:
+    """Whether it reads like `<password>` or `$DB_SECRET`. A real password can contain any character, so the test is narrow."""
+    return bool(PLACEHOLDER.fullmatch(password) and re.search("pass|secret|token", password, re.IGNORECASE))

@@ -1,0 +1,86 @@
+"""Reads environment variables from an environment file or from the services of a Compose file."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections import ChainMap
+from collections.abc import Iterator, Mapping
+
+from agent.configuration.document import Tree, expand
+from agent.setup.placeholders import LONGEST_VALUE, REFERENCE, refuse_template
+from agent.setup.reading import Reading
+from agent.setup.settings import Settings
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.secrets import is_secret_key
+
+ASSIGNMENT = re.compile(r"^[^\S\n]*+(?:export[^\S\n]++)?([A-Za-z_]\w*+)[^\S\n]*+=", re.MULTILINE | re.IGNORECASE)
+_QUOTED = re.compile(r"""[^\S\n]*+(?:'([^']*+)'|"((?:\\.|[^"\\])*+)")[^\S\n]*+(?:#[^\n]*+)?(?:\n|\Z)""", re.DOTALL)
+
+
+def read_file(text: str, reading: Reading) -> dict[str, str]:
+    """The variables of an environment file, as Compose and shells read them. Raises ConfigurationError with one line."""
+    variables: dict[str, str] = {}
+    known = ChainMap[str, str]({}, dict(os.environ))
+    position, number, text = 0, 1, text + "\n"
+    while position < len(text):
+        end = text.index("\n", position) + 1
+        if assigned := ASSIGNMENT.match(text, position):
+            name, value = assigned[1], text[assigned.end() : end]
+            if quoted := _QUOTED.match(text, assigned.end()):
+                value, end = quoted[1] or re.sub(r"""\\(["\\$])""", r"\1", quoted[2] or ""), quoted.end()
+            elif value.lstrip().startswith(("'", '"')):
+                raise ConfigurationError((f"line {number}: expected one value in quotes, followed by at most a comment",))
+            else:
+                value = re.split(r"\s#", value, maxsplit=1)[0].strip()
+            if not (quoted and quoted[1]):
+                value = _expanded(reading, name, value, known) if "${" in value else _literal(reading, name, value)
+            variables[name.upper()] = value
+            if len(value) <= LONGEST_VALUE:
+                known[name] = value
+        elif (line := text[position:end].strip()) and not line.startswith("#"):
+            reading.warn(f"line {number}", "ignored, because it is not NAME=VALUE")
+        position, number = end, number + text.count("\n", position, end)
+    return variables
+
+
+def read_compose(tree: Mapping[str, Tree]) -> Iterator[tuple[str, dict[str, str], Reading]]:
+    """The name, the variables and the remarks of each service. Raises ConfigurationError with one line."""
+    for name, definition in Settings(tree).section("services").items():
+        service, reading = Settings(definition if isinstance(definition, dict) else {}), Reading()
+        written = service.get("environment")
+        if isinstance(written, list):
+            written = {key: value for each in written if isinstance(each, str) for key, _, value in [each.partition("=")]}
+        variables = {}
+        for key, value in written.items() if isinstance(written, dict) else ():
+            if isinstance(value, str):
+                variables[key.strip().upper()] = _expanded(reading, key, value, os.environ)
+        if service.has("env_file"):
+            reading.warn("env_file", "not followed; pass the output of `docker compose config` instead")
+        yield name, variables, reading
+
+
+def refuse_templates(variables: Mapping[str, str]) -> None:
+    """Raise ConfigurationError if a value has template markup."""
+    for name, value in variables.items():
+        try:
+            refuse_template(value)
+        except ConfigurationError:
+            raise ConfigurationError((f"{name}: the file is a template; render it first",)) from None
+
+
+def _expanded(reading: Reading, name: str, value: str, known: Mapping[str, str]) -> str:
+    """The value with `${NAME}` and `$$` replaced. It stays as written if a variable is not set, so that its reader can name it."""
+    with contextlib.suppress(ValueError):
+        if len(value) <= LONGEST_VALUE and len(expanded := expand(value, known)) <= LONGEST_VALUE:
+            _literal(reading, name, REFERENCE.sub("", value.replace("$$", "")))
+            return expanded
+    return _literal(reading, name, value)
+
+
+def _literal(reading: Reading, name: str, value: str) -> str:
+    """The value as written. `docker run --env-file` keeps a dollar sign, and other readers do not."""
+    if "$" in value and is_secret_key(name) and not REFERENCE.fullmatch(value):
+        reading.warn(name, "the `$` in this value is kept, though Compose and shells would expand it; check the password if it is used")
+    return value

@@ -15,6 +15,8 @@ ADDED_UP = frozenset({"sentinels", "witnesses", "health", "keep_slots", "url"})
 """Lists of which each source may know a part. Each member of a Patroni cluster may use its own Consul agent."""
 CANDIDACY = ("priority", "nofailover")
 """Keys of a member that never apply to other members."""
+NAMESAKE_SUFFIX = "-address"
+"""Added to a keepalived group that has the name of a database."""
 DEFAULT_PORTS = {"postgres": 5432, "redis": 6379, "sentinel": 6379}
 DEFAULT_PRIORITY, HIGHEST_PRIORITY = 100, 1000
 
@@ -49,7 +51,11 @@ class Draft:
     def has_group_of(self, reading: Reading) -> bool:
         """Whether an earlier source described one of the reading's groups, so that the two belong to different members."""
         known = self.groups() if "groups" in self.keys else {}
-        return any(known.get(name, {}).get("engine") == group["engine"] for name, group in below(reading.keys, "groups").items())
+        return any(
+            known.get(each, {}).get("engine") == group["engine"]
+            for name, group in below(reading.keys, "groups").items()
+            for each in (name, name + NAMESAKE_SUFFIX)
+        )
 
     def settle(self) -> None:
         """Resolve what depends on all sources together. Call it after the last one. Raises ConfigurationError."""
@@ -80,7 +86,7 @@ class Draft:
             return
         ours, theirs = self.groups(), below(reading.keys, "groups")
         for name in [name for name in theirs if name in ours and "engine" in theirs[name]]:
-            new = f"{name}-address"
+            new = name + NAMESAKE_SUFFIX
             if ours[name]["engine"] == "service" != theirs[name]["engine"]:
                 ours[new] = ours.pop(name)
                 self._group_wide[new] = self._group_wide.pop(name, [])

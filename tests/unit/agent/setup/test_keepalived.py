@@ -112,7 +112,9 @@ def test_multicast_hosts_get_their_addresses_from_the_options(tmp_path: Path) ->
 
 @pytest.mark.parametrize("order", [1, -1])
 def test_a_vip_beside_a_database_of_the_same_name_follows_its_leader(tmp_path: Path, order: int) -> None:
-    result = imported(tmp_path, *(SAMPLES["patroni"], SAMPLES["keepalived"].replace("front", "shop"))[::order], node="pg1")
+    first = SAMPLES["keepalived"].replace("front", "shop")
+    second = first.replace("192.0.2.12", "192.0.2.13").replace("192.0.2.11", "192.0.2.12").replace("150", "90")
+    result = imported(tmp_path, *(SAMPLES["patroni"], first)[::order], second, node="pg1")
     assert result.group["follows_leader"] == [{"vip": {"address": "192.0.2.100/24", "interface": "eth1"}}]
     assert (result.group["lease"]["ttl"], result.addresses, result.problems) == ("20s", {"pg1": "192.0.2.11"}, ())
     assert result.warnings == {"bootstrap.dcs"}

@@ -7,6 +7,7 @@ property is lost.
 from __future__ import annotations
 
 import re
+import unicodedata
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -90,7 +91,7 @@ class Reading:
         assert isinstance(entries, dict)
         if len(entries) >= MOST_ENTRIES:
             raise ConfigurationError((f"the file has more than {MOST_ENTRIES} {section}",))
-        name = base = name_of(text)
+        name = base = name_of(unicodedata.normalize("NFKC", text))
         number = 1
         while name in entries:
             number += 1

@@ -29,6 +29,10 @@ def read(path: Path, host: ThisHost) -> dict[str, Reading]:
     try:
         if "\0" in text:
             raise ConfigurationError(("the file contains NUL bytes; if it is UTF-16 or UTF-32 text, save it as UTF-8",))
+        if not text.strip():
+            raise ConfigurationError((f"the file is empty; expected {KNOWN}",))
+        if text.lstrip().startswith("```"):
+            raise ConfigurationError(("the file begins with a Markdown code fence; remove the lines with ```",))
         if text.count("\n") > MOST_LINES:
             raise ConfigurationError((f"the file has more than {MOST_LINES} lines",))
         readings = {f"{path}{part}": reading for part, reading in _read(text, host, path.stem)}

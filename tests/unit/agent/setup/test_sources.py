@@ -34,6 +34,7 @@ SAME: dict[str, Callable[[str], str | bytes]] = {
     "no final newline": str.rstrip,
     "upper-case keys": keys_in(str.upper),
     "lower-case keys": keys_in(str.lower),
+    "full-width letters": lambda text: text.replace("scope: s", "scope: \uff53"),
 }
 REFUSED = {"latin-1": r"line \d+: invalid UTF-8", "utf-16-le": "UTF-16", "utf-32": "UTF-32"}
 
@@ -82,8 +83,11 @@ def test_a_variable_that_is_set_is_expanded(tmp_path: Path, monkeypatch: pytest.
     assert imported(tmp_path, SAMPLES["patroni"].replace("192.0.2.11", "${SET_HERE}")).addresses == {"pg1": "192.0.2.21"}
 
 
-def test_another_file_is_refused(tmp_path: Path) -> None:
-    assert refusal(tmp_path, "127.0.0.1 localhost\n").startswith("file0: unknown file format; expected patroni.yml")
+@pytest.mark.parametrize(
+    ("text", "cause"), [("127.0.0.1 localhost\n", "unknown file format"), ("\n", "empty"), ("```\nscope: a", "Markdown")]
+)
+def test_another_file_is_refused(tmp_path: Path, text: str, cause: str) -> None:
+    assert cause in refusal(tmp_path, text)
 
 
 PIECES = (

@@ -153,10 +153,10 @@ def _named(model: type[SectionT], entries: tuple[_Entry | None, ...], kind: str,
     found = [(index, entry) for index, entry in enumerate(entries) if entry is not None and entry.name == name]
     if not found:
         names = some(entry.name for entry in entries if entry is not None)
-        raise InvalidKubeconfigError(f"has no {kind} {clean(name)}; it has {names or 'none'}")
+        raise InvalidKubeconfigError(f"has no {kind} {clean(repr(name))}; it has {names or 'none'}")
     index, entry = found[0]
     if any(other != entry for _, other in found):
-        raise InvalidKubeconfigError(f"has several {kind}s named {clean(name)}; remove all but one")
+        raise InvalidKubeconfigError(f"has several {kind}s named {clean(repr(name))}; remove all but one")
     return _validated(model, getattr(entry, kind), f"{kind}s", index, kind)
 
 

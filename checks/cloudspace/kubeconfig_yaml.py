@@ -48,16 +48,25 @@ def load_document(text: bytes) -> object:
         _refuse_oversized(text)
         return next(iter(yaml.load_all(text, _Loader)), None)
     except yaml.MarkedYAMLError as error:
-        mark = error.problem_mark
-        if mark is None:
-            raise InvalidKubeconfigError("is not valid YAML") from None
-        has_tab = b"\t" in b"".join(text.splitlines()[mark.line : mark.line + 1])
-        raise InvalidKubeconfigError(f"is not valid YAML at line {mark.line + 1}{'; replace the tab with spaces' * has_tab}") from None
+        raise InvalidKubeconfigError(f"is not valid YAML{_place_and_cause(text, error)}") from None
     except yaml.reader.ReaderError as error:
         line = text.count(b"\n", 0, error.position) + 1
         raise InvalidKubeconfigError(f"has a control character or invalid UTF-8 at line {line}; save it as UTF-8") from None
     except ValueError:  # a tag or an escape sequence that is not Unicode
         raise InvalidKubeconfigError("is not valid YAML") from None
+
+
+def _place_and_cause(text: bytes, error: yaml.MarkedYAMLError) -> str:
+    """PyYAML's own description is not used, because it may quote a secret."""
+    mark = error.problem_mark
+    if mark is None:
+        return ""
+    line, place = b"".join(text.splitlines()[mark.line : mark.line + 1]), f" at line {mark.line + 1}"
+    if line.startswith(b"```"):
+        return f"{place}; remove the Markdown code fence"
+    if b"\t" in line and isinstance(error, yaml.scanner.ScannerError):
+        return f"{place}; replace the tab with spaces"
+    return f"{place}; replace its non-breaking spaces" if "\xa0".encode() in text else place
 
 
 def _refuse_oversized(text: bytes) -> None:

@@ -166,10 +166,10 @@ def test_unusable_settings(user: dict[str, object], cluster: dict[str, object], 
     ("change", "problem"),
     [
         ({"current-context": ""}, "has no current-context"),
-        ({"current-context": "th\x1bere"}, "has no context th ere; it has here"),
-        ({"clusters": []}, "has no cluster it; it has none"),
-        ({"users": None}, "has no user me; it has none"),
-        ({"users": [{"name": "me"}, *PLAIN["users"]]}, "has several users named me"),
+        ({"current-context": "here\x1b"}, r"has no context 'here\\x1b'; it has here"),
+        ({"clusters": []}, "has no cluster 'it'; it has none"),
+        ({"users": None}, "has no user 'me'; it has none"),
+        ({"users": [{"name": "me"}, *PLAIN["users"]]}, "has several users named 'me'"),
     ],
 )
 def test_missing_and_ambiguous_entries(change: dict[str, object], problem: str) -> None:
@@ -184,7 +184,7 @@ def test_another_encoding_is_named_as_the_cause(encoding: str, line: int) -> Non
 
 
 def test_another_context_may_be_named() -> None:
-    with pytest.raises(ProbeFailed, match="has no context there"):
+    with pytest.raises(ProbeFailed, match="has no context 'there'"):
         parse(context="there")
     assert parse(context="here").url
 
@@ -242,9 +242,18 @@ def test_outside_of_a_pod_there_is_no_account(monkeypatch: pytest.MonkeyPatch) -
         in_cluster()
 
 
-def test_a_tab_is_named_by_its_line() -> None:
-    with pytest.raises(ProbeFailed, match="at line 2; replace the tab"):
-        parse_kubeconfig(b"clusters:\n\t- name: a\n", PATH)
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ("clusters:\n\t- name: a\n", "at line 2; replace the tab with spaces"),
+        ('{\n\t"a": 1\n\t"b": 2\n}', "at line 3"),
+        ("kind:\xa0Config\nusers: []\n", "at line 2; replace its non-breaking spaces"),
+        (f"```yaml\n{TEXT}```\n", "at line 1; remove the Markdown code fence"),
+    ],
+)
+def test_a_syntax_error_names_its_line_and_cause(text: str, problem: str) -> None:
+    with pytest.raises(ProbeFailed, match=f"is not valid YAML {problem}$"):
+        parse_kubeconfig(text.encode(), PATH)
 
 
 MERGES = "m0: &m0 {a: 1}\n" + "".join(f"m{n + 1}: &m{n + 1} {{<<: [{f'*m{n}, ' * 9}]}}\n" for n in range(12))

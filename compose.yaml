@@ -8,6 +8,8 @@ x-consul: &consul
   user: consul
   restart: unless-stopped
 
+# Each data volume is mounted twice. A new volume takes its owner from the image's directory, and from Postgres 18 on the image has only
+# the outer one. The inner mount keeps the paths the same for all versions.
 x-postgres: &postgres
   image: ${POSTGRES_IMAGE:-postgres:17-bookworm}
   entrypoint: [bash, /quorate-database]
@@ -55,7 +57,11 @@ services:
     <<: *postgres
     hostname: pg1
     networks: {default: {ipv4_address: "${NET:-192.0.2}.11"}}
-    volumes: ["pg1:/var/lib/postgresql/data", "pg1-run:/run/postgresql", "./config/container/quorate-database:/quorate-database:ro"]
+    volumes:
+      - pg1:/var/lib/postgresql
+      - pg1:/var/lib/postgresql/data
+      - pg1-run:/run/postgresql
+      - ./config/container/quorate-database:/quorate-database:ro
   quorate1: {<<: *sidecar, pid: "service:pg1", network_mode: "service:pg1", volumes_from: [pg1]}
   consul1:
     <<: *consul
@@ -67,7 +73,11 @@ services:
     <<: *postgres
     hostname: pg2
     networks: {default: {ipv4_address: "${NET:-192.0.2}.12"}}
-    volumes: ["pg2:/var/lib/postgresql/data", "pg2-run:/run/postgresql", "./config/container/quorate-database:/quorate-database:ro"]
+    volumes:
+      - pg2:/var/lib/postgresql
+      - pg2:/var/lib/postgresql/data
+      - pg2-run:/run/postgresql
+      - ./config/container/quorate-database:/quorate-database:ro
   quorate2: {<<: *sidecar, pid: "service:pg2", network_mode: "service:pg2", volumes_from: [pg2]}
   consul2:
     <<: *consul
@@ -79,7 +89,11 @@ services:
     <<: *postgres
     hostname: pg3
     networks: {default: {ipv4_address: "${NET:-192.0.2}.13"}}
-    volumes: ["pg3:/var/lib/postgresql/data", "pg3-run:/run/postgresql", "./config/container/quorate-database:/quorate-database:ro"]
+    volumes:
+      - pg3:/var/lib/postgresql
+      - pg3:/var/lib/postgresql/data
+      - pg3-run:/run/postgresql
+      - ./config/container/quorate-database:/quorate-database:ro
   quorate3: {<<: *sidecar, pid: "service:pg3", network_mode: "service:pg3", volumes_from: [pg3]}
   consul3:
     <<: *consul

@@ -1,0 +1,44 @@
+"""The data volumes of compose.yaml, in a real Docker Engine, with the directory layouts of the official Postgres images."""
+
+from __future__ import annotations
+
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.plugins.left_out import require_part
+from tests.servers.docker import IMAGE, DockerServer
+
+pytestmark = pytest.mark.slow
+SERVICES = yaml.safe_load((Path(__file__).parents[2] / "compose.yaml").read_text())["services"]
+HOME = "/var/lib/postgresql"
+
+
+@pytest.fixture(scope="module")
+def docker() -> Iterator[DockerServer]:
+    with DockerServer(require_part("Docker")) as server:
+        server.start()
+        yield server
+
+
+@pytest.mark.parametrize(("version", "directories"), [(17, (HOME, f"{HOME}/data")), (18, (HOME,))])
+def test_the_database_user_can_write_and_its_data_outlives_the_container(
+    docker: DockerServer, version: int, directories: tuple[str, ...], tmp_path: Path
+) -> None:
+    with tarfile.open(tmp_path / "directories.tar", "w") as tar:
+        for directory in directories:
+            entry = tarfile.TarInfo(directory.lstrip("/"))
+            entry.type, entry.mode, entry.uid, entry.gid = tarfile.DIRTYPE, 0o1777, 999, 999
+            tar.addfile(entry)
+    (tmp_path / "Dockerfile").write_text(f"FROM {IMAGE}\nADD directories.tar /\nVOLUME {directories[-1]}\n")
+    image = docker.tell("build", "--quiet", str(tmp_path))
+    for name in ("pg1", "pg2", "pg3"):
+        service = SERVICES[name]
+        volumes = [f"--volume=v{version}{volume}" for volume in service["volumes"] if volume.startswith(f"{name}:")]
+        run = ("run", "--rm", "--network=none", f"--user={service['user']}", *volumes, image, "/bin/sh", "-c")
+        file = f"{service['environment']['PGDATA']}.quorate.log"
+        docker.tell(*run, f"echo kept > {file}")
+        assert docker.tell(*run, f"read line < {file}; echo $line") == "kept"

@@ -393,7 +393,7 @@ groups:                                # failover groups, each with one lease an
           #listen: ["127.0.0.1:8098", "127.0.0.1:8099"]   # two free ports, on which nginx reports the loaded file to confirm a reload
           #reload: [/usr/sbin/nginx, -s, reload]   # or [/usr/bin/systemctl, reload, nginx]; the agent's user must be permitted to run it
           #port: 5432
-          #settings: {keepalive: "16"}   # additional directives for the upstream
+          #settings: {}                # additional directives for the upstream, such as {keepalive: "16"} with block: http
           #timeout: 2s
       #- pgbouncer:                    # moves clients to the new leader, keeping them connected where possible
           #consoles: ["192.0.2.13:6432"]   # the admin console of every PgBouncer that clients use

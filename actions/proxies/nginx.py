@@ -35,6 +35,7 @@ from agent.toolkit.words import clean
 
 ANSWER_LIMIT_BYTES = 4096
 POLL_S = 0.05
+_HTTP_ONLY = frozenset({"ip_hash", "ntlm", "queue", "sticky"})
 
 
 class Block(StrEnum):
@@ -78,12 +79,15 @@ class NginxOptions(EndpointOptions):
     port: Port | None = None
     """The leader's port. Defaults to the port of the group's service."""
     settings: Mapping[Annotated[str, Field(pattern=r"^[a-z_]+$")], Annotated[str, Field(pattern=r"^[A-Za-z0-9_. =:-]+$")]] = {}
-    """Additional directives for the upstream, such as `keepalive: 16`."""
+    """Additional directives for the upstream, such as `keepalive: 16` with `block: http`."""
 
     @model_validator(mode="after")
-    def _one_server(self) -> Self:
+    def _settings_fit(self) -> Self:
         if "server" in self.settings:
             raise ValueError("expected no server in settings: the leader is the only one")
+        for name in self.settings if self.block is Block.STREAM else ():
+            if name.startswith("keepalive") or name in _HTTP_ONLY:
+                raise ValueError(f"the setting {name} requires `block: http`; nginx does not accept it in a stream upstream")
         return self
 
 
@@ -113,7 +117,7 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
     listen: ["127.0.0.1:8098", "127.0.0.1:8099"]   # two free ports, on which nginx reports the loaded file to confirm a reload
     reload: [/usr/sbin/nginx, -s, reload]   # or [/usr/bin/systemctl, reload, nginx]; the agent's user must be permitted to run it
     port: 5432
-    settings: {keepalive: "16"}   # additional directives for the upstream
+    settings: {}                # additional directives for the upstream, such as {keepalive: "16"} with block: http
     timeout: 2s
 """
 

@@ -6,6 +6,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
+import yaml
 from pydantic import ValidationError
 
 from actions.base import ActionError
@@ -48,6 +49,7 @@ def of(nginx: NginxServer, **more: object) -> NginxEndpoint:
         ({"block": "events"}, "'stream' or 'http'"),
         ({"upstream": "pg main"}, "should match pattern"),
         ({"settings": {"server": "192.0.2.12"}}, "the leader is the only one"),
+        ({"settings": {"keepalive_timeout": "9s"}}, "keepalive_timeout requires `block: http`"),
         ({"settings": {"keepalive": "16; } evil {"}}, "should match pattern"),
     ],
 )
@@ -57,7 +59,7 @@ def test_a_wrong_option_says_what_was_expected(wrong: dict[str, object], words: 
 
 
 def test_the_leader_is_the_only_server() -> None:
-    assert signpost(port=6432, settings={"keepalive": "16"})._upstream(LEADER).splitlines() == [
+    assert signpost(port=6432, block="http", settings={"keepalive": "16"})._upstream(LEADER).splitlines() == [
         "upstream pg-main {",
         "    server [2001:db8::11]:6432;",
         "    keepalive 16;",
@@ -101,6 +103,14 @@ def nginx() -> Iterator[NginxServer]:
     with NginxServer(require_part("nginx"), "stream") as server:
         server.start()
         yield server
+
+
+@pytest.mark.slow
+async def test_nginx_loads_the_settings_of_the_example(nginx: NginxServer) -> None:
+    example = yaml.safe_load(NginxEndpoint.example)[0]["nginx"]
+    endpoint, leader = of(nginx, block=example["block"], settings=example["settings"]), Leader("pg-main", 1, "pg1", "127.0.0.1", 5432)
+    await endpoint.update(leader, GUARD)
+    assert (await endpoint.read_state(leader)).here
 
 
 @pytest.mark.slow

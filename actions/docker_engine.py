@@ -25,6 +25,8 @@ OTHER_VERSION = 400
 """With a text that says so: the path is of a version that it does not speak."""
 NO_SUCH_CONTAINER = 404
 NOT_RUNNING = 409
+NOT_RUNNING_TEXTS = ("is not running", "can only kill running containers")
+"""Docker's and Podman's."""
 
 
 class ContainerState(StrEnum):
@@ -125,7 +127,7 @@ class DockerEngine:
             return f"Docker killed {name}"
         if answer.status == NO_SUCH_CONTAINER:
             return f"container {name} does not exist"
-        if answer.status == NOT_RUNNING and "is not running" in answer.text:
+        if answer.status == NOT_RUNNING and any(text in answer.text for text in NOT_RUNNING_TEXTS):
             return f"{name} was not running"
         raise _refused(answer, "kill", name)
 

@@ -63,3 +63,10 @@ async def test_each_request_has_its_deadline() -> None:
         ):
             with pytest.raises(ActionTimeout, match="Docker did not respond within"):
                 await asked
+
+
+@pytest.mark.parametrize("message", ["Container 3018 is not running", "can only kill running containers. 3018 is in state exited"])
+async def test_killing_a_container_that_has_exited_succeeds(message: str) -> None:
+    """The messages are Docker's and Podman's."""
+    async with answering(http(409, {"message": message})) as port:
+        assert await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).kill("job") == "job was not running"

@@ -1,7 +1,7 @@
 """Check that a DNS name resolves to the expected addresses, using one name server or those of this host.
 
-NXDOMAIN, a server failure and a timeout are reported separately. Of this host's name servers, the first that responds counts. An
-unresponsive server before it delays every lookup, so the status is then degraded.
+NXDOMAIN, a server failure and a timeout are reported separately. As in a resolver, an unanswered query is sent again, and the
+next name server is tried after any failure except NXDOMAIN. A failing server delays every lookup, so the status is then degraded.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import dns.exception
 import dns.message
 import dns.name
 import dns.rcode
+import dns.rdataclass
 import dns.rdatatype
 import dns.resolver
 from pydantic import AfterValidator
@@ -24,11 +25,13 @@ from pydantic import AfterValidator
 from agent.toolkit.option_types import Duration
 from agent.toolkit.words import clean
 from checks.base import CheckOptions, Facts, Level, Result, Status
-from checks.network import ProbeFailed, Progress, Reason, TargetCheck, as_written, split_address
+from checks.network import Failure, ProbeFailed, Progress, Reason, TargetCheck, as_written, explain_os_error, split_address
 
 PORT = 53
 SHARE = 0.9
-"""Of the deadline, for the questions: so their own silence is told, and not ours."""
+"""The queries get this share of the timeout, so that the message can name the servers that did not respond."""
+ATTEMPTS = 3
+LONGEST_RESEND_DELAY_S = 1.0
 
 
 def _name(value: str) -> str:
@@ -76,6 +79,15 @@ class DnsFacts(Facts):
     addresses: tuple[str, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class _Answer:
+    """The outcome of the query for one record type."""
+
+    addresses: tuple[str, ...] = ()
+    failure: Failure | None = None
+    is_nxdomain: bool = False
+
+
 class DnsCheck(TargetCheck[DnsOptions]):
     """Resolves one name."""
 
@@ -96,20 +108,27 @@ db-name:
         super().__init__(level, options, f"the name {options.name}")
 
     async def _ask(self, progress: Progress) -> Result:
-        servers, timeout_s = await self._servers(), progress.timeout_s
-        silent: list[str] = []
-        for place, (host, port) in enumerate(servers):
+        options, servers = self.options, await self._servers()
+        expected_kinds = {dns.rdatatype.AAAA if ":" in address else dns.rdatatype.A for address in options.expect}
+        kinds = sorted(expected_kinds or {dns.rdatatype.A, dns.rdatatype.AAAA})
+        failures: list[Failure] = []
+        for index, (host, port) in enumerate(servers):
+            progress.enter(f"querying {host} port {port} for {' and '.join(kind.name for kind in kinds)} records")
             began_s = progress.elapsed_s
-            try:
-                found = await self._addresses(host, port, (SHARE * timeout_s - began_s) / (len(servers) - place), progress)
-            except dns.exception.Timeout:
-                silent.append(host)
-            else:
-                status, sentence = judge(self.options, found, silent, progress.elapsed_s - began_s)
-                return Result(status, sentence, facts=DnsFacts(host, found))
-        raise ProbeFailed(
-            Reason.TIMEOUT, f"{' and '.join(silent)} did not respond to the query for {self.options.name} within {timeout_s:g} s"
-        )
+            timeout_s = (SHARE * progress.timeout_s - began_s) / (len(servers) - index)
+            answers = await asyncio.gather(*(_query(options.name, kind, host, port, timeout_s) for kind in kinds))
+            found = tuple(sorted(address for answer in answers for address in answer.addresses))
+            failed = [(kind, answer.failure) for kind, answer in zip(kinds, answers, strict=True) if answer.failure is not None]
+            if not failed or (found and not options.expect):
+                troubles = [f"{each.sentence}, which delays every lookup" for each in failures]
+                troubles += [f"the {kind.name} query failed because {failure.sentence}" for kind, failure in failed]
+                return Result(*judge(options, found, troubles, progress.elapsed_s - began_s), facts=DnsFacts(host, found))
+            if any(answer.is_nxdomain for answer in answers):
+                raise ProbeFailed(Reason.FAILED, _nxdomain(options.name, host))
+            failures.append(failed[0][1])
+        silent = " and ".join(host for host, _ in servers)
+        timeout = Failure(Reason.TIMEOUT, f"{silent} did not respond to the query for {options.name} within {progress.timeout_s:g} s")
+        raise next((each for each in failures if each.reason is not Reason.TIMEOUT), timeout).error
 
     async def _servers(self) -> tuple[tuple[str, int], ...]:
         if self.options.server is not None:
@@ -120,36 +139,53 @@ db-name:
             raise ProbeFailed(Reason.LOCAL, "this host has no name server in its resolv.conf") from None
         return tuple((str(server), PORT) for server in known.nameservers)
 
-    async def _addresses(self, host: str, port: int, timeout_s: float, progress: Progress) -> tuple[str, ...]:
-        """All that it has of the kinds that are expected. Raises dnspython's Timeout, or ProbeFailed."""
-        kinds = {dns.rdatatype.AAAA if ":" in address else dns.rdatatype.A for address in self.options.expect}
-        found: list[str] = []
-        for kind in sorted(kinds or {dns.rdatatype.A, dns.rdatatype.AAAA}):
-            progress.enter(f"querying {host} port {port} for {kind.name} records")
-            query = dns.message.make_query(self.options.name, kind)
-            try:
-                answer, _ = await dns.asyncquery.udp_with_fallback(query, host, timeout=timeout_s, port=port)
-            except dns.exception.Timeout:
-                raise
-            except dns.exception.DNSException as error:
-                raise ProbeFailed(Reason.GARBAGE, f"{host} sent an invalid DNS response: {clean(str(error))}") from None
-            _refuse(host, self.options.name, answer.rcode())
-            found += [record.to_text() for records in answer.answer if records.rdtype == kind for record in records]
-        return tuple(sorted(found))
 
-
-def _refuse(host: str, name: str, code: dns.rcode.Rcode) -> None:
-    """Raise ProbeFailed for an answer that is none."""
+async def _query(name: str, kind: dns.rdatatype.RdataType, host: str, port: int, timeout_s: float) -> _Answer:
+    try:
+        response = await _exchange(dns.message.make_query(name, kind), host, port, timeout_s)
+    except TimeoutError:
+        return _Answer(failure=Failure(Reason.TIMEOUT, f"name server {host} is not responding"))
+    except OSError as error:
+        return _Answer(failure=explain_os_error(error, f"name server {host}"))
+    except (dns.exception.DNSException, EOFError) as error:
+        return _Answer(failure=Failure(Reason.GARBAGE, f"{host} sent an invalid DNS response: {clean(str(error))}"))
+    code = response.rcode()
     if code == dns.rcode.NXDOMAIN:
-        raise ProbeFailed(Reason.FAILED, f"{name} does not exist according to {host} (NXDOMAIN)")
+        return _Answer(failure=Failure(Reason.FAILED, _nxdomain(name, host)), is_nxdomain=True)
     if code == dns.rcode.REFUSED:
-        raise ProbeFailed(Reason.LOGIN, f"{host} refuses queries from this host (REFUSED)")
+        return _Answer(failure=Failure(Reason.LOGIN, f"{host} refuses queries from this host (REFUSED)"))
     if code != dns.rcode.NOERROR:
-        raise ProbeFailed(Reason.FAILED, f"{host} could not resolve {name} ({dns.rcode.to_text(code)})")
+        return _Answer(failure=Failure(Reason.FAILED, f"{host} could not resolve {name} ({dns.rcode.to_text(code)})"))
+    matching = (records for records in response.answer if (records.rdclass, records.rdtype) == (dns.rdataclass.IN, kind))
+    return _Answer(tuple(record.to_text() for records in matching for record in records))
 
 
-def judge(options: DnsOptions, found: tuple[str, ...], silent: Iterable[str], took_s: float) -> tuple[Status, str]:
-    """What the answer means. Pure."""
+async def _exchange(query: dns.message.Message, host: str, port: int, timeout_s: float) -> dns.message.Message:
+    """The first response to any attempt. Earlier attempts keep waiting, because the server may only be slow."""
+
+    async def send(attempt: int) -> dns.message.Message:
+        await asyncio.sleep(attempt * min(timeout_s / ATTEMPTS, LONGEST_RESEND_DELAY_S))
+        response, _ = await dns.asyncquery.udp_with_fallback(query, host, port=port)
+        return response
+
+    attempts = [asyncio.create_task(send(attempt)) for attempt in range(ATTEMPTS)]
+    try:
+        done, _ = await asyncio.wait(attempts, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for each in attempts:
+            each.cancel()
+        await asyncio.gather(*attempts, return_exceptions=True)
+    if not done:
+        raise TimeoutError
+    return done.pop().result()
+
+
+def _nxdomain(name: str, host: str) -> str:
+    return f"{name} does not exist according to {host} (NXDOMAIN)"
+
+
+def judge(options: DnsOptions, found: tuple[str, ...], failures: Iterable[str], took_s: float) -> tuple[Status, str]:
+    """The status and message for the addresses that were found, despite `failures`. Pure."""
     has = f"{options.name} resolves to {', '.join(found) or 'no address'}"
     lacking = [address for address in options.expect if address not in found]
     if not found or lacking:
@@ -157,7 +193,7 @@ def judge(options: DnsOptions, found: tuple[str, ...], silent: Iterable[str], to
     surplus = [address for address in found if options.expect and address not in options.expect]
     troubles = (
         *([f"unexpected address {', '.join(surplus)}"] if surplus else []),
-        *(f"name server {server} is not responding, which delays every lookup" for server in silent),
+        *failures,
         *(
             [f"the lookup took {took_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)"]
             if took_s > options.slow_after

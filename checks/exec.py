@@ -2,8 +2,8 @@
 
 0 is healthy, 1 degraded, 2 unhealthy and 3 unknown. Any other outcome is unknown too, because a probe that could not be made never counts
 as down. A command that times out is killed with its process group and is unhealthy, like any unresponsive target. All levels behave alike.
-Performance data follows a `|` as `'label'=value[unit];[warn];[crit];[min];[max]`. Plugins format it in many ways; invalid items are ignored
-and are never an error.
+Performance data, `'label'=value[unit];[warn];[crit];[min];[max]`, follows a `|` in the first line, and the first `|` in the remaining
+lines. Plugins format it in many ways; invalid items are ignored and are never an error.
 """
 
 from __future__ import annotations
@@ -97,17 +97,19 @@ disk:
     async def _ask(self, progress: Progress) -> Result:
         name = self._target_name
         ended = await run_command(name, self.options.command, self.options.env, progress, fault=Reason.TIMEOUT)
-        first, _, data = ended.output.decode("utf-8", "replace").strip().partition("|")
-        facts = ExecFacts(ended.code, measures_in(data))
-        sentence = clean(first.partition("\n")[0]) or ended.last_words
+        first_line, _, long_text = ended.output.decode("utf-8", "replace").strip().partition("\n")
+        message, _, data = first_line.partition("|")
+        more_data = long_text.partition("|")[2]
+        facts = ExecFacts(ended.code, measures_in(f"{data}\n{more_data}"))
+        sentence = clean(message) or ended.last_words
         if ended.code not in STATUSES:
-            return Result(Status.UNKNOWN, f"{_strange(name, ended)}{f': {sentence}' if sentence else ''}", facts=facts)
+            return Result(Status.UNKNOWN, f"{_unexpected_exit(name, ended)}{f': {sentence}' if sentence else ''}", facts=facts)
         status = STATUSES[ended.code]
         return Result(status, sentence or f"{name} exited with code {ended.code} and no output", facts=facts)
 
 
-def _strange(name: str, ended: Ended) -> str:
-    """What it means that it ended as no plugin does."""
+def _unexpected_exit(name: str, ended: Ended) -> str:
     if ended.code < 0:
-        return f"{name} was killed by {signal.Signals(-ended.code).name}"
+        signal_name = next((each.name for each in signal.Signals if each == -ended.code), f"signal {-ended.code}")
+        return f"{name} was killed by {signal_name}"
     return f"{name} exited with code {ended.code}, expected 0, 1, 2 or 3"

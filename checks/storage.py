@@ -24,11 +24,11 @@ from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 
 PROGRAM = """\
 import json, os, sys
-path, writes = sys.argv[1:]
+path, test_file = sys.argv[1:]
 try:
     said = {"mounted": os.path.ismount(path)}
-    if writes:
-        file = os.path.join(path, ".quorate-check")
+    if test_file:
+        file = os.path.join(path, test_file)
         if os.path.lexists(file):
             os.unlink(file)
         handle = os.open(file, os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW, 0o600)
@@ -102,15 +102,17 @@ shared-files:
     def __init__(self, level: Level, options: StorageOptions) -> None:
         super().__init__(level, options, str(options.path))
         self._hanging: asyncio.subprocess.Process | None = None
+        self._test_file = f".quorate-check-{os.urandom(6).hex()}"
+        """Unique, because other nodes may check the same share. A run removes what an interrupted run has left."""
 
     async def _ask(self, progress: Progress) -> Result:
         options = self.options
         if self._hanging is not None and self._hanging.returncode is None:
             raise ProbeFailed(Reason.TIMEOUT, f"{options.path} is hung: the previous probe is still blocked on it")
-        writes = "writes" if options.writes and self.level is not Level.LIVENESS else ""
+        test_file = self._test_file if options.writes and self.level is not Level.LIVENESS else ""
         progress.enter("accessing the file system")
         process = self._hanging = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-I", "-S", "-c", PROGRAM, str(options.path), writes),
+            *(sys.executable, "-I", "-S", "-c", PROGRAM, str(options.path), test_file),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,

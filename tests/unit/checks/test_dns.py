@@ -1,11 +1,19 @@
-"""Asked of a real BIND, and judged."""
+"""The DNS check against a real BIND, and against a small server for faults that BIND cannot be made to show."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import asyncio
+import random
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager
+from itertools import count
 from types import SimpleNamespace
 
+import dns.message
+import dns.rcode
+import dns.rdatatype
 import dns.resolver
+import dns.rrset
 import pytest
 from pydantic import ValidationError
 
@@ -58,6 +66,91 @@ async def test_this_hosts_own_servers_are_asked_in_turn(server: BindServer, monk
 async def test_silence_is_no_answer() -> None:
     result = await asked(0.2, name=NAME, server="127.0.0.2:9")
     assert (result.status, "127.0.0.2 did not respond" in result.sentence) == (Status.UNHEALTHY, True), result.sentence
+
+
+Responder = Callable[[dns.message.Message], bytes | None]
+
+
+@asynccontextmanager
+async def name_server(respond: Responder, host: str = "127.0.0.1", port: int = 0) -> AsyncIterator[int]:
+    """Yields its port. A query for which `respond` returns None is lost."""
+
+    class Protocol(asyncio.DatagramProtocol):
+        def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
+            if (response := respond(dns.message.from_wire(data))) is not None:
+                transport.sendto(response, addr)
+
+    transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(Protocol, local_addr=(host, port))
+    try:
+        yield transport.get_extra_info("sockname")[1]
+    finally:
+        transport.close()
+
+
+def response_to(query: dns.message.Message, code: dns.rcode.Rcode = dns.rcode.NOERROR) -> bytes:
+    response = dns.message.make_response(query)
+    response.set_rcode(code)
+    if is_a(query) and code == dns.rcode.NOERROR:
+        response.answer.append(dns.rrset.from_text(query.question[0].name, 5, "IN", "A", "192.0.2.10"))
+    return response.to_wire()
+
+
+def is_a(query: dns.message.Message) -> bool:
+    return query.question[0].rdtype == dns.rdatatype.A
+
+
+async def test_a_lost_query_is_sent_again() -> None:
+    queries = count()
+    async with name_server(lambda query: response_to(query) if next(queries) else None) as port:
+        result = await asked(2.0, name=NAME, server=f"127.0.0.1:{port}", expect=["192.0.2.10"], slow_after="60s")
+    assert (result.status, result.sentence) == (Status.HEALTHY, f"{NAME} resolves to 192.0.2.10")
+
+
+@pytest.mark.parametrize(
+    ("code", "expect", "status", "cause"),
+    [
+        (dns.rcode.SERVFAIL, [], Status.DEGRADED, "(SERVFAIL)"),
+        (dns.rcode.NXDOMAIN, [], Status.DEGRADED, "(NXDOMAIN)"),
+        (None, [], Status.DEGRADED, "the AAAA query failed"),
+        (dns.rcode.SERVFAIL, ["192.0.2.10"], Status.HEALTHY, "192.0.2.10"),
+        (dns.rcode.SERVFAIL, ["192.0.2.10", "2001:db8::10"], Status.UNHEALTHY, "(SERVFAIL)"),
+    ],
+)
+async def test_only_the_aaaa_query_fails(code: dns.rcode.Rcode | None, expect: list[str], status: Status, cause: str) -> None:
+    async with name_server(lambda query: response_to(query) if is_a(query) else code and response_to(query, code)) as port:
+        result = await asked(10.0 if code else 1.0, name=NAME, server=f"127.0.0.1:{port}", expect=expect, slow_after="60s")
+    assert result.status is status
+    assert cause in result.sentence
+
+
+@pytest.mark.parametrize(
+    ("code", "status"),
+    [(dns.rcode.SERVFAIL, Status.DEGRADED), (dns.rcode.REFUSED, Status.DEGRADED), (dns.rcode.NXDOMAIN, Status.UNHEALTHY)],
+)
+async def test_only_nxdomain_is_final(code: dns.rcode.Rcode, status: Status, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with name_server(response_to) as port, name_server(lambda query: response_to(query, code), "127.0.0.2", port):
+        monkeypatch.setattr("checks.dns.PORT", port)
+        monkeypatch.setattr(dns.resolver, "Resolver", lambda: SimpleNamespace(nameservers=["127.0.0.2", "127.0.0.1"]))
+        result = await asked(name=NAME, slow_after="60s")
+    assert result.status is status
+    assert dns.rcode.to_text(code) in result.sentence
+
+
+async def test_a_damaged_response_is_never_an_internal_error() -> None:
+    chance, statuses = random.Random(1), set()  # noqa: S311 - seeded test data
+
+    def damaged(query: dns.message.Message) -> bytes:
+        wire = bytearray(response_to(query))
+        wire[chance.randrange(3, len(wire))] = chance.randrange(256)  # byte 2 has the flag that asks for TCP
+        return bytes(wire[: chance.choice([len(wire), chance.randrange(1, len(wire))])])
+
+    async with name_server(damaged) as port:
+        check = DnsCheck(Level.READINESS, DnsOptions(name=NAME, server=f"127.0.0.1:{port}", expect=("192.0.2.10",), slow_after=60.0))
+        for _ in range(200):
+            log = RunLog()
+            statuses.add((await check.probe(30.0, log)).status)
+            assert log.error is None
+    assert {Status.HEALTHY, Status.UNHEALTHY} <= statuses
 
 
 def test_more_than_expected_and_late_is_degraded() -> None:

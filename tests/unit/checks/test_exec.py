@@ -25,6 +25,7 @@ async def ran(script: str, timeout_s: float = 20.0, **options: object) -> Result
         ("echo 'usage: ...'; exit 3", "unknown", "usage: ..."),
         ("echo no such option >&2; exit 64", "unknown", "sh exited with code 64, expected 0, 1, 2 or 3: no such option"),
         ("kill -9 $$", "unknown", "sh was killed by SIGKILL"),
+        ("kill -40 $$", "unknown", "sh was killed by signal 40"),
         ("exit 2", "unhealthy", "sh exited with code 2 and no output"),
     ],
 )
@@ -34,7 +35,7 @@ async def test_its_exit_code_is_the_answer(script: str, status: str, sentence: s
 
 
 async def test_its_measures_are_facts() -> None:
-    result = await ran("echo 'OK | time=0.1s;1;2 size=5B'; echo 'more | left=3'")
+    result = await ran("echo 'OK | time=0.1s;1;2'; echo 'tried port=5432'; echo 'with retries=3 | size=5B'; echo left=3")
     assert result.facts == ExecFacts(0, (Measure("time", 0.1, "s", "1", "2"), Measure("size", 5.0, "B"), Measure("left", 3.0)))
 
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 import math
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from checks.exec import MOST, Measure, measures_in
@@ -27,6 +27,28 @@ def test_a_plugin_that_prints_without_end_is_cut_short() -> None:
     assert len(measures_in("a=1 " * 10000)) == MOST
 
 
+BOUNDS = st.sampled_from(["", "10", "10:", "~:1.5", "@5:8"])
+MEASURES = st.builds(
+    Measure,
+    st.text("ab1/_ ='é", min_size=1, max_size=8).filter(lambda label: not label.startswith("'")),
+    st.floats(allow_nan=False, allow_infinity=False),
+    st.sampled_from(["", "s", "ms", "%", "B", "MB", "c"]),
+    BOUNDS,
+    BOUNDS,
+)
+
+
+@settings(derandomize=True, database=None)
+@given(st.lists(MEASURES, max_size=4), st.sampled_from([" ", "  ", "\n", "\r\n"]), st.sampled_from(["", ";0", ";0;100"]))
+def test_measures_are_read_as_they_were_written(measures: list[Measure], separator: str, limits: str) -> None:
+    def written(each: Measure) -> str:
+        label = "'{}'".format(each.label.replace("'", "''")) if set(each.label) & set(" ='") else each.label
+        return f"{label}={each.value!r}{each.unit};{each.warn};{each.crit}{limits}"
+
+    assert list(measures_in(separator.join(map(written, measures)))) == measures
+
+
+@settings(derandomize=True, database=None)
 @given(st.text(alphabet="a='; 0123456789.,eE+-%|\n", max_size=200))
 def test_garbage_is_no_error(text: str) -> None:
     assert all(math.isfinite(measure.value) for measure in measures_in(text))

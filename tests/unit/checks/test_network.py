@@ -5,6 +5,8 @@ import errno
 import socket
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from agent.toolkit.words import clean
 from checks.base import Level, Result, RunLog, Status
@@ -167,3 +169,30 @@ def test_a_host_alone(written: str, host: str) -> None:
 def test_what_is_no_host_alone_is_refused(written: str) -> None:
     with pytest.raises(ValueError, match=r"^expected "):
         host_alone(written)
+
+
+HOSTS = st.ip_addresses().map(str) | st.from_regex(r"[a-z][a-z0-9-]{0,5}(\.[a-z0-9]{1,5}){0,2}", fullmatch=True)
+
+
+@settings(derandomize=True, database=None)
+@given(HOSTS, st.integers(1, 65535))
+def test_an_address_is_read_as_it_was_written(host: str, port: int) -> None:
+    written = f"[{host}]" if ":" in host else host
+    assert split_address(f"{written}:{port}") == (host, port)
+    assert host_alone(written) == host
+    with pytest.raises(ValueError, match="expected a host without a port"):
+        host_alone(f"{written}:{port}")
+
+
+@settings(derandomize=True, database=None)
+@given(st.text("a1.:[]%/@ \n\0²-", max_size=10), st.text("0169+- _²", max_size=6))
+def test_any_other_text_is_an_address_or_refused(host_text: str, port_text: str) -> None:
+    try:
+        host, port = split_address(f"{host_text}:{port_text}")
+    except ValueError as error:
+        message = str(error)
+    else:
+        assert (host, f"{port:0{len(port_text)}}") == (host_text.strip("[]"), port_text)
+        assert not set(host) & set("[]/@ \n\0")
+        return
+    assert message.startswith("expected HOST:PORT")

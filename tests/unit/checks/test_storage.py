@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import subprocess
@@ -12,7 +13,7 @@ import pytest
 from pydantic import ValidationError
 
 from checks.base import Level, Result, RunLog, Status
-from checks.storage import StorageCheck, StorageOptions
+from checks.storage import PROGRAM, StorageCheck, StorageOptions
 from tests.plugins.left_out import left_out
 
 ROOT = Path(__file__).parents[3]
@@ -32,6 +33,25 @@ async def test_a_folder_that_takes_writes(tmp_path: Path) -> None:
     assert (await asked(tmp_path, degraded_below_percent=100, unhealthy_below_percent=0, mounted=False)).status is Status.DEGRADED
     gone = await asked(tmp_path / "gone")
     assert (gone.status, "No such file or directory" in gone.sentence) == (Status.UNHEALTHY, True), gone.sentence
+
+
+async def test_nodes_that_check_one_share_do_not_disturb_each_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The share is slow: a write returns only when both nodes have begun theirs."""
+    share, began = tmp_path / "share", tmp_path / "began"
+    share.mkdir()
+    began.mkdir()
+    slow_fsync = f"""\
+import os, time
+def fsync(_):
+    os.mkdir(f"{began}/{{os.getpid()}}")
+    for _ in range(6000):
+        if len(os.listdir("{began}")) < 2: time.sleep(0.01)
+os.fsync = fsync
+"""
+    monkeypatch.setattr("checks.storage.PROGRAM", slow_fsync + PROGRAM)
+    results = await asyncio.gather(*(asked(share, Level.READINESS, mounted=False) for _ in range(2)))
+    assert [result.status for result in results] == [Status.HEALTHY] * 2
+    assert list(share.iterdir()) == []
 
 
 IN_A_NAMESPACE = """\

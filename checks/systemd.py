@@ -1,7 +1,8 @@
 """Check that a systemd unit is active or, if no unit is named, that no unit on this host has failed.
 
 All levels make the same query; deep also reports a restart since the last run. A unit that was stopped on purpose is unhealthy, because it
-does not serve. A masked or missing unit, or an unresponsive systemd, is unknown.
+does not serve. A masked or missing unit, or an unresponsive systemd, is unknown. A unit that only groups the instances of its template,
+such as Debian's postgresql.service, is always active, so the instances determine its status.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from checks.base import CheckOptions, Facts, Level, Result, Status
 from checks.command import output_of
 from checks.network import Progress, TargetCheck, some
 
-SHOWN = ("LoadState", "ActiveState", "SubState", "Result", "NRestarts")
+SHOWN = ("LoadState", "ActiveState", "SubState", "Result", "NRestarts", "ConsistsOf")
 SAID_AT_MOST = 3
 
 
@@ -56,18 +57,36 @@ exporter:
     async def _ask(self, progress: Progress) -> Result:
         unit = self.options.unit
         if unit is None:
-            said = await _tell(progress, "list-units", "--failed", "--plain", "--no-legend", "--no-pager")
-            return _of_all(tuple(line.split()[0] for line in said.splitlines() if line.strip()))
-        said = await _tell(progress, "show", f"--property={','.join(SHOWN)}", "--", unit)
-        found = dict(line.split("=", 1) for line in said.splitlines() if "=" in line)
+            output = await _systemctl(progress, "list-units", "--failed", "--plain", "--no-legend", "--no-pager")
+            return _of_all(tuple(line.split()[0] for line in output.splitlines() if line.strip()))
+        found = (await _show(progress, SHOWN, unit))[0]
         restarts = int(found.get("NRestarts") or 0)
         before, self._restarts = self._restarts, restarts
         status, sentence = judge(unit, self.level, found, 0 if before is None else restarts - before)
+        instances = [name for name in found.get("ConsistsOf", "").split() if name.startswith(f"{unit.removesuffix('.service')}@")]
+        if status is Status.HEALTHY and found.get("SubState") == "exited" and instances:
+            status, sentence = _of_instances(unit, await _show(progress, ("Id", "ActiveState"), *sorted(instances)))
         return Result(status, sentence, facts=SystemdFacts(found.get("ActiveState", ""), found.get("SubState", ""), restarts))
 
 
-async def _tell(progress: Progress, *words: str) -> str:
-    return (await output_of("systemctl", ("systemctl", *words), {}, progress)).decode("utf-8", "replace")
+async def _systemctl(progress: Progress, *arguments: str) -> str:
+    return (await output_of("systemctl", ("systemctl", *arguments), {}, progress)).decode("utf-8", "replace")
+
+
+async def _show(progress: Progress, properties: tuple[str, ...], *units: str) -> list[dict[str, str]]:
+    """The properties of each unit."""
+    output = await _systemctl(progress, "show", f"--property={','.join(properties)}", "--", *units)
+    return [dict(line.split("=", 1) for line in block.splitlines() if "=" in line) for block in output.split("\n\n")]
+
+
+def _of_instances(unit: str, instances: list[dict[str, str]]) -> tuple[Status, str]:
+    down = [
+        f"{each.get('Id')} is {each.get('ActiveState')}" for each in instances if each.get("ActiveState") not in {"active", "reloading"}
+    ]
+    if not down:
+        return Status.HEALTHY, f"{unit} and all its instances are active"
+    status = Status.UNHEALTHY if len(down) == len(instances) else Status.DEGRADED
+    return status, f"{unit} is active, but {some(down, most=SAID_AT_MOST)}"
 
 
 def judge(unit: str, level: Level, found: Mapping[str, str], restarted: int) -> tuple[Status, str]:

@@ -74,3 +74,20 @@ async def test_one_that_is_started_anew_again_and_again(host: SystemdServer) -> 
     found = await look(check)
     assert (found.status, found.sentence) == (Status.DEGRADED, "again.service is active, but restarted once since the last check")
     assert (await look(check)).status is Status.HEALTHY
+
+
+async def test_a_unit_that_only_groups_its_instances_has_their_status(host: SystemdServer) -> None:
+    """Debian's postgresql.service is such a unit. It stays active whatever happens to its clusters."""
+    host.write("db@.service", "PartOf=db.service\n[Service]\nExecStart=/bin/sleep 600\n")
+    host.write("other.service", "PartOf=db.service\n[Service]\nExecStart=/bin/sleep 600\n")
+    oneshot = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n"
+    host.write("db.service", f"Wants=db@a.service db@b.service other.service\n{oneshot}")
+    host.write("rules.service", oneshot)
+    host.tell("start", "db.service", "rules.service", "db@a.service", "db@b.service")
+    host.tell("stop", "other.service")
+    assert [(await look(make(unit))).status for unit in ("db.service", "rules.service")] == [Status.HEALTHY] * 2
+    host.tell("stop", "db@a.service")
+    found = await look(make("db.service"))
+    assert (found.status, found.sentence) == (Status.DEGRADED, "db.service is active, but db@a.service is inactive")
+    host.tell("stop", "db@b.service")
+    assert (await look(make("db.service"))).status is Status.UNHEALTHY

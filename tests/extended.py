@@ -30,6 +30,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_manifests.py::test_an_api_server_takes_them_and_their_pods",
         "integration/test_remediation_steps.py",
         "integration/test_service_container.py",
+        "integration/test_service_unit.py",
         "integration/test_systemd_units.py::test_systemd_takes_them",
         "integration/test_systemd_units.py::test_one_word_ends_both",
     ),

@@ -55,9 +55,10 @@ def _redis() -> EngineParts:
 
 def _service() -> EngineParts:
     from agent.engines.service.adapter import plain_service  # noqa: PLC0415 - the same
+    from agent.engines.service.preflight import judge  # noqa: PLC0415 - the same
     from agent.engines.service.probe import ServiceProbe  # noqa: PLC0415 - the same
 
-    return EngineParts(plain_service, ServiceProbe)
+    return EngineParts(plain_service, ServiceProbe, judge)
 
 
 ENGINES: Mapping[str, Callable[[], EngineParts]] = {"postgres": _postgres, "redis": _redis, "service": _service}

@@ -18,6 +18,8 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+import structlog
+
 from actions.base import ActionError, Guard
 from actions.program import Rights
 from actions.program_service import begin, rights_of, tell, until_open
@@ -30,7 +32,7 @@ from agent.decision.view import ServiceState, ServiceView
 from agent.engines.instances import log_of
 from agent.engines.service.container import ServiceContainer, container_of
 from agent.engines.service.health import YOUNG_S, Health
-from agent.engines.service.place import fault_of, is_known, may_come, place_of, strike_during
+from agent.engines.service.place import autostart_of, fault_of, is_known, may_come, place_of, strike_during
 from agent.engines.service.rules import NOWHERE
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -39,6 +41,8 @@ from agent.watchdog.deadline import Kind, Target
 from agent.watchdog.places import pids_of, strike_place
 from agent.watchdog.process import start_ticks
 from checks.base import Status
+
+log = structlog.get_logger()
 
 POLL_S = 0.01
 APPEARS_S = 1.0
@@ -76,6 +80,7 @@ class ServiceAdapter:
         """systemd may yet start it: a start did not end well, or an earlier life did not see its end."""
         self._fault = ""
         """Why this node must not run it, as its last start found."""
+        self._has_checked_autostart = section.unit is None
         self._astray = ""
         """Why nothing can prove it over: it lives, or may live, where no fence finds it. Only a new agent forgets that."""
         self._begun: Instant | None = None
@@ -173,6 +178,10 @@ class ServiceAdapter:
             self._fault = await asyncio.to_thread(fault_of, self._section, self._place)
         if fault := self._fault or (self._container.fault if self._container is not None else ""):
             raise ActionError(fault)
+        if not self._has_checked_autostart:  # only a warning: refusing to lead would not keep systemd from starting the unit
+            self._has_checked_autostart = True
+            if reason := await asyncio.to_thread(autostart_of, self._section):
+                log.warning("unit.starts_without_lease", reason=reason)
         if self._is_everywhere and not self._runs():
             await guard.step("start")
             await self._start()

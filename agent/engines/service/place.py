@@ -51,16 +51,38 @@ def fault_of(section: Section, place: Target | None) -> str:
         return "the user or control group of the service has changed since the agent started. Restart the agent"
     if section.unit is None or section.runs == "everywhere":
         return ""
-    if facts["LoadState"] == "not-found":
-        return f"unit {section.unit} does not exist"
-    if facts["Restart"] != "no":
-        return f"{section.unit} has Restart={facts['Restart']}, so systemd would restart it after fencing. Set Restart=no"
+    if fault := unit_fault(section.unit, facts):
+        return fault
     if not may_kill(place):
         return (
             f"{section.unit} cannot be fenced because it runs as another user. Give the agent and the watchdog CAP_KILL, or run "
             "them as that user"
         )
     return ""
+
+
+def unit_fault(unit: str, facts: Mapping[str, str]) -> str:
+    """Why the unit cannot be used with `runs: leader`, or an empty string."""
+    if facts["LoadState"] == "not-found":
+        return f"unit {unit} does not exist"
+    if facts["Restart"] != "no":
+        return f"{unit} has Restart={facts['Restart']}, so systemd would restart it after fencing. Set Restart=no"
+    return ""
+
+
+def autostart_of(section: Section) -> str:
+    """Why systemd would start a unit with `runs: leader` without a lease, or an empty string."""
+    unit = section.unit
+    if unit is None or section.runs == "everywhere":
+        return ""
+    facts = _shown(unit, ("UnitFileState", "TriggeredBy", "WantedBy", "RequiredBy"))
+    if facts.get("UnitFileState", "").startswith("enabled"):
+        return f"{unit} is enabled, so systemd starts it at boot without a lease. Run: systemctl disable {unit}"
+    if triggers := facts.get("TriggeredBy"):
+        return f"{unit} is started by {triggers} without a lease. Run: systemctl disable --now {triggers}"
+    dependants = f"{facts.get('WantedBy', '')} {facts.get('RequiredBy', '')}".split()
+    target = next((name for name in dependants if name.endswith(".target")), "")
+    return f"{unit} is started with {target} without a lease. Remove it from the dependencies of {target}" if target else ""
 
 
 def _facts(section: Section) -> Mapping[str, str]:

@@ -13,6 +13,7 @@ import signal
 import sys
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
 from typing import Annotated, ClassVar
 
@@ -22,6 +23,7 @@ from agent.toolkit.words import clean, size_text
 from checks.base import CheckOptions, Facts, Level, Result, Status
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 
+_CHECK_NUMBERS = count(1)
 PROGRAM = """\
 import json, os, sys
 path, test_file = sys.argv[1:]
@@ -102,7 +104,7 @@ shared-files:
     def __init__(self, level: Level, options: StorageOptions) -> None:
         super().__init__(level, options, str(options.path))
         self._hanging: asyncio.subprocess.Process | None = None
-        self._test_file = f".quorate-check-{os.urandom(6).hex()}"
+        self._test_file = f".quorate-check-{os.uname().nodename}-{os.getpid()}-{next(_CHECK_NUMBERS)}"
         """Unique, because other nodes may check the same share. A run removes what an interrupted run has left."""
 
     async def _ask(self, progress: Progress) -> Result:

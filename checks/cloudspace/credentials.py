@@ -7,6 +7,7 @@ an error.
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import binascii
 import json
@@ -79,7 +80,8 @@ class ClusterAuth:
     @asynccontextmanager
     async def open(self, progress: Progress, now_wall_s: float | None) -> AsyncIterator[tuple[HttpSession, Credentials]]:
         """The session of one run. `now_wall_s` is the last known time by the cluster's clock."""
-        access = self._find()
+        progress.enter("reading the credentials", ours=Reason.LOCAL)
+        access = await asyncio.to_thread(self._find)  # parsing the largest permitted kubeconfig takes seconds
         credentials = await self._credentials(access, progress, now_wall_s)
         token = "" if credentials.token is None else credentials.token.get_secret_value().strip()
         if not token.isprintable():

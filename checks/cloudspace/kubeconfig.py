@@ -152,7 +152,7 @@ def _select(text: bytes, context_name: str | None) -> tuple[_Cluster, _User]:
 def _named(model: type[SectionT], entries: tuple[_Entry | None, ...], kind: str, name: str) -> SectionT:
     found = [(index, entry) for index, entry in enumerate(entries) if entry is not None and entry.name == name]
     if not found:
-        names = some(entry.name for entry in entries if entry is not None)
+        names = some(entry.name for entry in entries if entry is not None and entry.name)
         raise InvalidKubeconfigError(f"has no {kind} {clean(repr(name))}; it has {names or 'none'}")
     index, entry = found[0]
     if any(other != entry for _, other in found):

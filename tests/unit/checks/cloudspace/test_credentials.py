@@ -2,14 +2,16 @@ from __future__ import annotations
 
 import json
 import sys
+import threading
 from pathlib import Path
 
 import pytest
 
 from checks.base import RunLog
 from checks.cloudspace.access import Access, CredentialCommand
+from checks.cloudspace.cluster import ClusterClient, PollSettings
 from checks.cloudspace.credentials import ClusterAuth
-from checks.network import ProbeFailed, Progress
+from checks.network import Failure, ProbeFailed, Progress, Reason
 
 API = "client.authentication.k8s.io/v1"
 COUNTS = """
@@ -56,3 +58,16 @@ async def test_a_commands_credentials_are_kept_until_a_minute_before_their_end(t
 async def test_a_command_that_prints_something_else(said: object, sentence: str, tmp_path: Path) -> None:
     with pytest.raises(ProbeFailed, match=sentence):
         await token_at(entrance(tmp_path / "runs", said), None)
+
+
+async def test_a_slow_kubeconfig_neither_blocks_the_event_loop_nor_counts_as_down() -> None:
+    released = threading.Event()
+
+    def read_slowly() -> Access:
+        released.wait(60)
+        raise ProbeFailed(Reason.FAILED, "the event loop waited for this")
+
+    client = ClusterClient("east", ClusterAuth("its API", read_slowly), PollSettings())
+    result = await client.poll(Progress(RunLog(), timeout_s=0.05))
+    released.set()
+    assert result == Failure(Reason.LOCAL, "its API could not be probed: reading the credentials took longer than 0.05 s")

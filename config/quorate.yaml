@@ -332,13 +332,16 @@ groups:                                # failover groups, each with one lease an
           #proxied: false              # true (HTTP only): clients connect through Cloudflare's proxy
           #token_file: /etc/quorate/cloudflare.token   # default: the variable CLOUDFLARE_API_TOKEN
           #url: https://api.cloudflare.com/client/v4
+          #ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
       #- dns:
           #provider: consul            # NAME.query.consul and NAME.service.consul
           #name: db                    # this key, and those below without a comment, work as for rfc2136
           #ttl: 5                      # the TTL of NAME.query.consul
           #addresses: {}
           #url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
+          #token: secret               # prefer token_file
           #token_file: /etc/quorate/consul-dns.token   # or CONSUL_HTTP_TOKEN; needs write on node quorate, service and query NAME
+          #ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
       #- dns:
           #provider: powerdns          # the HTTP API of PowerDNS
           #name: db                    # this key, and those below without a comment, work as for rfc2136
@@ -373,6 +376,7 @@ groups:                                # failover groups, each with one lease an
           #name: pg-main
           #port: 5432                  # default: the port of the group's service
           #url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
+          #token: secret               # prefer token_file
           #token_file: /etc/quorate/consul-signposts.token   # config/consul/signposts.hcl lists the permissions
           #ca: /etc/quorate/consul-ca.pem   # and the other TLS keys, as for the http check
           #timeout: 2s                 # a server that does not respond in time is retried at the next poll
@@ -414,6 +418,7 @@ groups:                                # failover groups, each with one lease an
           #root: traefik               # Traefik's providers.consul.rootKey
           #epoch_root: quorate-signposts   # where the epoch is stored; must be outside the keys that Traefik reads
           #url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
+          #token: secret               # prefer token_file
           #token_file: /etc/quorate/consul-signposts.token
           #ca: /etc/quorate/consul-ca.pem   # and the other TLS keys, as for the http check
           #timeout: 2s

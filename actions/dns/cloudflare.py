@@ -56,6 +56,7 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
     proxied: false              # true (HTTP only): clients connect through Cloudflare's proxy
     token_file: /etc/quorate/cloudflare.token   # default: the variable CLOUDFLARE_API_TOKEN
     url: https://api.cloudflare.com/client/v4
+    ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
 """
 
     def __init__(self, options: CloudflareOptions) -> None:

@@ -62,7 +62,9 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
     ttl: 5                      # the TTL of NAME.query.consul
     addresses: {}
     url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
+    token: secret               # prefer token_file
     token_file: /etc/quorate/consul-dns.token   # or CONSUL_HTTP_TOKEN; needs write on node quorate, service and query NAME
+    ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
 """
 
     def __init__(self, options: ConsulOptions) -> None:

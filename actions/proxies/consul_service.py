@@ -51,6 +51,7 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
     name: pg-main
     port: 5432                  # default: the port of the group's service
     url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
+    token: secret               # prefer token_file
     token_file: /etc/quorate/consul-signposts.token   # config/consul/signposts.hcl lists the permissions
     ca: /etc/quorate/consul-ca.pem   # and the other TLS keys, as for the http check
     timeout: 2s                 # a server that does not respond in time is retried at the next poll

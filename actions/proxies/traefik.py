@@ -87,6 +87,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
     root: traefik               # Traefik's providers.consul.rootKey
     epoch_root: quorate-signposts   # where the epoch is stored; must be outside the keys that Traefik reads
     url: http://127.0.0.1:8500  # or a list; default: the URLs, token and TLS keys of coordination.consul
+    token: secret               # prefer token_file
     token_file: /etc/quorate/consul-signposts.token
     ca: /etc/quorate/consul-ca.pem   # and the other TLS keys, as for the http check
     timeout: 2s

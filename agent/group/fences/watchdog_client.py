@@ -164,11 +164,10 @@ class WatchdogClient:
         try:
             if log.exists() and log.stat().st_size > LARGEST_LOG:
                 log.replace(log.with_suffix(".log.old"))
+            environment = {name: os.environ[name] for name in KEPT_ENVIRONMENT if name in os.environ}
             spawn = partial(
                 os.posix_spawn,
                 sys.executable,
-                command,
-                {name: os.environ[name] for name in KEPT_ENVIRONMENT if name in os.environ},
                 setsigmask=(),
                 file_actions=[
                     (os.POSIX_SPAWN_OPEN, 0, "/dev/null", os.O_RDONLY, 0),
@@ -178,9 +177,10 @@ class WatchdogClient:
             )
             with lent(FOR_THE_WATCHDOG):
                 try:
-                    self._child = spawn(setsid=True)
-                except NotImplementedError:  # a Python built against an old C library; a process group also escapes the agent's signals
-                    self._child = spawn(setpgroup=0)
+                    self._child = spawn(command, environment, setsid=True)
+                except NotImplementedError:  # a Python built against an old C library
+                    detach = "import os, sys; os.setsid(); os.execv(sys.argv[1], sys.argv[1:])"
+                    self._child = spawn([sys.executable, "-I", "-S", "-c", detach, *command], environment)
         except OSError as error:
             raise WatchdogError(f"cannot start the watchdog: {error.strerror} ({error.filename or self._state_dir})") from error
 

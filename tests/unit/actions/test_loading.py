@@ -9,6 +9,7 @@ import yaml
 from actions.loading import Folder, known_kinds, load_kind
 from agent.configuration.follower_kinds import CHOOSER
 from agent.configuration.schema import sentences
+from tests.unit.agent.configuration.test_model import keys_to_show
 
 KINDS = [(folder, kind) for folder in Folder for kind in known_kinds(folder)]
 EACH = pytest.mark.parametrize(("folder", "kind"), KINDS, ids=str)
@@ -35,7 +36,7 @@ def test_its_example_has_every_key(folder: Folder, kind: str) -> None:
     (entry,) = yaml.safe_load(found.example)
     ((key, given),) = entry.items()
     assert (key, given.get(CHOOSER)) == ((kind, None) if folder is Folder.PROXIES else ("dns", kind))
-    assert given.keys() == found.options_model.model_fields.keys()
+    assert given.keys() == set(keys_to_show(found.options_model))
 
 
 def test_to_judge_all_kinds_no_client_is_loaded() -> None:

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-import asyncio
+import inspect
 from dataclasses import replace
 
 import pytest
@@ -88,4 +88,4 @@ def test_the_journal_takes_its_time_and_a_full_disk_refuses_it() -> None:
 
 
 def test_no_life_no_loop() -> None:
-    assert asyncio.iscoroutinefunction(JournalOfLife.begin)
+    assert inspect.iscoroutinefunction(JournalOfLife.begin)

@@ -134,7 +134,8 @@ import json; print(json.dumps(sorted(sys.modules)))
     assert {name for name in ours if not name.startswith("agent.watchdog")} == {"agent", "agent.__main__"}
     assert not {name.partition(".")[0] for name in modules} - {"agent", "__main__"} - set(sys.stdlib_module_names)
     heavy = {"asyncio", "argparse", "pathlib", "dataclasses", "logging", "subprocess", "threading", "inspect", "urllib"}
-    assert not heavy & set(modules)
+    needed_by_ctypes = {"threading"} if sys.version_info >= (3, 14) else set()
+    assert heavy & set(modules) <= needed_by_ctypes
 
 
 def test_signals_that_end_others_do_not_end_it(start: Start) -> None:

@@ -191,4 +191,4 @@ async def test_a_ca_file_that_cannot_be_read_is_our_fault(tmp_path: Path, conten
         ca.write_text(content, encoding="utf-8")
     result = await ask("https://127.0.0.1:1/", ca=ca)
     assert result.status is Status.UNKNOWN
-    assert f"{ca} (option ca)" in result.sentence
+    assert f"CA certificates from {ca}" in result.sentence

@@ -330,7 +330,7 @@ async def test_a_trusted_certificate_is_well_and_another_is_our_fault(binary: Pa
         unreadable = await probe(server, tls=True, ca=tmp_path / "none.pem")
     assert [result.status for result in (well, by_url, unverified)] == [Status.HEALTHY] * 3
     assert (untrusted.status, "failed verification" in untrusted.sentence) == (Status.UNKNOWN, True)
-    assert (unreadable.status, "(option ca)" in unreadable.sentence) == (Status.UNKNOWN, True)
+    assert (unreadable.status, f"CA certificates from {tmp_path}/none.pem" in unreadable.sentence) == (Status.UNKNOWN, True)
     assert plain.status is Status.UNHEALTHY
 
 

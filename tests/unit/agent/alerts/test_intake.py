@@ -12,7 +12,7 @@ from agent.alerts.intake import AlertIntake
 from agent.configuration.loader import parse
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.remediation_runs import FOLDER, KeptRun, runs_in
-from agent.decision.alert_message import AlertMessage, parse_message
+from agent.decision.alert_message import TRUNCATED, AlertMessage, parse_message
 from agent.decision.event_kind import EventKind
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationError
@@ -79,6 +79,13 @@ async def test_a_label_that_names_nobody_is_told(wires: Wires) -> None:
     await ear.intake.hear(message({"alertname": "UnitFailed", "instance": "web9:9100"}))
     assert "matches no node" in ear.told(EventKind.ALERT_IGNORED)[0]
     assert not await runs(wires)
+
+
+async def test_a_truncated_payload_is_reported_and_its_alerts_count(wires: Wires) -> None:
+    ear = Ear(wires)
+    calls = await ear.intake.hear(AlertMessage(message(SHOP).alerts, is_cut=True))
+    assert list(calls.lost) == ear.told(EventKind.ALERT_IGNORED) == [TRUNCATED]
+    assert list(await runs(wires)) == [("shop-hangs", "edge1")]
 
 
 async def test_while_the_coordinator_is_away_nobody_is_told_that_it_is_recorded(wires: Wires) -> None:

@@ -2,7 +2,7 @@
 
 Start order: configuration, state directory (one agent per node), coordinator, watchdog, groups, checks, HTTP. Stop order: the running
 command finishes or is journaled, then HTTP, checks, groups and files. The lease and the session are kept, so a restart within the ttl
-causes no failover.
+causes no failover. shutdown.py hands the groups over first if more than the agent is about to stop.
 """
 
 from __future__ import annotations
@@ -69,6 +69,7 @@ from agent.reporting.group_reporter import GroupReporter, tell_signpost
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.log_setup import configure_logging
 from agent.reporting.metrics import CheckKey, Metrics
+from agent.shutdown import Scope, shut_down
 from agent.status_service import StatusService
 from agent.toolkit import sd_notify
 from agent.toolkit.capabilities import keep_to_ourselves
@@ -159,6 +160,7 @@ class App:
         self._stopping = asyncio.Event()
         self._reload_wanted = asyncio.Event()
         self._begins_anew = False
+        self._shutdown: Scope | None = None
         self._serving: Serving | None = None
 
     async def run(self) -> int:
@@ -166,6 +168,8 @@ class App:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._stop_for_good)
+        for scope in Scope:
+            loop.add_signal_handler(scope.value, self._stop_for_good, scope)
         loop.add_signal_handler(signal.SIGHUP, self._reload_wanted.set)
         configuration = load(self._path, self._environment, skip_plugins=True)
         node = node_named(configuration, self._given_node, self._environment, socket.gethostname())
@@ -177,11 +181,15 @@ class App:
         try:
             await self._start(parts)
             give_back()
-            return (await self._stay(parts)) or (BEGIN_ANEW if self._begins_anew else 0)
+            code = await self._stay(parts)
+            if self._shutdown is not None:
+                await shut_down(parts.groups, self._shutdown)
+            return code or (BEGIN_ANEW if self._begins_anew else 0)
         finally:
             await self._stop(parts)
 
-    def _stop_for_good(self) -> None:
+    def _stop_for_good(self, shutdown: Scope | None = None) -> None:
+        self._shutdown = self._shutdown or shutdown
         self._begins_anew = False
         self._stopping.set()
 

@@ -72,6 +72,7 @@ class MemberValue:
     refusal_cause: str = ""
     replay_lag_bytes: int | None = None
     inventory: Inventory | None = None
+    is_shutting_down: bool = False
 
 
 @dataclass(frozen=True, slots=True)

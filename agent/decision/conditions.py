@@ -61,6 +61,7 @@ def key_is_lost(ctx: Context) -> bool:
 def may_form(ctx: Context) -> bool:
     """The own word, too, must still be true at this moment."""
     ready = ctx.never_formed and ctx.view.coordination.session is not None and (not ctx.may_be_writable or runs_already(ctx))
+    ready = ready and not ctx.is_shutting_down
     return ready and first_to_form(ctx) and ctx.may_try(FormGroup) and not safeguards.missing_before_promotion(ctx)
 
 

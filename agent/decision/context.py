@@ -66,6 +66,10 @@ class Context:
         """Whether this node runs the service (a witness does not)."""
         return self.view.node in self.group.members
 
+    @property
+    def is_shutting_down(self) -> bool:
+        return self.view.shutdown_since is not None
+
     # -------------------------------------------------------------- coordination
 
     @once
@@ -452,7 +456,8 @@ class Context:
         """For a holder. By the record that is known to have committed: the one read last may be older."""
         assert self.tenure is not None
         group = candidate.with_one_heir(self.group, self.heir_to_catch_up)
-        return durability.plan(group, self.tenure.record, self.view.service, self.memory.sync_missing_since)
+        leaving = {name for name, m in self.view.members.items() if m.is_shutting_down and quorum.is_fresh(m, group.renew_s, self.now)}
+        return durability.plan_without(leaving, group, self.tenure.record, self.view.service, self.memory.sync_missing_since)
 
     @once
     def heir_to_catch_up(self) -> str | None:

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from agent.decision import conditions
+from agent.decision.command import StopService
 from agent.decision.context import Context
 from agent.decision.engine_contract import Rejoin
 from agent.decision.safeguards import switchover_target
 from agent.decision.situation import Situation
 from agent.decision.succession import runs_already, unheard
 from agent.decision.view import ServiceState
+from agent.toolkit.instant import observer_elapsed_s
 
 __all__ = ["Situation", "diagnose"]
 
@@ -31,6 +33,19 @@ def _is_primary(ctx: Context) -> bool:
     return _leads(ctx) and ctx.state is ServiceState.PRIMARY
 
 
+def _steps_down(ctx: Context) -> bool:
+    return _leads(ctx) and (ctx.is_shutting_down or switchover_target(ctx) is not None)
+
+
+def _has_crashed(ctx: Context) -> bool:
+    """A service that the agent stopped for a switchover or a shutdown has not crashed."""
+    if not _leads(ctx) or ctx.state not in (ServiceState.DOWN, ServiceState.CRASHED):
+        return False
+    last, since = ctx.view.outcomes.get(StopService.stored_as), ctx.view.service.since
+    was_stopped = last is not None and last.ok and since is not None and observer_elapsed_s(since, last.ended) >= 0
+    return not ((was_stopped or ctx.in_flight(StopService)) and _steps_down(ctx))
+
+
 def _is_silent(ctx: Context) -> bool:
     return ctx.is_led_by_other and ctx.lease_silence_s >= ctx.group.terms.ttl_s / 2
 
@@ -47,10 +62,10 @@ _TABLE: tuple[tuple[Situation, Callable[[Context], bool]], ...] = (
     (Situation.WENT_BACK, lambda c: c.view.coordination.went_back or (c.is_restored and not _is_primary(c))),
     (Situation.STRAY_PRIMARY, lambda c: conditions.is_stray(c) and not (c.never_formed and (unheard(c) or runs_already(c)))),
     (Situation.BLIND, lambda c: c.is_blind and c.tenure is None),
-    (Situation.CRASHED, lambda c: _leads(c) and c.state in (ServiceState.DOWN, ServiceState.CRASHED)),
+    (Situation.CRASHED, _has_crashed),
     (Situation.HUNG, lambda c: _leads(c) and c.state is ServiceState.HUNG),
     (Situation.UNFENCED, conditions.is_unfenced),
-    (Situation.STEPPING_DOWN, lambda c: _leads(c) and c.record is not None and switchover_target(c) is not None),
+    (Situation.STEPPING_DOWN, _steps_down),
     (Situation.VETOED, lambda c: c.is_vetoed),
     (Situation.FORCE_HELD, conditions.is_force_held),
     (Situation.CALLED_UNUSABLE, lambda c: c.is_called and c.lease_silence_s < c.group.terms.ttl_s / 2),

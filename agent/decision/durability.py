@@ -23,6 +23,7 @@ the dead one's sender may still stand there, and Postgres would wait for it.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from agent.decision.group import Durability, GroupSpec
@@ -69,6 +70,17 @@ def plan(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: I
     if record.sync_set:
         return _plan_kept(group, record.holder, record.sync_set, service, missing)
     return _plan_grow(group, record.holder, service, missing)
+
+
+def plan_without(
+    leaving: Collection[str], group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: Instant | None
+) -> SyncPlan:
+    """The same, as if the standbys in `leaving`, whose hosts are shutting down, had been gone for longer than sync_timeout."""
+    if not leaving:
+        return plan(group, record, service, missing)
+    if service.seen is not None and any(name in leaving for name in _needed(record, service)):
+        missing = service.seen.after(-2 * group.sync_timeout_s)
+    return plan(group, record, replace(service, replicas=tuple(r for r in service.replicas if r.name not in leaving)), missing)
 
 
 def _plan_async(record: LeaseRecord, service: ServiceView) -> SyncPlan:

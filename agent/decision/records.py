@@ -115,7 +115,7 @@ def vacated_record(ctx: Context, cause: str) -> LeaseRecord:
         sequence=ctx.tenure.last_sequence + 1,
         nonce="",
         state=LeaseState.VACATED,
-        heir=None if target is None else target[1],
+        heir=target,
         final_position=None if target is None else ctx.view.service.position,
         forced_epochs=(*ctx.tenure.record.forced_epochs, *((ctx.tenure.epoch,) if yields(ctx) else ()))[-KEPT_FORCED:],
         cause=cause,

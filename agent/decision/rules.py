@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from agent.decision import command_builders, conditions, safeguards, signposts, stale_clients, vips
+from agent.decision import command_builders, conditions, safeguards, shutdown, signposts, stale_clients, vips
 from agent.decision.command import (
     AgreeToForm,
     CastVote,
@@ -168,6 +168,12 @@ TABLE: tuple[Rule, ...] = (
         command_builders.nothing,
     ),
     _service(
+        "shut-down",
+        "The host or the watchdog is about to stop. Stop the service cleanly; a leader then releases the lease as in a switchover.",
+        shutdown.must_stop,
+        command_builders.stop("shutdown"),
+    ),
+    _service(
         "fence-failed-promotion",
         "The service cannot be promoted here and another member is eligible. Fence it, so that the lease can be released.",
         conditions.lets_another_try,
@@ -202,6 +208,9 @@ TABLE: tuple[Rule, ...] = (
         "The leader's service is down. Fence it to make sure that none of its processes remain.",
         conditions.must_prove_down,
         command_builders.fence(_NOT_RUNNING),
+    ),
+    _service(
+        "stay-down", "This node is shutting down. Do not start or promote the service.", shutdown.stays_down, command_builders.nothing
     ),
     _service(
         "leave-restore",

@@ -10,7 +10,7 @@ from agent.decision.context import Context
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import LeaseState
 from agent.decision.quorum import is_fresh
-from agent.decision.view import Intent, IntentKind, ServiceState
+from agent.decision.view import IntentKind, ServiceState
 from agent.toolkit.instant import observer_elapsed_s, remaining_s
 
 LONGEST_TRY_S = 600.0
@@ -18,6 +18,7 @@ KILLED = "quorate killed its service"
 """Begins the cause of a release after a running service was fenced. Agents of all versions compare it: do not reword it."""
 CRASHED = "the service crashed"
 SWITCHOVER = "switchover"
+SHUTDOWN = "it was shutting down"
 MAX_FAILED_PROMOTIONS = 3
 """After so many failed promotions in a row the holder lets somebody else try."""
 
@@ -84,6 +85,7 @@ def forbids_takeover(ctx: Context) -> tuple[str, ...]:
         (ctx.is_restored, "the coordinator's data went back in time"),
         (ctx.view.coordination.lags, "the last read is older than this node's last write"),
         (ctx.is_live, "this node holds the lease"),
+        (ctx.is_shutting_down, "this node is shutting down"),
         (ctx.view.coordination.session is None, "this node has no session"),
         (record.paused and not _resumes_own(ctx), "the group is paused"),
         (ctx.is_promised_to_holder and not ctx.is_holder_by_record, "this node's failsafe acknowledgement to the leader has not expired"),
@@ -120,16 +122,19 @@ def resume_refusal(ctx: Context) -> str:
     )
 
 
-def switchover_target(ctx: Context) -> tuple[Intent, str] | None:
-    """The pending switchover of this epoch and the member that shall lead; None when there is none or nobody can."""
+def switchover_target(ctx: Context) -> str | None:
+    """The member to hand over to, for a pending request of this epoch or after a stop for a shutdown; None if there is none."""
     intent = ctx.intent(IntentKind.SWITCHOVER)
-    if intent is None or ctx.record is None or intent.epoch != ctx.record.epoch or ctx.record.paused:
+    if ctx.record is None or ctx.record.paused or (intent is None and not ctx.is_shutting_down):
         return None
-    wanted = [name for name in ctx.prospects.order if intent.node in (None, name)]
-    ready = [name for name in wanted if not has_replay_backlog(ctx.view.members.get(name))]
     has_begun = ctx.state is not ServiceState.PRIMARY or ctx.in_flight(StopService)  # too late to wait for a backlog
-    target = next(iter(ready or (wanted if has_begun else ())), None)
-    return None if target is None else (intent, target)
+    wanted: tuple[str, ...] = ()
+    if intent is not None and intent.epoch == ctx.record.epoch:
+        wanted = tuple(name for name in ctx.prospects.order if intent.node in (None, name))
+    if not wanted and ctx.is_shutting_down and has_begun:
+        wanted = ctx.prospects.order
+    ready = [name for name in wanted if not has_replay_backlog(ctx.view.members.get(name))]
+    return next(iter(ready or (wanted if has_begun else ())), None)
 
 
 def gives_up(ctx: Context) -> str:
@@ -141,7 +146,7 @@ def gives_up(ctx: Context) -> str:
     if ctx.tenure.is_by_promises and not ctx.is_late:
         return ""  # nothing commits: a give-up that hangs would only keep the service down here, too
     if switchover_target(ctx) is not None:
-        return SWITCHOVER
+        return SHUTDOWN if ctx.is_shutting_down else SWITCHOVER
     if not ctx.prospects.order:
         return ""
     if ctx.is_late:

@@ -30,7 +30,7 @@ class Situation(StrEnum):
     CRASHED = "crashed", "this node holds the lease, but its service is down"
     HUNG = "hung", "this node holds the lease, but its service is not responding"
     UNFENCED = "unfenced", "this node is the primary, but a required fencing layer is not available"
-    STEPPING_DOWN = "stepping_down", "this node is the leader, and a switchover is in progress"
+    STEPPING_DOWN = "stepping_down", "this node is the leader, and is stepping down for a switchover or a shutdown"
     FOLLOWING = "following", "this node is a standby of the leader"
     REJOINING = "rejoining", "another node is the leader, and the local service does not replicate from it yet"
     WITNESSING = "witnessing", "this node is a witness, which only monitors the primary and votes"

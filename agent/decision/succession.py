@@ -175,6 +175,7 @@ def first_sync_names(ctx: Context) -> tuple[str, ...] | None:
         if n in ctx.group.members
         and n != ctx.view.node
         and m.state is ServiceState.STANDBY
+        and not m.is_shutting_down
         and is_fresh(m, ctx.group.renew_s, ctx.now)
         and ctx.group.members[n].may_lead
     ]

@@ -17,6 +17,7 @@ from agent.decision.cooldown import WINDOW_S, hold_ends
 from agent.decision.failsafe import wait_s
 from agent.decision.quorum import FRESH_PERIODS
 from agent.decision.safeguards import tries_for_s
+from agent.decision.shutdown import CANDIDATE_WAIT_S, SYNC_SET_WAIT_S
 from agent.decision.stale_clients import converged_after_s
 from agent.decision.succession import turn_comes_at
 from agent.decision.vips import PROBE_FRESH_S, PROBE_HELD_S, RIVAL_PAUSE_S
@@ -107,6 +108,8 @@ def _service_bounds(ctx: Context) -> list[Bound]:
     return [
         (None if follow is None else follow.ended, RECEIVER_PATIENCE_S),
         (memory.deaf_since, DEAF_S),
+        (ctx.view.shutdown_since, CANDIDATE_WAIT_S),
+        (ctx.view.shutdown_since, SYNC_SET_WAIT_S),
         (memory.rerouted_since, converged_after_s(ctx)),
         (memory.outranked_since, ctx.group.preempt_after_s or 0),
         (since, ctx.group.terms.ttl_s),

@@ -363,6 +363,7 @@ class MemberView:
     replay_lag_bytes: int | None = None
     inventory: Inventory | None = None
     """These three are as in ServiceView."""
+    is_shutting_down: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -474,3 +475,5 @@ class View:
     """By the node that wrote it: its service is proven over in an epoch that was taken over its head."""
     forced: tuple[tuple[int, Instant], ...] = ()
     """The epochs that the record says were ended by force, each with when this node first saw it said."""
+    shutdown_since: Instant | None = None
+    """When this node began to leave the group because its host or its watchdog is about to stop; None: it stays."""

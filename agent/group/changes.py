@@ -76,6 +76,7 @@ def _standing(member: MemberView) -> tuple[object, ...]:
         member.streams_as,
         member.is_reloaded,
         member.is_double,
+        member.is_shutting_down,
         member.paused_epoch,
         member.routes,
         member.shared,

@@ -16,7 +16,8 @@ import structlog
 
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.values import writing_heartbeat
-from agent.decision.command import FenceService, Finished, RenewLease
+from agent.decision import shutdown
+from agent.decision.command import FenceService, Finished, RejoinService, RenewLease, StartService
 from agent.decision.decide import Decision
 from agent.decision.failsafe import promises_of, resumed, undecided_of
 from agent.decision.group import GroupSpec
@@ -121,6 +122,17 @@ class GroupLoop:
             await self.tools.kernel.hang_up()
         if self.tools.service is not None:
             await self.tools.service.close()
+
+    def begin_shutdown(self) -> None:
+        """Leave the group. A start or a base backup is cancelled, because it may take hours."""
+        self._knowledge.shutdown_since = self._clock.now()
+        self.executor.cancel(StartService, RejoinService)
+        self._publish_now.set()
+        self.wake()
+
+    @property
+    def has_shut_down(self) -> bool:
+        return self.decision is not None and shutdown.is_complete(self.decision.context)
 
     @property
     def failed(self) -> BaseException | None:

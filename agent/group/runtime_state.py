@@ -113,6 +113,7 @@ class GroupRuntimeState:
     """Why this holder's data rules out its promotion, as the last turn found."""
     restart_wanted: str = ""
     """Who wants this standby's service to be started anew; empty: nobody (any more)."""
+    shutdown_since: Instant | None = None
     routes: tuple[VipView, ...] = ()
     signposts: tuple[EndpointView, ...] = ()
     told: LastHookRun | None = None
@@ -263,11 +264,12 @@ class GroupRuntimeState:
         service, namesakes = self.service, self.namesakes(now).get(self.node, "")
         record = self.reading.lease.record if self.reading is not None else None
         cause, refusal = refusal_of(service, self.sync_wait)
+        shutdown = "" if self.shutdown_since is None else "shutting down"
         return MemberView(
             name=self.node,
             moved=now,
             incarnation=self.incarnation,
-            problem=namesakes or service.pending_restore or self.loss or service.unwell or self._unfit(),
+            problem=namesakes or shutdown or service.pending_restore or self.loss or service.unwell or self._unfit(),
             paused_epoch=record.epoch if record is not None and record.paused else None,
             routes=tuple(VipView(route.name, route.present, route.rival, sentence=route.sentence) for route in self.routes),
             signposts=self.signposts,
@@ -281,6 +283,7 @@ class GroupRuntimeState:
             refusal_cause=cause,
             strangers=self._strangers(now),
             is_double=bool(namesakes),
+            is_shutting_down=bool(shutdown),
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             **alike(service, MemberView, "refuses_writes", "refusal_cause", "strangers"),
         )

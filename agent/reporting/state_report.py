@@ -45,7 +45,7 @@ _FACTS: Mapping[Situation, str] = {
     Situation.PROMOTING: "{node} holds the lease, but {service} is not promoted yet",
     Situation.HUNG: "{service} on {node} is not responding",
     Situation.UNFENCED: "a required fencing layer is not available for {service} on {node}",
-    Situation.STEPPING_DOWN: "a switchover is in progress on {node}",
+    Situation.STEPPING_DOWN: "{node} is stepping down for a switchover or a shutdown",
     Situation.FOLLOWING: "{node} follows the {primary} {holder}",
     Situation.WITNESSING: "{node} is a witness, and monitors the {primary} {holder}",
     Situation.SILENT: "{holder} has not renewed its lease for more than half of the ttl",

@@ -21,6 +21,7 @@ from agent.simulation import (
     directed_promises,
     directed_restarts,
     directed_restores,
+    directed_shutdowns,
     run,
 )
 from agent.simulation.schedule import Directed
@@ -39,6 +40,7 @@ SCHEDULES: tuple[Directed, ...] = (
     *directed_beginnings.SCHEDULES,
     *directed_pauses.SCHEDULES,
     *directed_restores.SCHEDULES,
+    *directed_shutdowns.SCHEDULES,
 )
 BY_NAME = {directed.name: directed for directed in SCHEDULES}
 

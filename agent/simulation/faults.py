@@ -154,6 +154,10 @@ def power_cycle(world: World, host: Host, fault: FaultEvent) -> None:
     world.after(0.5 + 3 * fault.pick, host.power_on)
 
 
+def reboot(_: World, host: Host, fault: FaultEvent) -> None:
+    host.shut_down(reboot_after_s=0.5 + fault.length_s * fault.pick)
+
+
 def power_off(world: World, host: Host, fault: FaultEvent) -> None:
     host.power_off()
     world.after(fault.length_s + 2, host.power_on)
@@ -409,7 +413,7 @@ TABLE: Mapping[str, Strike] = {
         *(crash_service, crash_loop, freeze_service, foreign_start, out_of_reach, stubborn, data_disk_full, outdate, damage_data),
         *(kill_agent, kill_agent_for_long, kill_agent_at_step, freeze_agent),
         *(kill_watchdog, freeze_watchdog, freeze_agent_and_watchdog),
-        *(power_cycle, power_off),
+        *(power_cycle, power_off, reboot),
         *(isolate, deafen, mute, cut_pair, cut_from_consul, storm),
         *(kill_consul_leader, stop_consul, slow_consul, stale_consul, end_session, delete_key, restore_snapshot),
         *(lose_state, restore_disk, state_disk_full, state_disk_slow),

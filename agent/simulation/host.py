@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 RESTART_S = 0.1
 DEATH_NOTICE_S = 0.001
+SHUTDOWN_POLL_S = 0.05
 KEPT_SNAPSHOTS = 6
 
 
@@ -145,6 +146,25 @@ class Host:
         """The agent dies, and its next life finds no state folder."""
         self.kill_agent(restart_s)
         self.disk.lose()
+
+    def shut_down(self, reboot_after_s: float | None = None) -> None:
+        """An orderly shutdown: the host loses power when its agent has left the group, or has died."""
+        life, boot = self.life, self.boot
+        if life is not None and life.knowledge.shutdown_since is None:
+            self.world.say(self.name, "host.shutdown", "")
+            life.deliver(life.group.begin_shutdown)
+
+        def wait() -> None:
+            if self.boot != boot:
+                return
+            if life is not None and life is self.life and not life.group.has_shut_down:
+                self.world.after(SHUTDOWN_POLL_S, wait)
+                return
+            self.power_off()
+            if reboot_after_s is not None:
+                self.world.after(reboot_after_s, self.power_on)
+
+        wait()
 
     def power_off(self) -> None:
         if not self.is_up:

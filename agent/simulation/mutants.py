@@ -23,6 +23,7 @@ from agent.simulation import (
     mutants_restarts,
     mutants_restores,
     mutants_service,
+    mutants_shutdowns,
     run,
 )
 from agent.simulation.mutant import Mutant
@@ -43,6 +44,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *mutants_heirs.MUTANTS,
     *mutants_pauses.MUTANTS,
     *mutants_restores.MUTANTS,
+    *mutants_shutdowns.MUTANTS,
 )
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}
 

@@ -100,7 +100,7 @@ class SimulatedService:
 
     def _may_fail(self, what: str) -> None:
         if self._world.rng.random() < self._world.action_failures:
-            raise ActionError(f"{what} failed, as this run drew it")
+            raise ActionError(f"injected failure: {what}")
 
     def _running(self) -> Database:
         database = self._database

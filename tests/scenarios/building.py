@@ -346,6 +346,7 @@ class Builder:
             pending_restore=words.take("pending_restore", ""),
             signposts=tuple(EndpointView("dns db", self.record.epoch, here) for here in words.take("points_here", [])),
             is_double=words.take("is_double", default=False),
+            is_shutting_down=words.take("is_shutting_down", default=False),
             replay_lag_bytes=words.take("replay_lag_bytes"),
         )
         words.close()
@@ -484,6 +485,7 @@ class Builder:
             undecided_takeover_index=take("undecided_takeover_index"),
             promise=self._promise(take("promise")),
             vote_is_uncertain=take("vote_is_uncertain", default=False),
+            shutdown_since=self._maybe(take("shutdown")),
             routes=routes(take("routes", []), self._maybe),
             signposts=signposts(take("signposts", [])),
             told=None if told is None else LastHookRun(told["epoch"], HookRole(told["role"])),

@@ -132,6 +132,13 @@ class Executor:
         if command.epoch < newest and command.resource in guarded and not isinstance(command, GOES_FIRST):
             raise ActionError(f"the command from epoch {command.epoch} is obsolete because epoch {newest} has begun")
 
+    def cancel(self, *kinds_of_command: type[Command]) -> None:
+        """Cancel the running commands of these kinds, as fencing would."""
+        for running in self._running.values():
+            for one in running:
+                if isinstance(one.command, kinds_of_command):
+                    one.task.cancel()
+
     @property
     def tasks(self) -> list[asyncio.Task[None]]:
         """What has not ended yet."""

@@ -6,11 +6,11 @@ then:
     given: {in_flight: [StopService]}
     expect: {situation: stepping_down, rules: [service-busy], commands: []}
   - at: 0.3s
-    given: {in_flight: [], service: {state: down, since: 0s ago, position: [3, 5128]}}
-    expect: {situation: crashed, rules: [fence-crashed], commands: [FenceService]}
+    given: {in_flight: [], service: {state: down, since: 0s ago, position: [3, 5128]}, outcomes: {StopService: {ended: 0s ago}}}
+    expect: {situation: stepping_down, rules: [fence-crashed], commands: [FenceService]}
   - at: 0.4s
     given: {outcomes: {FenceService: {ended: 0s ago}}}
     expect:
-      situation: crashed
+      situation: stepping_down
       rules: [give-up]
       commands: [{VacateLease: {record.heir: pg3, record.final_position: [3, 5128], record.cause: switchover}}]

@@ -126,7 +126,7 @@ def test_only_resume_lets_only_the_holder_out_of_its_pause(node: str, intents: l
 )
 def test_who_a_switchover_is_for(change: Mapping[str, Any], target: str | None) -> None:
     found = switchover_target(context(merge({"node": "pg1", "intents": [{"kind": "switchover"}]}, change)))
-    assert (None if found is None else found[1]) == target
+    assert found == target
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,92 @@
+"""Takes a node out of its group before its host shuts down. Pure.
+
+The leader waits briefly for a standby that can take over, stops its service cleanly and releases the lease as in a switchover. Without
+such a standby it keeps the lease, which then expires. A synchronous standby first lets the leader stop waiting for it. From the start of
+the shutdown, the node takes no lease and starts nothing.
+"""
+
+from __future__ import annotations
+
+from agent.decision import conditions, safeguards, vips
+from agent.decision.candidate import has_replay_backlog
+from agent.decision.command import Resource, StopService, TakeLease
+from agent.decision.context import Context
+from agent.decision.quorum import is_fresh
+from agent.decision.view import ServiceState
+from agent.toolkit.instant import Instant, observer_elapsed_s
+
+CANDIDATE_WAIT_S = 10.0
+"""How long a leader keeps serving while it waits for a standby to become ready, for example one that has just rebooted."""
+SYNC_SET_WAIT_S = 2.0
+"""How long a synchronous standby keeps running while it waits to be removed from the sync set."""
+SUCCESSOR_WAIT_S = 10.0
+"""How long the agent stays for an election. Its host may run a Consul server, whose loss would delay the promotion."""
+MAX_FAILED_STOPS = 3
+
+
+def must_stop(ctx: Context) -> bool:
+    """Whether to stop the local service now."""
+    if not ctx.is_shutting_down or not _is_running(ctx) or not ctx.may_try(StopService):
+        return False
+    return not _waits_for_a_candidate(ctx) and not _waits_to_leave_the_sync_set(ctx)
+
+
+def stays_down(ctx: Context) -> bool:
+    """Whether the rules that start, promote or reconfigure the service are off. A primary that still serves keeps its seal."""
+    return ctx.is_shutting_down and ctx.state is not ServiceState.PRIMARY
+
+
+def is_complete(ctx: Context) -> bool:
+    """Whether the agent may exit. If the service cannot be stopped, the watchdog fences it when the lease expires."""
+    if not ctx.is_shutting_down or any(map(ctx.is_busy, (Resource.SERVICE, Resource.ROUTES, Resource.HOOKS))) or ctx.in_flight(TakeLease):
+        return False
+    if _is_running(ctx):
+        last = ctx.view.outcomes.get(StopService.stored_as)
+        return last is not None and last.failures >= MAX_FAILED_STOPS and not _predates_the_shutdown(ctx, last.ended)
+    if vips.must_drop(ctx) or vips.must_run_hooks(ctx):
+        return False
+    if ctx.tenure is not None:
+        return not ctx.is_live or not (conditions.must_prove_down(ctx) or safeguards.gives_up(ctx))
+    return not _waits_for_a_successor(ctx)
+
+
+def _is_running(ctx: Context) -> bool:
+    """A service without data has nothing to stop unless this node is its leader."""
+    has_something_to_stop = ctx.engine.has_data or ctx.tenure is not None or ctx.state is ServiceState.PRIMARY
+    return ctx.is_member and ctx.state is not ServiceState.DOWN and has_something_to_stop
+
+
+def _predates_the_shutdown(ctx: Context, moment: Instant) -> bool:
+    return ctx.view.shutdown_since is not None and observer_elapsed_s(ctx.view.shutdown_since, moment) < 0
+
+
+def _is_within(ctx: Context, since: Instant | None, limit_s: float) -> bool:
+    return since is not None and observer_elapsed_s(since, ctx.now) < limit_s
+
+
+def _waits_for_a_candidate(ctx: Context) -> bool:
+    """A standby is ready if it is streaming, because only then does a clean stop send it the last writes."""
+    if not ctx.is_live or ctx.state is not ServiceState.PRIMARY or ctx.record is None or ctx.record.paused or ctx.is_blind:
+        return False
+    standbys = {
+        name: member
+        for name, member in ctx.view.members.items()
+        if name != ctx.view.node and name in ctx.group.members and ctx.group.members[name].may_lead
+        if is_fresh(member, ctx.group.renew_s, ctx.now) and not member.is_shutting_down
+    }
+    eligible = (member for name, member in standbys.items() if name in ctx.prospects.order)
+    is_ready = any((member.receiving or not ctx.engine.has_data) and not has_replay_backlog(member) for member in eligible)
+    return bool(standbys) and not is_ready and _is_within(ctx, ctx.view.shutdown_since, CANDIDATE_WAIT_S)
+
+
+def _waits_to_leave_the_sync_set(ctx: Context) -> bool:
+    is_awaited = ctx.is_led_by_other and ctx.record is not None and ctx.view.node in (ctx.record.sync_set or ())
+    return is_awaited and _is_within(ctx, ctx.view.shutdown_since, SYNC_SET_WAIT_S)
+
+
+def _waits_for_a_successor(ctx: Context) -> bool:
+    if ctx.record is None or ctx.is_blind or ctx.record.paused:
+        return False
+    is_promoting = ctx.is_led_by_other and ctx.leader is not None and ctx.leader.state is ServiceState.STANDBY
+    since = ctx.view.service.since if ctx.is_member and ctx.state is ServiceState.DOWN else ctx.view.shutdown_since
+    return (ctx.record.is_vacant or is_promoting) and _is_within(ctx, since, SUCCESSOR_WAIT_S)

@@ -1,0 +1,52 @@
+"""Hands this node's groups over before the agent exits. decision/shutdown.py has the rules.
+
+SIGTERM only ends the agent, so that a restart disturbs nothing. The agent's systemd unit sends one of the signals below before it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from collections.abc import Mapping
+from enum import Enum
+
+import structlog
+
+from agent.group.loop import GroupLoop
+from agent.toolkit import sd_notify
+
+log = structlog.get_logger()
+
+POLL_S = 0.05
+TIMEOUT_S = 900.0
+"""For the whole shutdown. Each stop has its own, shorter timeout."""
+SYSTEMD_EXTENSION_S = 30
+
+
+class Scope(Enum):
+    """What is about to stop, by the signal that announces it."""
+
+    HOST = signal.SIGUSR1
+    """The host: every service is stopped, even in a paused group."""
+    WATCHDOG = signal.SIGUSR2
+    """The agent and the watchdog: a primary is stopped, because it would have no fence. Standbys and paused groups keep running."""
+
+
+async def shut_down(groups: Mapping[str, GroupLoop], scope: Scope) -> None:
+    """Stop the services that `scope` affects, and return when their groups no longer need this agent."""
+    affected = {name: loop for name, loop in groups.items() if scope is Scope.HOST or _needs_its_watchdog(loop)}
+    for name, loop in affected.items():
+        log.info("shutdown.started", group=name, sentence=f"leaving {name} because the {scope.name.lower()} is about to stop")
+        loop.begin_shutdown()
+    for _ in range(round(TIMEOUT_S / POLL_S)):
+        affected = {name: loop for name, loop in affected.items() if not loop.has_shut_down and loop.failed is None}
+        if not affected:
+            return
+        sd_notify.notify(f"EXTEND_TIMEOUT_USEC={SYSTEMD_EXTENSION_S * 1_000_000}")
+        await asyncio.sleep(POLL_S)
+    log.error("shutdown.timed_out", sentence=f"gave up stopping {', '.join(affected)} after {TIMEOUT_S:g} s")
+
+
+def _needs_its_watchdog(loop: GroupLoop) -> bool:
+    tenure = loop.tools.knowledge.tenure
+    return tenure is not None and not tenure.stays_paused

@@ -1,0 +1,12 @@
+about: The leader's host shuts down. It stops cleanly, names its successor with the final position, and does not restart the service.
+given: {node: pg1, shutdown: 0s ago}
+expect: {situation: stepping_down, rules: [shut-down], commands: [{StopService: {cause: shutdown, hurry: false}}]}
+then:
+  - at: 0.3s
+    given: {service: {state: down, since: 0s ago, position: [3, 5128]}, outcomes: {StopService: {ended: 0s ago}}}
+    expect: {situation: stepping_down, rules: [fence-crashed], commands: [FenceService]}
+  - at: 0.4s
+    given: {outcomes: {FenceService: {ended: 0s ago}}}
+    expect:
+      rules: [give-up, stay-down]
+      commands: [{VacateLease: {record.heir: pg2, record.final_position: [3, 5128]}}]

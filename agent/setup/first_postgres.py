@@ -121,7 +121,7 @@ async def _make(final: PostgresInstance, section: Postgres) -> None:
 
 
 def _make_roles(instance: PostgresInstance, section: Postgres) -> None:
-    with psycopg.connect(instance.local_conninfo, autocommit=True, connect_timeout=ANSWER_S) as connection:
+    with psycopg.connect(instance.local_conninfo, autocommit=True, client_encoding="UTF8", connect_timeout=ANSWER_S) as connection:
         postgres_rights.make_role(connection, instance.admin, "LOGIN", ())
         for key, rights in postgres_rights.RIGHTS.items():
             if (login := getattr(section, key)) is not None:

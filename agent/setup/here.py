@@ -72,6 +72,7 @@ def session(server: RunningPostgres) -> Iterator[psycopg.Connection]:
                 dbname="postgres",
                 connect_timeout=ANSWER_S,
                 autocommit=True,
+                client_encoding="UTF8",  # else a database in SQL_ASCII, the default with the C locale, returns bytes
             )
         except psycopg.Error as error:
             why = why or " ".join(str(error).split())

@@ -125,7 +125,9 @@ async def connect(target: Target, progress: Progress, resolver: Resolver = RESOL
 
 async def _connect_once(target: Target, address: str | None, progress: Progress) -> Connection:
     progress.enter(f"connecting to {address or target.host} port {target.port}")
-    extra = {} if address is None else {"hostaddr": address}
+    extra = {"client_encoding": "UTF8"}  # else a database in SQL_ASCII, the default with the C locale, returns bytes
+    if address is not None:
+        extra["hostaddr"] = address
     if target.password is not None:
         extra["password"] = target.password.get_secret_value()
     try:

@@ -72,6 +72,11 @@ async def test_whatever_the_configuration_says_quorates_settings_count(pair: Pai
     await b.do(Promote(b.instance, b.session))
     assert b.server.psql("SHOW synchronous_standby_names") == ""
     b.server.psql("INSERT INTO t VALUES (1)")
+    service = PostgresAdapter(b.instance, {"a": a.upstream}, 2.0)
+    try:
+        assert (await service.read(30.0)).state is ServiceState.PRIMARY
+    finally:
+        await service.close()
 
 
 async def test_a_standby_starts_with_at_least_what_its_primary_had(pair: Pair) -> None:

@@ -48,6 +48,7 @@ from actions.postgres.session import PostgresSession, fetch, upstream_connection
 from actions.postgres.settings import replay_is_at_the_end
 from actions.program import Tail
 from agent.toolkit.files import sync_folder
+from agent.toolkit.mounts import missing_mount
 from agent.toolkit.words import format_lsn, size_text
 
 WRITES = (b"need to copy", b"%) copied")
@@ -195,6 +196,8 @@ class Copy(_Rejoin):
 
     async def _apply(self, guard: Guard) -> None:
         instance = self.instance
+        if mount := await asyncio.to_thread(missing_mount, instance.data_dir):
+            raise ActionError(f"{mount} is in /etc/fstab but is not mounted, so no base backup is written to {instance.data_dir}. Mount it")
         for program in ("pg_rewind", "pg_basebackup"):
             await end_leftovers(program, instance.data_dir)
             await end_leftovers(program, staging_folder(instance.data_dir))

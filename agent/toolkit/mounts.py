@@ -1,0 +1,28 @@
+"""Detects a directory whose file system is listed in /etc/fstab but not mounted, as after a boot with `nofail` or `_netdev`."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+FSTAB = Path("/etc/fstab")
+MOUNTS = Path("/proc/self/mounts")
+
+
+def missing_mount(directory: Path, fstab: Path = FSTAB, mounts: Path = MOUNTS) -> Path | None:
+    """The mount point at or above `directory` that is not mounted; None if there is none, or if that cannot be determined. Blocks."""
+    try:
+        missing = _mount_points(fstab) - _mount_points(mounts)
+    except OSError:
+        return None
+    resolved = directory.resolve()
+    return next((each for each in (resolved, *resolved.parents[:-1]) if each in missing), None)
+
+
+def _mount_points(table: Path) -> set[Path]:
+    rows = (line.split() for line in table.read_text(encoding="utf-8", errors="surrogateescape").splitlines())
+    return {_unescaped(row[1]) for row in rows if len(row) > 1 and not row[0].startswith("#") and row[1].startswith("/")}
+
+
+def _unescaped(field: str) -> Path:
+    return Path(re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), field))

@@ -20,12 +20,14 @@ from actions.base import ActionError
 from actions.dns.options import endpoint
 from actions.dns.rfc2136 import Rfc2136Options
 from actions.dns.zone import Change, Contested, Found, Place, Records, RecordType, ServerRecords, normal
+from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.names import addresses_of
+from agent.toolkit.secrets import read_small_file
 from agent.toolkit.words import reason_of
 
 ASK_WITHIN_S = 3.0
 UPDATE_WITHIN_S = 5.0
-KEY_LIMIT_BYTES = 4096
+KEY_LIMIT_BYTES = 64 << 10
 KEY_FILE = re.compile(r'key\s+"?([^\s"{]+)"?\s*\{(.*?)\}', re.DOTALL)
 LONG_NAMES = {"hmac-md5": "hmac-md5.sig-alg.reg.int"}
 """What servers call an algorithm whose key file has a shorter name."""
@@ -133,10 +135,9 @@ class ZoneServers:
         if path is None:
             return None
         try:
-            with path.open(encoding="ascii") as file:
-                text = file.read(KEY_LIMIT_BYTES)
-        except (OSError, UnicodeDecodeError) as error:
-            raise ActionError(f"cannot read tsig_file {path}: {getattr(error, 'strerror', None) or 'not a text file'}") from None
+            text = read_small_file(path, KEY_LIMIT_BYTES, "expected a file with one key")
+        except ConfigurationError as error:
+            raise ActionError(f"tsig_file: {error}") from None
         matched = KEY_FILE.search(text)
         said = dict(re.findall(r'(algorithm|secret)\s+"?([^\s";]+)"?\s*;', matched[2])) if matched else {}
         if matched is None or "secret" not in said:

@@ -57,9 +57,9 @@ def check(
     Prints one line per error, and exits 0 if the file is valid, otherwise 78. Valid but risky settings, such as a missing peer key (no
     failsafe mode), are warnings on standard error. Without --node no other file is opened, so any host can validate the file.
 
-    With --node, run it as the agent's user. It then warns about obstacles to the first start, such as a port in use or a missing program or
-    privilege. It logs in with each role to each member's running database (a failure on another member is a warning), and verifies that
-    Consul accepts the node's token.
+    With --node, run it as root or as the agent's user. It then warns about obstacles to the first start, such as a port in use or a missing
+    program or privilege. It logs in with each role to each member's running database (a failure on another member is a warning), and
+    verifies that Consul accepts the node's token.
 
     Example: quorate config check --node pg1 /etc/quorate/quorate.yaml
     """
@@ -87,8 +87,9 @@ def _ask_servers(configuration: Configuration, node: str) -> Findings:
     judges = {name: parts_of(configuration, name).judge for name in groups}
 
     async def ask() -> list[Findings]:
-        services = (judge(configuration, name, node) for name, judge in judges.items() if judge is not None)
-        return await asyncio.gather(_ask_consul(configuration, node), *services)
+        """One after another, because a group's check may change the effective user."""
+        consul = await _ask_consul(configuration, node)
+        return [consul, *[await judge(configuration, name, node) for name, judge in judges.items() if judge is not None]]
 
     found = asyncio.run(ask())
     return Findings(tuple(fault for each in found for fault in each.faults), tuple(caution for each in found for caution in each.cautions))

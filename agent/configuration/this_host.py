@@ -26,6 +26,7 @@ from agent.configuration.instances import Postgres, Redis
 from agent.configuration.model import Configuration
 from agent.configuration.shown import shown
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.files import open_regular
 from agent.toolkit.secrets import exposure
 from checks.network import RESOLVER, ProbeFailed
 
@@ -104,7 +105,7 @@ def _files(tree: Tree, place: Place) -> Iterator[str]:
 
 def _fault_of(file: Path, place: Place) -> Iterator[str]:
     try:
-        with file.open("rb") as opened:
+        with open_regular(file) as opened:
             opened.read(1)
     except OSError as error:
         yield f"{dotted(place)}: cannot read {file}: {error.strerror or 'unknown error'}"
@@ -208,7 +209,7 @@ def _services(configuration: Configuration, node: str) -> Iterator[str]:
         owner = _owner(instance.data_dir)
         if instance.os_user is None and owner not in (None, _own_name()):
             yield (
-                f"{place}: {instance.data_dir} is owned by {owner}. Run the agent, the watchdog and this command as {owner}, or set os_user"
+                f"{place}: {instance.data_dir} is owned by {owner}. The agent and the watchdog must run as {owner}, unless os_user is set"
             )
         elif isinstance(instance, Postgres) and instance.os_user is None and not os.access(instance.data_dir.parent, os.W_OK | os.X_OK):
             own, above = _own_name(), instance.data_dir.parent

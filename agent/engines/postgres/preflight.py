@@ -6,6 +6,8 @@ A problem with this node's own server is an error. A problem elsewhere, or one t
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import os
 from collections.abc import Collection, Iterable, Iterator
 
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream
@@ -39,6 +41,9 @@ async def judge(configuration: Configuration, group: str, node: str) -> Findings
     doors = asyncio.gather(*(_try_login(one) for one in _doors(configuration, group, node, instance, upstreams)))
     own = await _judge_own(instance)
     refused = [(one, why) for one, why in await doors if why]
+    if os.geteuid() == 0 and any("Peer authentication failed" in fault for fault in own.faults):
+        with contextlib.suppress(OSError):  # there is no data directory to tell the user by
+            own = await _judge_own_as(instance, (await asyncio.to_thread(instance.data_dir.stat)).st_uid)
     faults = (*own.faults, *(f"the {one.purpose} login failed: {why}" for one, why in refused if one.member == node))
     cautions = (*own.cautions, *(f"the {one.purpose} login to {one.member} failed: {why}" for one, why in refused if one.member != node))
     return Findings(tuple(f"groups.{group}: {line}" for line in faults), tuple(f"group {group}: {line}" for line in cautions))
@@ -73,6 +78,15 @@ def lost_slots(slots: Iterable[tuple[str, bool]], kept: Collection[str]) -> Iter
                 f"replication slot {name} is not managed by quorate. {outside}. If a member uses it, drop it after bootstrap, or it "
                 "will retain WAL indefinitely"
             )
+
+
+async def _judge_own_as(instance: PostgresInstance, uid: int) -> Findings:
+    """For root, whom peer authentication rejects. The user changes for the whole process, so nothing else may run meanwhile."""
+    os.seteuid(uid)
+    try:
+        return await _judge_own(instance)
+    finally:
+        os.seteuid(0)
 
 
 async def _judge_own(instance: PostgresInstance) -> Findings:

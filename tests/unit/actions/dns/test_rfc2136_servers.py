@@ -32,7 +32,7 @@ def primary() -> Iterator[BindServer]:
         ({"name": "other"}, "the key may not change these names"),
         ({"zone": "elsewhere.test"}, "127.0.0.1 gave no authoritative answer for elsewhere.test (REFUSED)"),
         ({"tsig_file": None}, "refused the update"),
-        ({"tsig_file": Path("/no/such.key")}, "tsig_file /no/such.key: No such file or directory"),
+        ({"tsig_file": Path("/no/such.key")}, "tsig_file: cannot read /no/such.key: No such file or directory"),
         ({"server": "127.0.0.1:1"}, "cannot query 127.0.0.1: Connection refused"),
     ],
 )

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import os
 import pwd
 from pathlib import Path
 
@@ -50,6 +51,13 @@ def test_a_witness_reads_the_monitors_secret_and_no_other(base: str) -> None:
         "groups.pg-main.remote_fence.http.headers_file",
         "groups.pg-main.members.pg1.monitor.password_file",
     ]
+
+
+@pytest.mark.timeout(20)
+def test_a_named_pipe_is_refused_without_waiting_for_a_writer(base: str, tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe", 0o600)
+    (line,) = lacking(configured(base, monitor=f", password_file: {tmp_path}/pipe"), "pg1")
+    assert f"{tmp_path}/pipe: not a regular file" in line
 
 
 def test_a_secret_that_everybody_may_read(base: str, secret: Path) -> None:

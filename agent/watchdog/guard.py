@@ -349,6 +349,11 @@ class Guard:
                 return f"{group} may accept writes under the lease of epoch {watch.state.deadline.epoch}"
         return ""
 
+    def longest_lease_left_ns(self, now: Moment) -> int:
+        """The time until the last armed deadline; 0 if none is armed."""
+        deadlines = (watch.state.deadline for watch in self._watches.values())
+        return max([0, *(rules.left_ns(deadline.at, now) for deadline in deadlines if deadline is not None)])
+
     def why_not_feed(self, now: Moment, timeout_ns: int) -> str:
         """Why a device that waits so long should reset this machine rather than be fed, as a sentence; empty: it should be fed."""
         reasons = (why_not_feed(group, watch, now, timeout_ns) for group, watch in self._watches.items())

@@ -147,6 +147,10 @@ class Supervisor:
             self._next_ns = now.raw_ns + self._every_ns
             self._send(b"WATCHDOG=1")
 
+    def extend_timeout(self) -> None:
+        """Keep systemd from killing this process for 5 s more. A longer extension would also delay the detection of a frozen watchdog."""
+        self._send(b"EXTEND_TIMEOUT_USEC=5000000")
+
     def wait_ms(self, now: Moment) -> int:
         """How long the loop may sleep without being late for systemd."""
         return max(0, self._next_ns - now.raw_ns) // 1_000_000 if self._every_ns else 60_000

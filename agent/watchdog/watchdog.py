@@ -52,7 +52,7 @@ EXIT_OK, EXIT_REFUSED, EXIT_USAGE = 0, 1, 64
 IGNORED = ("SIGHUP", "SIGPIPE", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGTSTP", "SIGTTIN", "SIGTTOU")
 PAUSE_AFTER_FAULT_S = 0.01
 END_WISH_NS = 60 * NANOSECONDS
-"""How long the wish that it end stands while it cannot be granted: a machine that shuts down asks once only."""
+"""How long a request to exit stays pending after the leases that were armed at the time have expired. systemd asks only once."""
 ENDING = ("SIGTERM", "SIGINT", "SIGQUIT")
 
 
@@ -146,14 +146,16 @@ class Watchdog:
         if is_time:
             self._next_check_ns = now.raw_ns + NANOSECONDS
         if asked:
-            self._end_wish_until_ns = now.raw_ns + END_WISH_NS
+            self._end_wish_until_ns = now.raw_ns + self._guard.longest_lease_left_ns(now) + END_WISH_NS
         if asked or (is_time and now.raw_ns < self._end_wish_until_ns):
             why_not = self._guard.is_needed()
             if not why_not:
                 self._voice.say("exiting on request; services are no longer guarded")
                 return True
+            self._supervisor.extend_timeout()
             if asked:
-                self._voice.say(f"cannot exit yet because {why_not}; will exit if that ends within {END_WISH_NS // NANOSECONDS} s")
+                within_s = (self._end_wish_until_ns - now.raw_ns) // NANOSECONDS
+                self._voice.say(f"cannot exit yet because {why_not}; will exit if that ends within {within_s} s")
         if not is_time:
             return False
         if self._guard.is_idle() and not self._folder.is_ours():

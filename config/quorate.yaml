@@ -10,7 +10,7 @@ state_dir: /var/lib/quorate            # persistent state; each node uses a subd
 
 coordination:                          # stores the leases and the shared state; set exactly one of local and consul
   local:                               # a local file, for demos, tests or several instances on one host
-    path: /var/lib/quorate/coordination.sqlite   # must not be on a network file system
+    path: /var/lib/quorate/_coordination/coordination.sqlite   # must not be on a network file system
   #consul:                             # for several hosts; run a Consul agent on each, and preferably a server on three
     #url: http://127.0.0.1:8500        # or a list of URLs; the next is tried when one does not respond
     #token: secret                     # ACL token; prefer token_file

@@ -109,7 +109,12 @@ def find_program(instance: PostgresInstance, program: str) -> Path:
 
 
 def _environment(login: Login | None) -> Mapping[str, str]:
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("PG")}
+    """Without libpq's variables, and without NOTIFY_SOCKET: systemd accepts notifications only from the agent."""
+    kept = {
+        name: value
+        for name, value in os.environ.items()
+        if name != "NOTIFY_SOCKET" and (not name.startswith("PG") or name.startswith("PG_OOM_ADJUST_"))
+    }
     password = {} if login is None or login.password is None else {"PGPASSWORD": login.password}
     return {**kept, "LC_ALL": "C", **password}
 

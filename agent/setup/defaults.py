@@ -66,6 +66,8 @@ def _add_postgres(draft: Draft, name: str, group: Keys, folder: Path) -> None:
                 draft.remarks.append((name, Remark(f"role {login['user']}", sentence, is_warning=True)))
             _add_secret(draft, folder, f"{key}.password", 16)
             login["password_file"] = f"{SECRETS_FOLDER}/{key}.password"
+        elif login.get("password_file") == str(folder / f"{key}.password"):  # as in the examples, when they are used as answers
+            _add_secret(draft, folder, f"{key}.password", 16)
     monitor = section["monitor"]
     assert isinstance(monitor, dict)
     tls = _tls_parameters(section.get("tls"))

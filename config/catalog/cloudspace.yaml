@@ -4,7 +4,7 @@
 nodes:
   ops1: {address: 192.0.2.41, api: 192.0.2.41:8480}   # must match the host name, or set QUORATE_NODE=ops1
 coordination:
-  local: {path: /var/lib/quorate/coordination.sqlite}
+  local: {path: /var/lib/quorate/_coordination/coordination.sqlite}
 checks:
   runners-east:                        # finds pools by the node label that the major providers set
     type: cloudspace

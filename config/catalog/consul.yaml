@@ -6,7 +6,7 @@ nodes:
   h2: {address: 192.0.2.12, api: 192.0.2.12:8480}
   h3: {address: 192.0.2.13, api: 192.0.2.13:8480}
 coordination:
-  local: {path: /var/lib/quorate/coordination.sqlite}
+  local: {path: /var/lib/quorate/_coordination/coordination.sqlite}
 checks:
   consul-alive:                        # each node checks its local server
     type: consul

@@ -5,7 +5,7 @@
 nodes:
   redis1: {address: 192.0.2.21, api: 192.0.2.21:8480}
 coordination:
-  local: {path: /var/lib/quorate/coordination.sqlite}
+  local: {path: /var/lib/quorate/_coordination/coordination.sqlite}
 checks:
   sentinel1-alive:
     type: sentinel

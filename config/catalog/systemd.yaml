@@ -3,7 +3,7 @@
 nodes:
   app1: {address: 192.0.2.51, api: 192.0.2.51:8480}   # must match the host name, or set QUORATE_NODE=app1
 coordination:
-  local: {path: /var/lib/quorate/coordination.sqlite}
+  local: {path: /var/lib/quorate/_coordination/coordination.sqlite}
 checks:
   exporter:                            # one unit
     type: systemd

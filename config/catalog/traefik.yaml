@@ -7,7 +7,7 @@ nodes:
   edge1: {address: 192.0.2.31, api: 192.0.2.31:8480}
   edge2: {address: 192.0.2.32, api: 192.0.2.32:8480}
 coordination:
-  local: {path: /var/lib/quorate/coordination.sqlite}
+  local: {path: /var/lib/quorate/_coordination/coordination.sqlite}
 checks:
   edge-alive:                          # each edge node checks its local Traefik
     type: traefik

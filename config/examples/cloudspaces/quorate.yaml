@@ -3,7 +3,7 @@
 # 75m` in a CI job or before Terragrunt. One agent on any host that can reach both clusters is enough. It needs a read-only kubeconfig for
 # each that can get and list nodes and pods (see docs/cloudspaces.md).
 coordination:
-  local: {path: /var/lib/quorate/coordination.sqlite}
+  local: {path: /var/lib/quorate/_coordination/coordination.sqlite}
 nodes:
   ops1: {api: 127.0.0.1:8480}                 # must match the host name, or set QUORATE_NODE=ops1
 checks:

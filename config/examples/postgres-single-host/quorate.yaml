@@ -3,7 +3,7 @@
 # It survives the failure of an instance, its storage or an agent, but not of the host. Several hosts need Consul.
 coordination:
   local:
-    path: /var/lib/quorate/coordination.sqlite
+    path: /var/lib/quorate/_coordination/coordination.sqlite
 nodes:
   pg1: {api: 127.0.0.1:8481}
   pg2: {api: 127.0.0.1:8482}

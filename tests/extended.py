@@ -31,8 +31,6 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_remediation_steps.py",
         "integration/test_service_container.py",
         "integration/test_service_unit.py",
-        "integration/test_systemd_units.py::test_systemd_takes_them",
-        "integration/test_systemd_units.py::test_one_word_ends_both",
     ),
     "nginx, PgBouncer, Traefik, keepalived, PowerDNS, Route 53, Valkey and the oldest redis-py": (
         "contract/test_follower.py::*[keepalived",

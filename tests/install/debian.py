@@ -141,17 +141,17 @@ def _set_library_path(apt: Sequence[str], tree: Path, programs: set[Path]) -> No
         run(str(patchelf), "--force-rpath", "--set-rpath", search_path, str(program))
 
 
-def make_tree(place: Path, *packages: str) -> None:
-    """A Debian of this machine's release in a folder, with these packages and without package lists. No service starts there."""
-    release = run("sh", "-c", '. /etc/os-release; echo "$VERSION_CODENAME"').strip()
+def make_tree(place: Path, release: str, *packages: str) -> None:
+    """Install a Debian release in a directory, from this machine's mirror, with these packages and without package lists."""
+    own_release = run("sh", "-c", '. /etc/os-release; echo "$VERSION_CODENAME"').strip()
     with _apt() as apt:
         targets = run(*apt, "indextargets", "--format", "$(CODENAME) $(REPO_URI)", "Created-By: Packages").splitlines()
-    mirrors = [uri for codename, uri in (line.split(" ", 1) for line in targets) if codename == release]
+    mirrors = [uri for codename, uri in (line.split(" ", 1) for line in targets) if codename == own_release]
     half = place.with_name(f".{place.name}.{os.getpid()}")
     try:
         with_them = ("--variant=minbase", f"--include={','.join(packages)}")
         run("debootstrap", "--foreign", *with_them, release, str(half), *mirrors[:1], timeout_s=900)
-        (half / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n", encoding="ascii")
+        (half / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n", encoding="ascii")  # no service starts in the chroot
         (half / "usr/sbin/policy-rc.d").chmod(0o755)
         run("chroot", str(half), "/debootstrap/debootstrap", "--second-stage", timeout_s=900)
         for left in ("var/cache/apt", "var/lib/apt/lists", "debootstrap"):

@@ -27,14 +27,16 @@ FAKETIME = "libfaketime"
 DEFAULT_PARTS = ("Postgres 15", "Consul", "Redis", "nftables", "iproute2", "promtool", "HAProxy", "BIND")
 """What `make test` gets. A test that needs another part belongs to `make test-all`: see tests/extended.py."""
 DEBIAN_TREE = cache_bin().parent / "debian-tree"
-OTHERS_TREE = cache_bin().parent / "debian-tree-with-others"
-OTHERS = "patroni python3-consul postgresql-15-repmgr redis-server redis-sentinel keepalived haproxy nginx libnginx-mod-stream pgbouncer"
+DEBIAN_PYTHONS = ("3.11", "3.13")
+HOST_PACKAGES = "systemd systemd-sysv dbus python3 postgresql redis-server iproute2 procps logrotate"
+OTHERS_TREE = cache_bin().parent / "debian-12-host-with-others"
+OTHERS = "patroni python3-consul postgresql-15-repmgr redis-sentinel keepalived haproxy nginx libnginx-mod-stream pgbouncer"
 OLDEST_CLIENT = cache_bin().parent / "redis-py-6.0.0"
 ROOT = Path(__file__).resolve().parents[2]
 NEWEST_PYTHON = "3.14"
 NEWEST_VENV = environment.VENV / f"python{NEWEST_PYTHON}"
 LOCK = ROOT / "requirements.lock"
-WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes()).hexdigest()[:12]}"
+WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes() + repr(DEBIAN_PYTHONS).encode()).hexdigest()[:12]}"
 SQLITE_SCHEMA = "usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql"
 SQLITE_BACKEND = "usr/lib/*/pdns/libgsqlite3backend.so"
 POSTGRES_BIN = "usr/lib/postgresql/15/bin"
@@ -154,12 +156,13 @@ def _obtain_newest_python(_: Say) -> None:
 
 
 def _obtain_wheels(_: Say) -> None:
-    """All that users install, for the Python of the Debian tree."""
+    """All that users install, for the Pythons of Debian 12 and 13."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     extras = [each for name, extra in project["optional-dependencies"].items() if name != "test" for each in extra]
     half = WHEELS.with_name(f".{WHEELS.name}")
-    which = ("--python-version=3.11", "--only-binary=:all:", f"--constraint={LOCK}", "pip", "setuptools", *project["dependencies"], *extras)
-    run(sys.executable, "-m", "pip", "download", "--quiet", f"--dest={half}", *which, error_mark="ERROR:")
+    which = ("--only-binary=:all:", f"--constraint={LOCK}", "pip", "setuptools", *project["dependencies"], *extras)
+    for python in DEBIAN_PYTHONS:
+        run(sys.executable, "-m", "pip", "download", "--quiet", f"--dest={half}", f"--python-version={python}", *which, error_mark="ERROR:")
     half.rename(WHEELS)
 
 
@@ -194,6 +197,23 @@ def _installed(name: str, purpose: str, packages: str, find_it: Callable[[], Pat
     )
 
 
+def host_tree(version: int) -> Path:
+    return cache_bin().parent / f"debian-{version}-host"
+
+
+def _debian_host(version: int, release: str) -> Part:
+    tree = host_tree(version)
+    return Part(
+        name=f"Debian {version}",
+        purpose="install quorate's package on hosts with a real systemd",
+        how="as root, on Debian: make test-all",
+        find=lambda: tree if (tree / "usr").is_dir() else None,
+        obtain=lambda _: debian.make_tree(tree, release, *HOST_PACKAGES.split()),
+        cost="debootstrap (550 MB into the cache, about three minutes, once)",
+        is_built=True,
+    )
+
+
 def _traefik(say: Say) -> None:
     """From conda-forge, in seconds; built where there is no micromamba."""
     try:
@@ -208,13 +228,15 @@ PARTS: Mapping[str, Part] = {
         _installed("debootstrap", "make the Debian tree", "debootstrap", lambda: find_program("debootstrap")),
         Part(
             name="Debian tree",
-            purpose="install quorate's package on hosts that are empty",
+            purpose="build container images",
             how="as root, on Debian: make test-all",
             find=lambda: DEBIAN_TREE if (DEBIAN_TREE / "usr").is_dir() else None,
-            obtain=lambda _: debian.make_tree(DEBIAN_TREE, "python3", "postgresql", "iproute2", "procps", "logrotate"),
+            obtain=lambda _: debian.make_tree(DEBIAN_TREE, "bookworm", "python3", "postgresql", "iproute2", "procps", "logrotate"),
             cost="debootstrap (250 MB into the cache, about two minutes, once)",
             is_built=True,
         ),
+        _debian_host(12, "bookworm"),
+        _debian_host(13, "trixie"),
         Part(
             name="Postgres 15",
             purpose="fail over the servers that Debian 12 ships",
@@ -342,7 +364,7 @@ TREE_WITH_OTHERS = Part(
     purpose="move from them to quorate",
     how="as root, on Debian: make walks",
     find=lambda: OTHERS_TREE if OTHERS_TREE.is_dir() else None,
-    obtain=lambda _: debian.extend_tree(DEBIAN_TREE, OTHERS_TREE, *OTHERS.split()),
+    obtain=lambda _: debian.extend_tree(host_tree(12), OTHERS_TREE, *OTHERS.split()),
     cost="a copy of the Debian tree with their packages (600 MB into the cache, about a minute)",
 )
 """Only the tests marked `walk` need it, and they get it themselves."""

@@ -67,6 +67,26 @@ async def test_the_master_is_killed_and_comes_back_as_a_replica(tmp_path: Path) 
         assert "one" in group.said(first, "GET", "a")
 
 
+async def test_hosts_that_shut_down_one_after_another_hand_over_and_keep_the_data(tmp_path: Path) -> None:
+    """No server is configured to save. The last one saves anyway, because it has the only copy."""
+    async with running_redis_group(require_part("Redis"), tmp_path) as group:
+        leader = await group.whole()
+        await replicated(group, "a", "one")
+        for remaining in (2, 1, 0):
+            group.end_agent(leader, signal.SIGUSR1)
+            agent = group.supervisor.programs[f"agent {leader}"]
+            await eventually_async(lambda agent=agent: agent.pid is None, 60, "the agent has exited")
+            assert not members_of(str(group.data_dir(leader)), os.geteuid())
+            if remaining:
+                leader = await group.leader(but=leader)
+                assert "one" in group.said(leader, "GET", "a")
+        for name in group.ports:
+            group.start_agent(name)
+        assert "one" in group.said(await group.whole(), "GET", "a")
+        history = json.loads(await command(group, "history", "--output", "json"))["history"]["cache"]
+        assert [entry["reason"] for entry in history[1:3]] == ["switchover", "switchover"]
+
+
 async def test_a_leader_restarted_in_place_lets_whoever_has_the_data_lead(tmp_path: Path) -> None:
     """Nothing is saved here: promoted again, it would have its replicas throw away what they have."""
     keys = {"on_crash": "restart"}

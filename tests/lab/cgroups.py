@@ -98,12 +98,16 @@ class Share:
         _fill(self._group, processes)
 
 
+def for_systemd(name: str) -> Path | None:
+    """A cgroup of version 2 in which a host's systemd can build its own tree; None if this machine does not allow one."""
+    return _make("cgroup2", "", name)
+
+
 def remove(pid: int) -> None:
     """Remove the cgroups of the lab with this pid; those that somebody is still in stay."""
     for place in _places():
         for group in place.glob(f"{PREFIX}{pid}-*"):
-            with contextlib.suppress(OSError):
-                group.rmdir()
+            _remove_tree(group)
 
 
 def sweep() -> None:
@@ -112,8 +116,13 @@ def sweep() -> None:
         for group in (*place.glob(f"{PREFIX}*/{PREFIX}*-*"), *place.glob(f"{PREFIX}*-*")):
             pid = group.name.removeprefix(PREFIX).split("-")[0]
             if pid.isdigit() and not Path(f"/proc/{pid}").exists():
-                with contextlib.suppress(OSError):
-                    group.rmdir()
+                _remove_tree(group)
+
+
+def _remove_tree(group: Path) -> None:
+    for directory, _, _ in os.walk(group, topdown=False):
+        with contextlib.suppress(OSError):
+            Path(directory).rmdir()
 
 
 def _places() -> list[Path]:

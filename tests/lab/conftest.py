@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.install.needs import DEBIAN_PYTHONS
 from tests.lab.network import ROOT, why_impossible
 from tests.plugins.left_out import left_out, require_part
 
@@ -21,9 +22,10 @@ def namespaces() -> None:
 
 @pytest.fixture(scope="session")
 def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """For the Python of the hosts alone."""
+    """The Debian package, for the Python versions of the lab's hosts only."""
+    pythons = " ".join(DEBIAN_PYTHONS)
     folder = tmp_path_factory.mktemp("package")
-    command = [sys.executable, "-m", "config.debian.build", "--pythons", "3.11", "--compression", "none", "--output", str(folder)]
+    command = [sys.executable, "-m", "config.debian.build", "--pythons", pythons, "--compression", "none", "--output", str(folder)]
     offline = os.environ | {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(require_part("wheels"))}
     subprocess.run(command, check=True, cwd=ROOT, env=offline, timeout=600)
     return next(folder.glob("quorate_*.deb"))

@@ -1,20 +1,38 @@
-"""docs/install.md's way from empty hosts to the first failover, as it stands there, with the package and without a package index."""
+"""Runs the installation scripts of docs/install.md as written, on Debian 12 and 13 with a real systemd, and then operates those hosts."""
 
 from __future__ import annotations
 
+import json
 import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from config.debian.pages import completion
-from tests.lab.debian.hosts import debian_hosts
+from tests.lab import measures
+from tests.lab.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.debian.manual import script_of
+from tests.lab.network import ROOT
+from tests.lab.wire import now_ns
 from tests.plugins.left_out import require_part
+from tests.polling import eventually
 
 MOST_LINES = 25
+LOCAL = "coordination: {local: {path: /var/lib/quorate/_coordination/coordination.sqlite}}"
+HEALTHY = "quorate status --check"
+POSTMASTER = "head -n 3 /var/lib/postgresql/*/main/postmaster.pid"
+CLUSTER_STATE = "/usr/lib/postgresql/*/bin/pg_controldata /var/lib/postgresql/*/{} | sed -n 's/^Database cluster state: *//p'"
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+
+
+@pytest.fixture(params=[12, 13], ids="Debian {}".format)
+def tree(request: pytest.FixtureRequest) -> Path:
+    request.getfixturevalue("namespaces")
+    return require_part(f"Debian {request.param}")
 
 
 @pytest.mark.parametrize(
@@ -27,18 +45,154 @@ def test_the_shell_completes_words_and_options(typed: str, offered: str) -> None
     assert (done.stdout.strip(), done.stderr) == (offered, "")
 
 
-@pytest.mark.usefixtures("namespaces")
-def test_the_manuals_script_leads_from_empty_hosts_to_a_failover(package: Path) -> None:
+def history(hosts: DebianHosts, host: str) -> list[tuple[str, str]]:
+    entries = json.loads(hosts.on(host, "quorate history --output json"))["history"]["pg-main"]
+    return [(entry["reason"], entry["leader"]) for entry in entries]
+
+
+def leader(hosts: DebianHosts, host: str) -> str:
+    return json.loads(hosts.on(host, "quorate status --output json"))["groups"][0]["leader"]
+
+
+class Load:
+    """A client on a further host that writes to the VIP 50 times a second."""
+
+    def __init__(self, folder: Path) -> None:
+        self._ledger = folder / "ledger"
+
+    def acknowledged(self) -> list[measures.Acknowledged]:
+        return measures.read_ledger(self._ledger.read_text()) if self._ledger.exists() else []
+
+    @contextmanager
+    def during(self, what: str) -> Iterator[None]:
+        """Print the longest write downtime. It is a measurement, not an assertion."""
+        began_ns = self._next_write_ns()
+        yield
+        gaps_s = measures.gaps_s(self.acknowledged(), began_ns, self._next_write_ns(), 0.0)
+        print(f"{what}: longest write downtime {max(gaps_s):.2f} s")  # noqa: T201
+
+    def _next_write_ns(self) -> int:
+        after_ns = now_ns()
+        eventually(lambda: any(row.at_ns > after_ns for row in self.acknowledged()[-1:]), 60, "a write is acknowledged")
+        return self.acknowledged()[-1].at_ns
+
+
+@contextmanager
+def write_load(hosts: DebianHosts, folder: Path) -> Iterator[Load]:
+    hosts.sql(leader(hosts, "pg1"), "CREATE USER shop; CREATE TABLE lab_ledger (id bigint); GRANT ALL ON lab_ledger TO shop")
+    for name in ("pg1", "pg2"):
+        hosts.on(name, "sed -i '1i host all shop 192.0.2.0/24 trust' /etc/postgresql/*/main/pg_hba.conf")
+        hosts.sql(name, "SELECT pg_reload_conf()")
+    plan = folder / "plan.json"
+    plan.write_text(json.dumps({"folder": str(folder), "targets": ["host=192.0.2.100 user=shop dbname=postgres sslmode=disable"]}))
+    command = ["env", "-C", str(ROOT), sys.executable, "-m", "tests.lab.client", str(plan)]
+    with hosts.network.add("client", 50).popen(command, stdin=subprocess.PIPE):
+        yield Load(folder)
+
+
+def test_three_hosts_are_installed_upgraded_and_rebooted(tree: Path, package: Path, tmp_path: Path) -> None:
     script = script_of("Three hosts")
     assert len(script.splitlines()) <= MOST_LINES
-    with debian_hosts({"pg1": 11, "pg2": 12, "edge1": 13}, require_part("Debian tree")) as hosts:
-        hosts.shell("ssh pg1 pg_ctlcluster 15 main start && ssh pg2 pg_ctlcluster 15 main start")
-        hosts.shell("ssh edge1 'apt-get -y -q purge postgresql* && userdel postgres'")
-        said = hosts.shell(script, package.parent)
-        assert "(primary: pg2" in said
-        hosts.shell("ssh pg1 '/opt/quorate/bin/python3 -c \"import redis.asyncio, dns.asyncquery, boto3, apprise\"'")  # each extra is whole
-        life = hosts.shell('ssh pg2 "head -n 3 /var/lib/postgresql/15/main/postmaster.pid; quorate history pg-main"')
-        hosts.shell('ssh pg2 "dpkg -i /tmp/quorate.deb"')  # an upgrade of the leader's host
-        assert "primary: pg2" in hosts.shell('ssh pg2 "until quorate status --check; do sleep 1; done"')
-        assert hosts.shell('ssh pg2 "head -n 3 /var/lib/postgresql/15/main/postmaster.pid; quorate history pg-main"') == life
-        assert "quorate: quorate-agent " in hosts.shell('ssh pg2 "dpkg -r quorate 2>&1 || true"')
+    with debian_hosts({"pg1": 11, "pg2": 12, "edge1": 13}, tree, {"pg2": "PG2.example.test"}) as hosts:
+        hosts.on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
+        assert "(primary: pg2" in hosts.shell(script, package.parent)
+        hosts.on("pg1", "/opt/quorate/bin/python3 -c 'import redis.asyncio, dns.asyncquery, boto3, apprise'")  # each extra is complete
+        hosts.on("pg1", "quorate config check --node pg1 && logrotate --force /etc/logrotate.d/quorate")
+        an_upgrade_disturbs_nothing(hosts, "pg2")
+        with write_load(hosts, tmp_path) as load:
+            with load.during("switchover"):
+                hosts.on("pg2", "quorate switchover pg-main --yes")
+                hosts.until("pg2", HEALTHY)
+            reboot_in_turn(hosts, load, "sync")
+            for name in ("pg1", "pg2", "edge1"):
+                hosts.on(name, "sed -i 's/durability: sync/durability: async/' /etc/quorate/quorate.yaml; systemctl reload quorate-agent")
+            hosts.until("edge1", f"quorate status --details | grep -w async && {HEALTHY}")
+            reboot_in_turn(hosts, load, "async")
+            stopping_the_target_switches_over(hosts, load)
+        present = frozenset(map(int, hosts.sql(leader(hosts, "edge1"), "TABLE lab_ledger").split()))
+        assert measures.lost(load.acknowledged(), present) == []
+        assert "quorate: quorate-agent " in hosts.on("pg2", "dpkg -r quorate 2>&1 || true")
+
+
+def an_upgrade_disturbs_nothing(hosts: DebianHosts, name: str) -> None:
+    before = hosts.on(name, POSTMASTER), history(hosts, name)
+    hosts.on(name, "dpkg -i /tmp/quorate.deb")
+    hosts.until(name, HEALTHY)
+    assert (hosts.on(name, POSTMASTER), history(hosts, name)) == before
+    assert "reception only permitted" not in hosts.on(name, "journalctl -u quorate-agent")
+
+
+def reboot_in_turn(hosts: DebianHosts, load: Load, durability: str) -> None:
+    """The standby, the witness and the leader. Only the last one changes the leader, by a switchover."""
+    old = leader(hosts, "edge1")
+    new = "pg2" if old == "pg1" else "pg1"
+    before = history(hosts, old)
+    for role, name in (("standby", new), ("witness", "edge1"), ("leader", old)):
+        with load.during(f"{durability}, reboot of the {role}"):
+            hosts.reboot(name)
+            hosts.until(name, HEALTHY)
+    assert [entry for entry in history(hosts, new)[len(before) :] if entry[0] != "back"] == [("switchover", new)]
+
+
+def stopping_the_target_switches_over(hosts: DebianHosts, load: Load) -> None:
+    old = leader(hosts, "edge1")
+    with load.during("stop of quorate.target on the leader"):
+        hosts.on(old, "! systemctl stop quorate-watchdog && systemctl stop quorate.target")
+    assert hosts.on(old, "systemctl is-active quorate-agent quorate-watchdog || true").split() == ["inactive", "inactive"]
+    assert hosts.on(old, CLUSTER_STATE.format("main")) == "shut down"
+    hosts.on(old, "systemctl start quorate.target")
+    hosts.until(old, HEALTHY)
+    assert history(hosts, old)[-1][0] == "switchover"
+
+
+def test_one_host_runs_three_nodes(tree: Path, package: Path) -> None:
+    with debian_hosts({"db": 11}, tree) as hosts:
+        hosts.shell(f"scp {package} db:/tmp/quorate.deb")
+        hosts.on("db", "dpkg -i /tmp/quorate.deb")
+        assert "(primary: pg1" in hosts.on("db", script_of("One host"))
+        hosts.sql("db", "CREATE TABLE orders AS SELECT 42", port=5433)
+        hosts.reboot("db")
+        hosts.until("db", HEALTHY)
+        assert [hosts.sql("db", "TABLE orders", port) for port in (5433, 5434)] == ["42", "42"]
+        assert "not properly shut down" not in hosts.on("db", "cat /var/lib/postgresql/*/pg1.quorate.log")
+        a_wrong_configuration_fails_the_unit(hosts)
+
+
+def a_wrong_configuration_fails_the_unit(hosts: DebianHosts) -> None:
+    hosts.on("db", "! systemctl start quorate-agent@nobody")
+    assert hosts.on("db", "systemctl show -P ActiveState -P NRestarts quorate-agent@nobody | sort").split() == ["0", "failed"]
+
+
+@pytest.mark.usefixtures("namespaces")
+def test_a_single_postgres_is_adopted_and_never_left_without_its_watchdog(package: Path) -> None:
+    """The agent is stopped first, and the lease outlasts the watchdog's stop timeout."""
+    with debian_hosts({"pg1": 11}, require_part("Debian 12")) as hosts:
+        hosts.shell(f"scp {package} pg1:/tmp/quorate.deb")
+        hosts.on("pg1", "dpkg -i /tmp/quorate.deb; echo manual > /etc/postgresql/15/main/start.conf")
+        hosts.on(
+            "pg1",
+            f"printf '{LOCAL}\\ngroups: {{pg-main: {{lease: {{ttl: 12s}}}}}}' > answers; quorate init --yes --apply --answers answers",
+        )
+        hosts.on("pg1", "sed -i 's/^TimeoutStopSec=.*/TimeoutStopSec=2s/' /lib/systemd/system/quorate-watchdog.service")
+        life = hosts.on("pg1", POSTMASTER)
+        hosts.on("pg1", "systemctl daemon-reload; systemctl enable --now quorate-watchdog quorate-agent")
+        hosts.until("pg1", "quorate status --details | grep 'leader pg1'")
+        assert hosts.on("pg1", POSTMASTER) == life
+        hosts.on("pg1", "systemctl stop quorate-agent; systemctl stop quorate.target")
+        assert hosts.on("pg1", "systemctl show -P Result quorate-watchdog; pgrep -f bin/postgre[s] || true") == "success"
+
+
+def test_a_single_redis_keeps_its_keys_over_a_reboot(tree: Path, package: Path) -> None:
+    examples = "/usr/share/doc/quorate/config/examples/redis-three-hosts"
+    with debian_hosts({"redis1": 11}, tree) as hosts:
+        hosts.shell(f"scp {package} redis1:/tmp/quorate.deb")
+        hosts.on("redis1", "apt-get -y -q purge 'postgresql*' && dpkg -i /tmp/quorate.deb && systemctl start redis-server")
+        hosts.on("redis1", f"echo '{LOCAL}' > answers; quorate init --yes --answers answers")
+        hosts.on("redis1", f"install -D -m 644 -t /etc/systemd/system/quorate-.service.d {examples}/user.conf")
+        hosts.on("redis1", "systemctl daemon-reload; systemctl stop redis-server; systemctl enable --now quorate-watchdog quorate-agent")
+        hosts.until("redis1", "redis-cli set 0 0 | grep OK")
+        hosts.on("redis1", "seq 1000 | sed 's/.*/SET & &/' | redis-cli > /dev/null")
+        hosts.reboot("redis1")
+        hosts.until("redis1", "redis-cli set 0 0 | grep OK")
+        assert hosts.on("redis1", "redis-cli dbsize") == "1001"
+        hosts.on("redis1", f"install -m 644 {examples}/logrotate /etc/logrotate.d/quorate-redis; systemctl start logrotate")

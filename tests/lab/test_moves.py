@@ -22,7 +22,7 @@ REDIS = "timeout 5 redis-cli --no-auth-warning -a secret -h 192.0.2.100"
 
 @pytest.fixture(scope="module")
 def tree() -> Path:
-    require_part("Debian tree")
+    require_part("Debian 12")
     if (missing := needs.prepare_part(needs.TREE_WITH_OTHERS, print)) is not None:
         left_out(f"{missing.part.left_out}: {missing.cause}", missing.part.how)
     return needs.OTHERS_TREE

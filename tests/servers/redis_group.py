@@ -119,12 +119,12 @@ class RedisGroup:
     def start_agent(self, name: str) -> None:
         self._keep(f"agent {name}", "agent", "--config", str(self._file), "--node", name)
 
-    def end_agent(self, name: str) -> None:
-        """SIGKILL to this member's agent, and nobody starts it again."""
+    def end_agent(self, name: str, number: signal.Signals = signal.SIGKILL) -> None:
+        """Send a signal to this member's agent, which is not restarted."""
         program = self.supervisor.programs[f"agent {name}"]
         program.wanted = False
         if program.pid is not None:
-            os.kill(program.pid, signal.SIGKILL)
+            os.kill(program.pid, number)
 
     def rename(self, group: str, members: tuple[str, ...]) -> None:
         """Write the file anew: the group under another name, with these members alone."""

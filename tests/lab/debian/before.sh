@@ -1,16 +1,12 @@
 # What a team has before quorate comes, on one Debian host of the lab: `sh before.sh network WHAT` on all, then `sh before.sh WHAT`.
 set -eu
-grep -qs "Stands in for systemd" /usr/bin/systemctl || { echo "only for a host of the lab" >&2; exit 1; }
-name=$(hostname)
+[ -e /etc/lab-host ] || { echo "only for a host of the lab" >&2; exit 1; }
+name=$(hostname -s)
 address=$(ip -4 -o addr show eth0 | sed -E 's|.* inet ([^/]+).*|\1|')
 data=/var/lib/postgresql/15/main
 settings=/etc/postgresql/15/main
 cd /tmp
 
-unit() {  # NAME USER COMMAND; Debian's own units have more keys than the stand-in knows
-    printf '[Service]\nUser=%s\nExecStart=%s\nKillMode=process\n' "$2" "$3" > "/etc/systemd/system/$1.service"
-    systemctl enable --now "$1"
-}
 as_postgres() { runuser -u postgres -- "$@"; }
 until_it() { until "$@" > /dev/null 2>&1; do sleep 0.5; done; }
 
@@ -40,14 +36,15 @@ coordination:
     ca_file: /etc/quorate/consul-agent-ca.pem
     tls_server_name: server.dc1.consul
 END
-    [ "$name" = pg1 ] || { rm -r $data; return; }
-    pg_ctlcluster 15 main start
+    echo manual > $settings/start.conf
+    [ "$name" = pg1 ] || { pg_ctlcluster 15 main stop; rm -r $data; return; }
+    pg_ctlcluster 15 main restart
     as_postgres psql -c "CREATE USER shop PASSWORD 'secret'"
 }
 
 patroni() {
     [ "$name" != edge1 ] || return 0
-    pg_dropcluster 15 main
+    pg_dropcluster --stop 15 main
     cat > /etc/patroni/config.yml <<END
 scope: shop
 name: $name
@@ -68,7 +65,7 @@ postgresql:
   pg_hba: [local all all peer, host all all all md5, host replication replicator all md5]
 END
     until_it consul kv put ready
-    unit patroni postgres "/usr/bin/patroni /etc/patroni/config.yml"
+    systemctl enable --now patroni
     until_it sh -c "patronictl -c /etc/patroni/config.yml list | grep -E '$name .*(Leader|Sync Standby).*running'"
 }
 
@@ -87,23 +84,26 @@ promote_command='repmgr standby promote'
 follow_command='repmgr standby follow'
 END
     if [ "$name" = pg1 ]; then
-        pg_ctlcluster 15 main start
+        pg_ctlcluster 15 main restart
         as_postgres psql -c "CREATE USER repmgr SUPERUSER" -c "CREATE DATABASE repmgr OWNER repmgr"
         as_postgres repmgr primary register
     else
+        pg_ctlcluster 15 main stop
         rm -r $data
         as_postgres repmgr -h 192.0.2.11 -U repmgr -d repmgr standby clone --fast-checkpoint
         pg_ctlcluster 15 main start
         as_postgres repmgr standby register
     fi
-    unit repmgrd postgres "/usr/bin/repmgrd --daemonize=false --no-pid-file"
+    printf 'REPMGRD_ENABLED=yes\nREPMGRD_CONF=/etc/repmgr.conf\nREPMGRD_OPTS=--daemonize=false\n' > /etc/default/repmgrd
+    systemctl enable repmgrd
+    systemctl restart repmgrd
 }
 
 redis() {
+    pg_dropcluster --stop 15 main
     printf 'bind 0.0.0.0\nrequirepass secret\nmasterauth secret\nrepl-diskless-sync-delay 0\n' >> /etc/redis/redis.conf
     [ "$name" = redis1 ] || echo "replicaof 192.0.2.11 6379" >> /etc/redis/redis.conf
-    install -d -o redis -g redis /run/redis
-    unit redis-server redis "/usr/bin/redis-server /etc/redis/redis.conf --daemonize no"
+    systemctl enable --now redis-server
     until_it sh -c "redis-cli -a secret set before kept; redis-cli -a secret get before | grep kept"
     (umask 077; echo secret > ~/redis.password)
 }
@@ -134,8 +134,7 @@ vrrp_instance cache {
   }
 }
 END
-    unit redis-sentinel redis "/usr/bin/redis-sentinel /etc/redis/sentinel.conf"
-    unit keepalived root "/usr/sbin/keepalived --dont-fork"
+    systemctl enable --now redis-sentinel keepalived
     [ "$name" = redis3 ] || return 0
     until_it sh -c "redis-cli -h 192.0.2.11 -p 26379 info sentinel | grep slaves=2,sentinels=3"
     until_it redis-cli -h 192.0.2.100 ping

@@ -1,9 +1,10 @@
-"""Hosts of the lab that are Debian machines of their own: a tree that debootstrap made, with nothing of quorate, and no package index.
+"""Lab hosts that are Debian systems with a real systemd. They have no package index, and quorate is not installed. Needs root.
 
     with debian_hosts({"pg1": 11, "pg2": 12}, tree) as hosts:
         hosts.shell('ssh pg1 "dpkg -i /tmp/quorate.deb"')
+        hosts.reboot("pg1")
 
-A person's desk reaches them by `ssh` and `scp`. What each writes is in its own memory, and gone with it. Needs root.
+Scripts run outside the hosts, and reach them with substitutes for `ssh` and `scp`. Host names are fully qualified: pg1.example.test.
 """
 
 from __future__ import annotations
@@ -11,41 +12,27 @@ from __future__ import annotations
 import os
 import shlex
 import subprocess
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.lab import cgroups
 from tests.lab.network import Host, Network
 from tests.lab.priority import share_of_the_processor
-from tests.plugins.left_out import require_part
+from tests.plugins.left_out import left_out, require_part
+from tests.polling import eventually
 
 HERE = Path(__file__).parent
-ROOT = "/mnt/root"
-"""In a host's own mount namespace."""
-BOOT = f"""
-set -e
-[ "$(readlink /proc/self/ns/mnt)" != "$OUTER" ] || exit 1
-mount -t tmpfs none /mnt
-mkdir /mnt/upper /mnt/work {ROOT}
-mount -t overlay overlay -o "lowerdir=$TREE,upperdir=/mnt/upper,workdir=/mnt/work" {ROOT}
-mount -t proc proc {ROOT}/proc
-mount --rbind /dev {ROOT}/dev
-mount -t tmpfs none {ROOT}/run
-mkdir -p {ROOT}/run/systemd/system {ROOT}/etc/consul.d
-{{ echo '#!/usr/bin/python3'; cat "$SYSTEMCTL"; }} > {ROOT}/usr/bin/systemctl
-chmod 755 {ROOT}/usr/bin/systemctl
-install -m 755 "$CONSUL" {ROOT}/usr/bin/consul
-install -m 644 "$UNIT" {ROOT}/lib/systemd/system/consul.service
-hostname > {ROOT}/etc/hostname
-echo "127.0.0.1 localhost $(hostname)" > {ROOT}/etc/hosts
-chroot {ROOT} sh -c 'install -d -o postgres -g postgres /run/postgresql; useradd --system consul'
-"""
-SSH = f"""#!/bin/sh
-host=$1
+DOMAIN = "example.test"
+BOOT_TIMEOUT_S = 120
+DISABLED = "redis-server redis-sentinel patroni repmgrd keepalived haproxy nginx pgbouncer"
+"""Debian enables a service when it is installed. A test enables those that it needs."""
+SSH = """#!/bin/sh
+cgroup=$(cat "$(dirname "$0")/$1")
 shift
-exec nsenter -t "$(cat "$(dirname "$0")/$host")" -n -m -p -i -u -- chroot {ROOT} \\
+pid=$(head -n 1 "$cgroup/init.scope/cgroup.procs") && mkdir -p "$cgroup/ssh" && echo $$ > "$cgroup/ssh/cgroup.procs" || exit 255
+exec nsenter -t "$pid" --all --root --wd -- setpriv --bounding-set=-sys_time \\
   /usr/bin/env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin /bin/sh -c "$*"
 """
 SCP = """#!/bin/sh
@@ -55,15 +42,20 @@ exec "$(dirname "$0")/ssh" "${2%%:*}" "cat > ${2#*:}" < "$1"
 
 @dataclass(frozen=True)
 class DebianHosts:
-    """`desk`: the folder that a person's `ssh` is in."""
+    """Running hosts. `desk` is the directory with `ssh` and `scp`, and with the path of each host's control group."""
 
-    hosts: Mapping[str, Host]
+    network: Network
+    tree: Path
     desk: Path
+    full_names: Mapping[str, str]
 
-    def shell(self, script: str, folder: Path = Path("/"), timeout_s: float = 400) -> str:
-        """Run a person's script at the desk; what it printed. AssertionError with all of it when it failed."""
-        environment = os.environ | {"PATH": f"{self.desk}:{os.environ['PATH']}"}
-        done = subprocess.run(
+    @property
+    def hosts(self) -> Mapping[str, Host]:
+        return self.network.hosts
+
+    def attempt(self, script: str, folder: Path = Path("/"), timeout_s: float = 400) -> subprocess.CompletedProcess[str]:
+        """Run an operator's script. Its standard error is part of `stdout`."""
+        return subprocess.run(
             ["/usr/bin/timeout", "-s", "KILL", str(timeout_s), "/bin/sh", "-c", script],
             check=False,
             stdin=subprocess.DEVNULL,
@@ -72,43 +64,97 @@ class DebianHosts:
             text=True,
             timeout=timeout_s + 60,
             cwd=folder,
-            env=environment,
+            env=os.environ | {"PATH": f"{self.desk}:{os.environ['PATH']}"},
         )
-        assert done.returncode == 0, f"{script}\n{done.stdout[-6000:]}\n{self._last_words()}"
+
+    def shell(self, script: str, folder: Path = Path("/"), timeout_s: float = 400) -> str:
+        """The output of a script that must succeed."""
+        done = self.attempt(script, folder, timeout_s)
+        assert done.returncode == 0, f"{script}\n{done.stdout[-6000:]}\n{self.journals()}"
         return done.stdout
 
+    def on(self, host: str, command: str) -> str:
+        """The output of a command that must succeed on this host."""
+        return self.shell(shlex.join(("ssh", host, command))).strip()
+
     def until(self, host: str, command: str) -> None:
-        """Run it there again and again, until it succeeds."""
-        self.shell(shlex.join(("ssh", host, f"until {command}; do sleep 1; done")))
+        """Repeat a command on this host until it succeeds."""
+        self.shell(shlex.join(("ssh", host, f"until {command}; do sleep 0.5; done")), timeout_s=120)
 
-    def sql(self, host: str, statement: str) -> str:
-        return self.shell(shlex.join(("ssh", host, f"runuser -u postgres -- psql -qAtc {shlex.quote(statement)}"))).strip()
+    def sql(self, host: str, statement: str, port: int = 5432) -> str:
+        return self.on(host, f"runuser -u postgres -- psql -p {port} -qAtc {shlex.quote(statement)}")
 
-    def _last_words(self) -> str:
-        logs = ["sh", "-c", f"hostname; tail -n 12 {ROOT}/var/log/quorate-agent.log"]
-        return "\n".join(host.run(logs).stdout for host in self.hosts.values() if host.is_up)
+    def journals(self, lines: int = 25) -> str:
+        command = f"journalctl -o short-precise -n {lines} -u 'quorate*'"
+        return "\n".join(self.attempt(shlex.join(("ssh", name, command)), timeout_s=20).stdout for name in self.full_names)
+
+    def reboot(self, name: str) -> None:
+        self.power_off(name)
+        self.power_on(name)
+
+    def power_off(self, name: str) -> None:
+        """An orderly shutdown, as with the command `poweroff`."""
+        self.attempt(f"ssh {name} systemctl poweroff")
+        events = self._cgroup(name) / "cgroup.events"
+        eventually(lambda: "populated 0" in events.read_text(), BOOT_TIMEOUT_S, f"{name} has shut down")
+        self.hosts[name].crash()
+
+    def power_on(self, name: str) -> None:
+        self.hosts[name].boot()
+        self.start_systemd(name)
+        self.wait_for_boot(name)
+
+    def start_systemd(self, name: str) -> None:
+        cgroup, console = self._cgroup(name), self.network.folder / f"{name}.console"
+        (self.desk / name).write_text(str(cgroup), encoding="ascii")
+        variables = {
+            "OUTER_MOUNTS": str(Path("/proc/self/ns/mnt").readlink()),
+            "CGROUP": str(cgroup),
+            "TREE": str(self.tree),
+            "DISK": str(self.network.folder / f"{name}.disk"),
+            "CONSOLE": str(console),
+            "FULL_NAME": self.full_names[name],
+            "HOSTS": "\n".join(f"{self.hosts[each].address} {full_name} {each}" for each, full_name in self.full_names.items()),
+            "DISABLED": DISABLED,
+            "CONSUL": str(require_part("Consul")),
+            "CONSUL_UNIT": str(HERE / "consul.service"),
+        }
+        self.hosts[name].keep("systemd", ["sh", str(HERE / "boot.sh")], console, variables, restart=False)
+
+    def wait_for_boot(self, name: str) -> None:
+        def has_booted() -> bool:
+            return self.attempt(f"ssh {name} systemctl is-system-running").stdout.strip() in ("running", "degraded")
+
+        console = self.network.folder / f"{name}.console"
+        try:
+            eventually(has_booted, BOOT_TIMEOUT_S, f"{name} has booted")
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{console.read_text(errors='replace')[-3000:]}") from None
+
+    def _cgroup(self, name: str) -> Path:
+        cgroup = cgroups.for_systemd(self.hosts[name].boot_id)
+        if cgroup is None:
+            left_out("no writable control group of version 2, which systemd needs", "run the tests outside a container")
+        return cgroup
 
 
 @contextmanager
-def debian_hosts(numbers: Mapping[str, int], tree: Path) -> Iterator[DebianHosts]:
-    """Hosts by name, at 192.0.2.NUMBER. Nothing runs on them."""
-    consul = require_part("Consul")
-    places = {
-        "OUTER": str(Path("/proc/self/ns/mnt").readlink()),
-        "TREE": str(tree),
-        "CONSUL": str(consul),
-        "SYSTEMCTL": str(HERE / "systemctl.py"),
-        "UNIT": str(HERE / "consul.service"),
-    }
-    with tempfile.TemporaryDirectory(prefix="q-desk-") as name, share_of_the_processor(), Network() as network:
-        desk = Path(name)
-        for program, text in (("ssh", SSH), ("scp", SCP)):
-            (desk / program).write_text(text, encoding="utf-8")
-            (desk / program).chmod(0o755)
-        hosts = {}
-        for host_name, number in numbers.items():
-            host = hosts[host_name] = network.add(host_name, number)
-            (desk / host_name).write_text(str(host.space.pid), encoding="ascii")
-            booted = host.run(["env", *(f"{key}={value}" for key, value in places.items()), "sh", "-c", BOOT])
-            assert booted.returncode == 0, booted.stderr
-        yield DebianHosts(hosts, desk)
+def debian_hosts(numbers: Mapping[str, int], tree: Path, full_names: Mapping[str, str] | None = None) -> Iterator[DebianHosts]:
+    """Boot hosts at 192.0.2.NUMBER. `full_names` overrides host names."""
+    try:
+        with share_of_the_processor(), Network() as network:
+            desk = network.folder / "desk"
+            desk.mkdir()
+            for program, text in (("ssh", SSH), ("scp", SCP)):
+                (desk / program).write_text(text, encoding="utf-8")
+                (desk / program).chmod(0o755)
+            hosts = DebianHosts(network, tree, desk, {name: f"{name}.{DOMAIN}" for name in numbers} | dict(full_names or {}))
+            for name, number in numbers.items():
+                network.add(name, number)
+            for name in numbers:
+                hosts.start_systemd(name)
+            for name in numbers:
+                hosts.wait_for_boot(name)
+            yield hosts
+    finally:
+        cgroups.remove(os.getpid())

@@ -167,7 +167,8 @@ class Invariants:
         if record is None or record.sync_set is None or record.acknowledged is None:
             return True
         eligible = [self._world.hosts[name].database for name in (record.holder, *record.sync_set, *record.had_all)]
-        return any(database.lsn >= record.acknowledged.lsn and self._safe <= set(database.log) for database in eligible)
+        usable = (database for database in eligible if database.initialised)  # an interrupted rewind leaves nothing that can be started
+        return any(database.lsn >= record.acknowledged.lsn and self._safe <= set(database.log) for database in usable)
 
     def final_check(self, host: Host) -> None:
         """In the end nothing is missing."""

@@ -95,3 +95,6 @@ def test_a_locked_consul_the_proxies_and_the_way_out(hosts: DebianHosts, tmp_pat
     hosts.sql("pg2", "CREATE TABLE afterwards ()")
     hosts.until("pg1", "runuser -u postgres -- psql -c 'TABLE afterwards'")
     hosts.shell("ssh pg2 test ! -e /opt/quorate")
+    hosts.on("pg2", "runuser -u postgres -- pg_ctlcluster 15 main stop && systemctl restart postgresql@15-main")
+    assert hosts.on("pg2", "systemctl show -P MainPID postgresql@15-main") == hosts.shell(LIFE.replace("pg1", "pg2")).split()[0]
+    hosts.sql("pg2", "INSERT INTO afterwards DEFAULT VALUES")

@@ -6,8 +6,9 @@ The new leader writes an epoch's history entry once its service accepts writes.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from actions.base import ActionTimeout, ActionTooLate
 from actions.endpoint import EndpointEvent, EndpointEventKind
@@ -70,6 +71,9 @@ KINDS: Mapping[type[Command], EventKind] = {
     FenceRemotely: EventKind.SERVICE_FENCED_REMOTELY,
 }
 """Commands whose success is an event. Renewals, settings and words are routine."""
+HISTORY_ATTEMPTS = 30
+HISTORY_RETRY_S = 0.5
+"""The retries outlast a Consul election, which follows a failover if the old leader's host also ran the Consul leader."""
 NOTED_S = 1.0
 """Without writes for less than this a leader that goes on is no history."""
 PAUSES: Mapping[IntentKind, HistoryReason] = {IntentKind.PAUSE: HistoryReason.PAUSED, IntentKind.RESUME: HistoryReason.UNPAUSED}
@@ -153,7 +157,7 @@ class GroupReporter:
             self._conclude(self._promoted, view)
         handed_over = self._passage.handed_over(view.lease)
         if handed_over is not None:
-            self._begin_to_write(handed_over[0], append_half(self._coordinator, view.group.name, *handed_over))
+            self._begin_to_write(handed_over[0], partial(append_half, self._coordinator, view.group.name, *handed_over))
         is_taking_over = writes.node == view.node and not (self._succession is None and self._promoted is None)
         self._passage.look(view.lease, now, is_over=writes.taken is True and not is_taking_over)
         self._tell_coordination(view, now)
@@ -189,7 +193,7 @@ class GroupReporter:
             entry = HistoryEntry(
                 record.epoch, node, node, HistoryReason.BACK, *times, None, self._lost_bytes(view), killed or self._refusal
             )
-            self._begin_to_write(entry.epoch, append(self._coordinator, view.group.name, entry))
+            self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
     def _tell_coordination(self, view: View, now: Instant) -> None:
         """That the coordinator falls silent, and that it answers again: a leader with promises, or paused, has no situation for it."""
@@ -251,7 +255,7 @@ class GroupReporter:
         if reason is not None and command.outcome is IntentOutcome.DONE:
             wall_s, sentence = self._clock.wall_s(), f"{intent.who}: {intent.why or 'no reason given'}"
             entry = HistoryEntry(command.epoch, view.node, view.node, reason, wall_s, wall_s, 0.0, None, None, sentence)
-            self._begin_to_write(entry.epoch, append(self._coordinator, view.group.name, entry))
+            self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
     def _conclude(self, promoted: Promoted, view: View) -> None:
         """The epoch has a leader that takes writes: count it, and write it into the history."""
@@ -273,7 +277,7 @@ class GroupReporter:
             sentence=succession.sentence,
             steps=() if succession.previous_leader is None else self._passage.steps(promoted.ended.after(-duration_s)),
         )
-        self._begin_to_write(entry.epoch, append(self._coordinator, view.group.name, entry))
+        self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
         if succession.previous_leader not in (None, view.node):
             words = f"{view.node} replaced {succession.previous_leader} as the leader after {duration_s:.1f} s of downtime"
             self._note(EventKind.LEADER_CHANGED, f"{words} ({succession.sentence})", promoted.ended, command.epoch)
@@ -286,8 +290,8 @@ class GroupReporter:
         lost = lost_bytes(before, view.service)
         return lost if lost or view.lease.record.sync_set is not None else None
 
-    def _begin_to_write(self, epoch: int, writing: Awaitable[None]) -> None:
-        task = asyncio.create_task(self._write(epoch, writing), name="write history")
+    def _begin_to_write(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
+        task = asyncio.create_task(self._write(epoch, write), name="write history")
         self._writing.add(task)
         task.add_done_callback(self._writing.discard)
 
@@ -298,11 +302,16 @@ class GroupReporter:
             began = gap[0]
         return max(0.0, observer_elapsed_s(began, promoted.ended))
 
-    async def _write(self, epoch: int, writing: Awaitable[None]) -> None:
-        try:
-            await writing
-        except QuorateError as error:
-            self._note(EventKind.COMMAND_FAILED, f"could not write the history of epoch {epoch}: {error}", self._clock.now())
+    async def _write(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
+        """History writes are idempotent, so one whose outcome is unknown can be repeated."""
+        for attempts_left in reversed(range(HISTORY_ATTEMPTS)):
+            try:
+                return await write()
+            except QuorateError as error:
+                if not attempts_left:
+                    self._note(EventKind.COMMAND_FAILED, f"could not write the history of epoch {epoch}: {error}", self._clock.now())
+            await asyncio.sleep(HISTORY_RETRY_S)
+        return None
 
     def _note(self, kind: EventKind, sentence: str, now: Instant, epoch: int | None = None, *, is_warning: bool = False) -> None:
         view = self._view

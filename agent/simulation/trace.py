@@ -47,6 +47,7 @@ WORDS: Mapping[str, Word] = {
     "service.down": Word("the server's last process has exited", Tone.BAD),
     "agent.started": Word("the agent started"),
     "agent.killed": Word("the agent was killed; the server and the watchdog keep running", Tone.BAD),
+    "host.shutdown": Word("the host began an orderly shutdown, which ends when its agent has left the group"),
     "host.down": Word("the host lost power", Tone.BAD),
     "host.up": Word("the host booted, which resets its clocks, kernel and watchdog"),
     "disk.restored": Word("the data directory was restored to an earlier state"),

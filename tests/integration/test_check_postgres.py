@@ -437,7 +437,7 @@ async def test_a_password_file_is_read_at_each_run(pair: tuple[PostgresServer, P
     right = await probe(pair[0], password=None, password_file=file)
     assert [result.status for result in (missing, empty, right)] == [Status.UNKNOWN, Status.UNKNOWN, Status.HEALTHY]
     assert missing.sentence == f"password_file: cannot read {file}: No such file or directory"
-    assert empty.sentence == f"password_file: {file} is empty"
+    assert empty.sentence == f"password_file: {file}: the first line is empty; expected the secret"
 
 
 async def test_a_certificate_of_another_authority_is_our_fault(postgres_bin: Path, tmp_path: Path) -> None:

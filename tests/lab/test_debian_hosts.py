@@ -90,6 +90,7 @@ def write_load(hosts: DebianHosts, folder: Path) -> Iterator[Load]:
         yield Load(folder)
 
 
+@pytest.mark.walk
 def test_three_hosts_are_installed_upgraded_and_rebooted(tree: Path, package: Path, tmp_path: Path) -> None:
     script = script_of("Three hosts")
     assert len(script.splitlines()) <= MOST_LINES
@@ -145,6 +146,7 @@ def stopping_the_target_switches_over(hosts: DebianHosts, load: Load) -> None:
     assert history(hosts, old)[-1][0] == "switchover"
 
 
+@pytest.mark.walk
 def test_one_host_runs_three_nodes(tree: Path, package: Path) -> None:
     with debian_hosts({"db": 11}, tree) as hosts:
         hosts.shell(f"scp {package} db:/tmp/quorate.deb")
@@ -163,6 +165,7 @@ def a_wrong_configuration_fails_the_unit(hosts: DebianHosts) -> None:
     assert hosts.on("db", "systemctl show -P ActiveState -P NRestarts quorate-agent@nobody | sort").split() == ["0", "failed"]
 
 
+@pytest.mark.walk
 @pytest.mark.usefixtures("namespaces")
 def test_a_single_postgres_is_adopted_and_never_left_without_its_watchdog(package: Path) -> None:
     """The agent is stopped first, and the lease outlasts the watchdog's stop timeout."""
@@ -182,6 +185,7 @@ def test_a_single_postgres_is_adopted_and_never_left_without_its_watchdog(packag
         assert hosts.on("pg1", "systemctl show -P Result quorate-watchdog; pgrep -f bin/postgre[s] || true") == "success"
 
 
+@pytest.mark.walk
 def test_a_single_redis_keeps_its_keys_over_a_reboot(tree: Path, package: Path) -> None:
     examples = "/usr/share/doc/quorate/config/examples/redis-three-hosts"
     with debian_hosts({"redis1": 11}, tree) as hosts:

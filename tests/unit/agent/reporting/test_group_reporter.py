@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
 
@@ -373,7 +374,20 @@ async def test_a_promotion_that_fails_may_succeed_the_next_time(told: Told) -> N
     assert len(await told.history()) == 1
 
 
-async def test_a_history_that_cannot_be_written_is_told(told: Told) -> None:
+async def test_the_history_is_written_after_a_short_outage_of_the_coordinator(told: Told) -> None:
+    """A host that shuts down takes its Consul server along, just after the switchover."""
+    told.stage.wires.away = CoordinationError("no cluster leader")
+    order = takes()
+    told.turn(OVER, order)
+    told.end(order)
+    told.leads(promotes())
+    await asyncio.sleep(0.05)
+    told.stage.wires.away = None
+    assert [entry.epoch for entry in await told.history()] == [4]
+
+
+async def test_a_history_that_cannot_be_written_is_told(told: Told, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agent.reporting.group_reporter.HISTORY_RETRY_S", 0.0)
     told.stage.wires.away = CoordinationError("nobody is there")
     order = takes()
     told.turn(OVER, order)

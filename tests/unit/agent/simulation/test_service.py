@@ -105,5 +105,5 @@ def test_what_the_run_draws_to_fail_fails(world: World) -> None:
     life, service = hands_of(host)
     host.kill_service("a test")
     world.action_failures = 1.0
-    with pytest.raises(ActionError, match="as this run drew it"):
+    with pytest.raises(ActionError, match="injected failure"):
         done(life, service.start(GUARD))

@@ -259,6 +259,7 @@ class Wires:
     lose: Exception | None = None
     away: Exception | None = None
     """Every call fails with this."""
+    failed_calls: int = 0
     session_error: Exception | None = None
     """Asking whether the session lives fails with this."""
     sent: list[Transaction] = field(default_factory=list)
@@ -272,6 +273,7 @@ class Wires:
 
     def _present(self) -> Coordinator:
         if self.away is not None:
+            self.failed_calls += 1
             raise self.away
         return self.real
 

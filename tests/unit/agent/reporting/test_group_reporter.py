@@ -381,7 +381,7 @@ async def test_the_history_is_written_after_a_short_outage_of_the_coordinator(to
     told.turn(OVER, order)
     told.end(order)
     told.leads(promotes())
-    await asyncio.sleep(0.05)
+    await eventually_async(lambda: told.stage.wires.failed_calls, 5, "the first write fails")
     told.stage.wires.away = None
     assert [entry.epoch for entry in await told.history()] == [4]
 

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, TypeVar, cast
 
 from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record, member_key
 from agent.decision.transaction import Operation, Verb
-from agent.decision.view import Branch, EndpointView, Inventory, PrimarySighting, ServiceState
+from agent.decision.view import Branch, EndpointView, Inventory, PrimarySighting, RebuildProgress, ServiceState, Storage
 from agent.toolkit.codec import CodecError, dumps, loads
 
 KEPT = 128
@@ -73,6 +73,9 @@ class MemberValue:
     replay_lag_bytes: int | None = None
     inventory: Inventory | None = None
     is_shutting_down: bool = False
+    last_write_wall_s: float | None = None
+    storage: Storage | None = None
+    rebuild: RebuildProgress | None = None
 
 
 @dataclass(frozen=True, slots=True)

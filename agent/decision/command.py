@@ -170,6 +170,9 @@ class RejoinMode(StrEnum):
 
     REWIND = "rewind"
     COPY = "copy"
+    """A full copy. The old data is removed only when the copy is complete."""
+    REPLACE = "replace"
+    """A full copy after the old data has been deleted, for lack of space. Only an operator asks for it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -78,6 +78,8 @@ class GroupSpec:
     """The lead goes back to a member of higher priority that could have had it for so long; None: whoever leads stays."""
     remote_fence: bool = False
     """Whether an old primary that goes on taking writes can be ended from another host."""
+    holds_diverged: bool = False
+    """Whether a member with writes that the leader lacks is always kept for the operator, instead of only after a forced promotion."""
     dns_ttl_s: float = 0.0
     """The longest TTL of the DNS records that follow the leader."""
 

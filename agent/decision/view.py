@@ -95,6 +95,25 @@ class Inventory:
 
 
 @dataclass(frozen=True, slots=True)
+class Storage:
+    """The size of a member's data, and the free space for a second copy beside it."""
+
+    may_grow: ClassVar[bool] = True
+    data_bytes: int
+    free_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
+class RebuildProgress:
+    """How far a rewind or a base backup has come. `total_bytes` is 0 while it is unknown."""
+
+    may_grow: ClassVar[bool] = True
+    phase: str
+    done_bytes: int = 0
+    total_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class ServiceView:
     """Facts of the local service. For a service that is down, what can be read offline."""
 
@@ -158,6 +177,10 @@ class ServiceView:
     """The latest timeline in the WAL archive, which may be that of a test restore; 0: unknown."""
     archive_gap: str = ""
     """Describes a gap in the WAL archive that only a new base backup closes; empty: none is known. Reported only; no rule reads it."""
+    last_write_wall_s: float | None = None
+    """The Unix time up to which a standby is known to have the primary's writes; None: unknown. Shown in plans; no rule reads it."""
+    storage: Storage | None = None
+    rebuild: RebuildProgress | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -364,6 +387,9 @@ class MemberView:
     inventory: Inventory | None = None
     """These three are as in ServiceView."""
     is_shutting_down: bool = False
+    last_write_wall_s: float | None = None
+    storage: Storage | None = None
+    rebuild: RebuildProgress | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,6 +66,18 @@ class SupportsCheckpoint(Protocol):
         ...
 
 
+@runtime_checkable
+class SupportsIsolatedStart(Protocol):
+    """Optional: a service whose ordinary start may apply changes from elsewhere, such as a WAL archive or the leader."""
+
+    async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
+        """Start the service read-only and sealed, with all the data in its own files and no other.
+
+        With `finish_recovery`, it must come up even if that takes writes of its own, after which no other member can continue from it.
+        """
+        ...
+
+
 class Service(Protocol):
     """One instance of a service on this node."""
 

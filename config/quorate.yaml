@@ -272,6 +272,8 @@ groups:                                # failover groups, each with one lease an
     on_crash: failover                 # failover or restart: action of the leader when its service crashes
     restart_timeout: 10s               # with on_crash: restart, time allowed before the leader releases the lease
     sync_timeout: 3s                   # with sync: how long commits wait for an unresponsive standby before it is removed from the sync set
+    on_diverged: rejoin                # a member with writes that the leader lacks. rejoin: discard them, except after a forced promotion.
+                                       # hold: always keep the member read-only until `quorate reinit`
     cooldown: 1m                       # minimum time between forced takeovers; doubles with each further one within an hour; at least ttl.
                                        # It never delays a failover after the lease has expired
     #remote_fence:                     # fences an old primary that still accepts writes after its lease expired; set one method

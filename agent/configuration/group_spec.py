@@ -40,6 +40,7 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
         forced_takeovers=group.quorum.forced_takeovers,
         preempt_after_s=instance_of(group, min(group.members)).preempt_after_s,
         remote_fence=group.remote_fence is not None,
+        holds_diverged=group.on_diverged == "hold",
         required_fences=required_fences_of(group),
         hooks=hook_roles(group),
         dns_ttl_s=float(max((follower.dns.ttl for follower in group.follows_leader if follower.dns is not None), default=0)),

@@ -337,6 +337,8 @@ class Group(Section):
     """If `on_crash` is restart: time allowed for the restart before the leader releases the lease."""
     sync_timeout: Duration = 3.0
     """If `durability` is sync: how long commits wait for an unresponsive standby before it is removed from the sync set."""
+    on_diverged: Literal["rejoin", "hold"] = "rejoin"
+    """What happens to a member with writes that the leader lacks. rejoin: they are discarded. hold: it is read-only until `reinit`."""
     cooldown: Duration = 60.0
     """Minimum time between forced takeovers. It doubles with each further one within an hour."""
     remote_fence: RemoteFence | None = None

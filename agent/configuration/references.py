@@ -256,6 +256,8 @@ def _judged(configuration: Configuration, document: Document, path: Path, node: 
         yield Problem((*at, "fence"), f"the kernel fence needs a port to block, but the instance on {node} has none that can be blocked")
     if not instance.has_data and group.durability is not Durability.ASYNC:
         yield Problem((*at, "durability"), f"engine {group.engine} does not replicate data; remove this key")
+    if not instance.has_data and group.on_diverged != "rejoin":
+        yield Problem((*at, "on_diverged"), f"engine {group.engine} does not replicate data; remove this key")
 
 
 def _sections_of_others(name: str, group: Group) -> Iterator[Problem]:
@@ -282,7 +284,7 @@ def _collisions(configuration: Configuration, instances: list[tuple[Path, str, I
 
 OWNERS_KEYS = (
     *("lease", "fence", "quorum", "durability", "max_lag", "on_crash", "restart_timeout", "sync_timeout", "cooldown"),
-    "remote_fence",
+    *("remote_fence", "on_diverged"),
 )
 """Keys of a group that only its failover's owner could obey."""
 PREFERENCES = ("priority", "nofailover")

@@ -24,6 +24,12 @@ def test_a_list_of_fences_is_exactly_these(base: str, written: str, layers: set[
     assert group_spec_of(parse(text, "f", {}), "pg-main").required_fences == layers
 
 
+@pytest.mark.parametrize(("written", "holds"), [("", False), ("on_diverged: rejoin", False), ("on_diverged: hold", True)])
+def test_on_diverged(base: str, written: str, holds: bool) -> None:
+    text = base.replace("engine: postgres", f"engine: postgres\n    {written}")
+    assert group_spec_of(parse(text, "f", {}), "pg-main").holds_diverged is holds
+
+
 def test_an_unknown_group_names_the_nearest(configuration: Configuration) -> None:
     with pytest.raises(UsageError, match=r"unknown group pgmain \(did you mean pg-main\?\)"):
         group_spec_of(configuration, "pgmain")

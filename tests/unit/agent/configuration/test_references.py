@@ -92,9 +92,10 @@ def test_a_services_checks_run_where_it_runs(problems: Problems) -> None:
     assert unknown.startswith("8: groups.g.service.health: unknown check edges")
 
 
-def test_what_has_no_data_waits_for_nobody(problems: Problems) -> None:
-    (said,) = problems(SERVICE.replace(", on: [a]", "").replace("    members:", "    durability: sync\n    members:"))
-    assert said.startswith("7: groups.g.durability: engine service does not replicate data")
+@pytest.mark.parametrize(("key", "value"), [("durability", "sync"), ("on_diverged", "hold")])
+def test_replication_keys_need_an_engine_with_data(problems: Problems, key: str, value: str) -> None:
+    (said,) = problems(SERVICE.replace(", on: [a]", "").replace("    members:", f"    {key}: {value}\n    members:"))
+    assert said.startswith(f"7: groups.g.{key}: engine service does not replicate data")
 
 
 def test_a_port_that_is_shut_for_nobody_is_no_fence(problems: Problems) -> None:

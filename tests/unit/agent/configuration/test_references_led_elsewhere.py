@@ -34,6 +34,6 @@ def test_each_key_of_an_owner_is_one_of_a_group_and_refused(key: str) -> None:
     value = {"fence": "[]", "durability": "async", "max_lag": "1MiB", "on_crash": "restart", "remote_fence": "{exec: [/bin/x]}"}.get(
         key, "10s"
     )
-    value = {"lease": "{ttl: 5s}", "quorum": "{patience: 10s}"}.get(key, value)
+    value = {"lease": "{ttl: 5s}", "quorum": "{patience: 10s}", "on_diverged": "hold"}.get(key, value)
     with pytest.raises(ConfigurationError, match=f"groups.cache.{key}: sentinel manages failover"):
         parse(TEXT + f"    {key}: {value}\n", "f", {})

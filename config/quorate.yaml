@@ -245,6 +245,8 @@ groups:                                # failover groups, each with one lease an
       pg1:
         priority: 100                  # preference among otherwise equal failover candidates; 0: never promoted
         nofailover: false              # true: never promote this member
+        nosync: false                  # true: never the synchronous standby, and so never a failover candidate with durability: sync
+        noloadbalance: false           # true: the replica and sync endpoints return 503, so load balancers send it no readers
         port: 5433                     # overrides `postgres.port` for this member
         data_dir: /var/lib/postgresql/15/pg1
       pg2:
@@ -272,6 +274,7 @@ groups:                                # failover groups, each with one lease an
     on_crash: failover                 # failover or restart: action of the leader when its service crashes
     restart_timeout: 10s               # with on_crash: restart, time allowed before the leader releases the lease
     sync_timeout: 3s                   # with sync: how long commits wait for an unresponsive standby before it is removed from the sync set
+                                       # never: strict mode, in which commits wait until a standby confirms them
     on_diverged: rejoin                # a member with writes that the leader lacks. rejoin: discard them, except after a forced promotion.
                                        # hold: always keep the member read-only until `quorate reinit`
     cooldown: 1m                       # minimum time between forced takeovers; doubles with each further one within an hour; at least ttl.

@@ -182,6 +182,8 @@ def _faults(group: GroupStatus) -> Iterator[str]:
 
 
 def _sync_wait(wait: SyncWaitStatus) -> str:
+    if wait.is_indefinite:
+        return f"commits have been waiting for {' or '.join(wait.standbys) or 'a synchronous standby'} for {wait.silent_s:.1f} s"
     end = f"in {wait.left_s:.1f} s" if wait.left_s else "as soon as the coordinator commits the change"
     return f"no response from synchronous standby {', '.join(wait.standbys)} for {wait.silent_s:.1f} s; it leaves the sync set {end}"
 

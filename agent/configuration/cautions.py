@@ -11,7 +11,7 @@ from agent.configuration.gates import named
 from agent.configuration.group_spec import NO_KEY, failsafe_absence
 from agent.configuration.model import Configuration, Lease
 from agent.configuration.wording import nearest
-from agent.decision.group import FenceLayer
+from agent.decision.group import Durability, FenceLayer
 from agent.toolkit.secrets import is_secret_key
 from agent.toolkit.units import format_duration
 
@@ -22,6 +22,7 @@ def cautions(configuration: Configuration) -> tuple[str, ...]:
         *device_cautions(configuration),
         *failsafe_cautions(configuration),
         *_unfenced(configuration),
+        *_no_synchronous_standby(configuration),
         *_nobody_may(configuration),
         *_lone_addresses(configuration),
         *_unjudged(configuration),
@@ -43,6 +44,17 @@ def _unfenced(configuration: Configuration) -> Iterator[str]:
             yield (
                 f"group {name}: fence does not include watchdog, so the primary is not fenced if its agent hangs. This can cause split "
                 "brain"
+            )
+
+
+def _no_synchronous_standby(configuration: Configuration) -> Iterator[str]:
+    for name, group in configuration.groups.items():
+        able = [node for node, candidacy in group.candidacies.items() if candidacy.may_be_synchronous]
+        if group.durability is Durability.SYNC and len(able) < 2 and any(member.nosync for member in group.members.values()):
+            when = f" while {able[0]} is the primary" if able else ""
+            yield (
+                f"group {name}: nosync leaves no synchronous standby{when}, so commits wait for none and there is no failover "
+                "candidate. Remove nosync from a member"
             )
 
 

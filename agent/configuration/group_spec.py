@@ -8,7 +8,7 @@ from agent.configuration.engine_section import instance_of
 from agent.configuration.followers import hook_roles
 from agent.configuration.model import Configuration, Group
 from agent.configuration.wording import nearest
-from agent.decision.group import Candidacy, FenceLayer, GroupSpec
+from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import Terms
 from agent.toolkit.errors import ConfigurationError, UsageError
 
@@ -26,7 +26,7 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
     return GroupSpec(
         name=group_name,
         engine=group.engine,
-        members={name: Candidacy(member.priority, member.nofailover) for name, member in group.members.items()},
+        members=group.candidacies,
         witnesses=group.witnesses,
         terms=Terms(group.lease.ttl, group.lease.fence_budget),
         renew_s=group.lease.renew,
@@ -35,7 +35,8 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
         max_lag_bytes=group.max_lag,
         on_crash=group.on_crash,
         restart_timeout_s=group.restart_timeout,
-        sync_timeout_s=group.sync_timeout,
+        sync_timeout_s=group.standby_timeout_s,
+        is_strict=group.sync_timeout == "never",
         cooldown_s=group.cooldown,
         forced_takeovers=group.quorum.forced_takeovers,
         preempt_after_s=instance_of(group, min(group.members)).preempt_after_s,

@@ -29,9 +29,9 @@ from agent.configuration.gates import Gate, Ha
 from agent.configuration.notifications import Channel
 from agent.configuration.remediations import Alerts, Remediation
 from agent.configuration.section import SHOWN_SECRET, Name, Secret, Section
-from agent.decision.group import Durability, FenceLayer, OnCrash
+from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash
 from agent.toolkit.hosts import is_host
-from agent.toolkit.option_types import AbsolutePath, Duration, Size
+from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrNever, Size
 from agent.toolkit.tls import Tls
 from agent.toolkit.tls_options import TlsOptions
 from checks.base import CheckOptions, Level
@@ -281,6 +281,10 @@ class Member(OpenSection):
     """Preference among otherwise equal failover candidates. A member with priority 0 is never promoted."""
     nofailover: bool = False
     """Never promote this member."""
+    nosync: bool = False
+    """Never make this member the synchronous standby. If `durability` is sync, it is therefore never a failover candidate."""
+    noloadbalance: bool = False
+    """Send no readers to this member: the `replica` and `sync` endpoints of its agent return 503."""
 
 
 class EngineSection(OpenSection):
@@ -312,6 +316,9 @@ class FollowsLeaderEntry(Section):
     """A DNS name."""
 
 
+SYNC_TIMEOUT_S = 3.0
+
+
 class Group(Section):
     """A failover group: the members that run one service, with one lease and one leader."""
 
@@ -335,8 +342,8 @@ class Group(Section):
     """Action of the leader when its service crashes while the agent keeps running."""
     restart_timeout: Duration = 10.0
     """If `on_crash` is restart: time allowed for the restart before the leader releases the lease."""
-    sync_timeout: Duration = 3.0
-    """If `durability` is sync: how long commits wait for an unresponsive standby before it is removed from the sync set."""
+    sync_timeout: Annotated[DurationOrNever, Field(json_schema_extra={"default": "3s"})] = SYNC_TIMEOUT_S
+    """If `durability` is sync: how long commits wait for an unresponsive standby. never: they never continue without a standby."""
     on_diverged: Literal["rejoin", "hold"] = "rejoin"
     """What happens to a member with writes that the leader lacks. rejoin: they are discarded. hold: it is read-only until `reinit`."""
     cooldown: Duration = 60.0
@@ -358,6 +365,15 @@ class Group(Section):
     def is_led_elsewhere(self) -> bool:
         """Whether its failover has another owner, whom quorate only follows."""
         return self.engine in LED_ELSEWHERE
+
+    @property
+    def standby_timeout_s(self) -> float:
+        """How long a synchronous standby may be silent before it is given up or, with `sync_timeout: never`, replaced by another."""
+        return SYNC_TIMEOUT_S if self.sync_timeout == "never" else self.sync_timeout
+
+    @property
+    def candidacies(self) -> dict[str, Candidacy]:
+        return {name: Candidacy(m.priority, m.nofailover, m.nosync, m.noloadbalance) for name, m in self.members.items()}
 
     def section(self) -> EngineSection | None:
         """What the file says of its engine for all members."""

@@ -172,8 +172,22 @@ def _group(name: str, group: Group, known: tuple[str, ...], nodes: Mapping[str, 
         yield Problem((*base, "durability"), not_yet("quorum", ("async", "sync")))
     if group.durability is Durability.SYNC and INSTANCES[group.engine].why_not_sync:
         yield Problem((*base, "durability"), INSTANCES[group.engine].why_not_sync)
+    yield from _strict_mode(base, group)
     yield from _fences(base, group, nodes)
     yield from _limits(base, group)
+
+
+def _strict_mode(base: Path, group: Group) -> Iterator[Problem]:
+    if group.sync_timeout != "never" or group.is_led_elsewhere:
+        return
+    if group.durability is not Durability.SYNC:
+        sentence = "never has no effect without `durability: sync`; set that, or remove this key"
+        yield Problem((*base, "sync_timeout"), sentence, ((*base, "durability"),))
+    elif sum(candidacy.may_be_synchronous for candidacy in group.candidacies.values()) < 2:
+        sentence = (
+            "never needs two members without nosync, nofailover or priority 0, or commits would wait for ever; add one, or set a duration"
+        )
+        yield Problem((*base, "sync_timeout"), sentence, ((*base, "members"),))
 
 
 def _fences(base: Path, group: Group, nodes: Mapping[str, Node]) -> Iterator[Problem]:
@@ -288,6 +302,7 @@ OWNERS_KEYS = (
 )
 """Keys of a group that only its failover's owner could obey."""
 PREFERENCES = ("priority", "nofailover")
+STANDBY_KEYS = ("nosync", "noloadbalance")
 
 
 def judge_owner(configuration: Configuration) -> Iterator[Problem]:
@@ -304,6 +319,9 @@ def judge_owner(configuration: Configuration) -> Iterator[Problem]:
             if key in group.model_fields_set:
                 yield Problem(("groups", name, key), f"{owner}, so quorate does not elect or fence; remove this key")
         for node, member in group.members.items():
+            for key in STANDBY_KEYS:
+                if key in member.model_fields_set:
+                    yield Problem(("groups", name, "members", node, key), f"{owner}, where this key is not supported; remove it")
             for key in PREFERENCES:
                 if key in member.model_fields_set:
                     yield Problem(

@@ -8,8 +8,8 @@ from pydantic import BaseModel
 
 from agent.configuration.document import Tree
 from agent.configuration.engine_section import instance_of
-from agent.configuration.model import CheckEntry, Configuration, Defaults, Group
-from agent.configuration.references import OWNERS_KEYS, PREFERENCES
+from agent.configuration.model import CheckEntry, Configuration, Defaults, Group, Member
+from agent.configuration.references import OWNERS_KEYS, PREFERENCES, STANDBY_KEYS
 from agent.configuration.secrets import masked
 
 Shown = dict[str, Tree]
@@ -30,9 +30,9 @@ def _check(entry: CheckEntry, defaults: Defaults) -> Shown:
 
 
 def _group(group: Group) -> Shown:
-    owners = {*OWNERS_KEYS, *PREFERENCES} if group.is_led_elsewhere else set()
+    owners = {*OWNERS_KEYS, *PREFERENCES, *STANDBY_KEYS} if group.is_led_elsewhere else set()
     members: Shown = {
-        name: {**_without(owners, {"priority": member.priority, "nofailover": member.nofailover}), **_dump(instance_of(group, name))}
+        name: {**_without(owners, {key: getattr(member, key) for key in Member.model_fields}), **_dump(instance_of(group, name))}
         for name, member in group.members.items()
     }
     return {**_without({group.engine, *owners}, _dump(group)), "members": members}

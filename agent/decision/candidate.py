@@ -184,9 +184,9 @@ def _objection(
     name: str, group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
 ) -> Objection | None:
     """Why this member cannot be chosen, whatever the others' positions; None when it can."""
-    candidacy, member = group.members[name], members.get(name)
-    if not candidacy.may_lead:
-        return Objection(Kind.NEVER, "configured with nofailover or priority 0")
+    member = members.get(name)
+    if never := why_never(name, group, record, member):
+        return Objection(Kind.NEVER, never)
     if member is None or not is_fresh(member, group.renew_s, now):
         return Objection(Kind.NOT_HEARD, "agent is unreachable")
     if member.is_double:
@@ -200,6 +200,21 @@ def _objection(
     if diverged := engine.divergence(member, record):
         return Objection(Kind.HISTORY, diverged)
     return Objection(Kind.PROBLEM, member.problem) if member.problem else None
+
+
+def why_never(name: str, group: GroupSpec, record: LeaseRecord | None, member: MemberView | None) -> str:
+    """The setting that keeps this member from being elected, whatever its state; empty: there is none.
+
+    A replay delay does not count against the last leader, which has only its own WAL to replay and may have the only complete copy.
+    """
+    candidacy = group.members[name]
+    if not candidacy.may_lead:
+        return "configured with nofailover or priority 0"
+    if member is not None and member.replays_late and (record is None or record.holder != name):
+        return "configured as a delayed standby with recovery_min_apply_delay"
+    if candidacy.nosync and record is not None and not _durable_enough(name, record):
+        return "configured with nosync, so never a synchronous standby"
+    return ""
 
 
 def terms_differ(record: LeaseRecord, member: MemberView) -> str:

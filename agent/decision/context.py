@@ -455,7 +455,9 @@ class Context:
     def sync_plan(self) -> SyncPlan:
         """For a holder. By the record that is known to have committed: the one read last may be older."""
         assert self.tenure is not None
-        group = candidate.with_one_heir(self.group, self.heir_to_catch_up)
+        fresh = (m for m in self.view.members.values() if quorum.is_fresh(m, self.group.renew_s, self.now))
+        starting = {m.name for m in fresh if m.state in candidate.ENDED and m.name not in self.view.service.sync_names}
+        group = durability.without_delayed(candidate.with_one_heir(self.group, self.heir_to_catch_up), self.view.members, starting)
         leaving = {name for name, m in self.view.members.items() if m.is_shutting_down and quorum.is_fresh(m, group.renew_s, self.now)}
         return durability.plan_without(leaving, group, self.tenure.record, self.view.service, self.memory.sync_missing_since)
 
@@ -474,7 +476,8 @@ class Context:
         """For whom the commits of this holder's service wait in vain; None: for nobody."""
         if self.tenure is None or self.state is not ServiceState.PRIMARY:
             return None
-        return durability.wait(self.group, self.tenure.record, self.view.service, self.memory.sync_missing_since)
+        group = durability.without_delayed(self.group, self.view.members)
+        return durability.wait(group, self.tenure.record, self.view.service, self.memory.sync_missing_since)
 
     def intent(self, kind: IntentKind) -> Intent | None:
         """The oldest pending intent of this kind. Identities are random; the coordinator's index tells which was written first."""

@@ -19,16 +19,20 @@ told by its stamp, compared for equality alone (it is the standby's clock); how 
 as far as the last look: an agent that was held up concludes nothing from old facts. After sync_timeout of it the set shrinks, whether
 Postgres has noticed or not; then the standby has to answer before it is waited for again, and so must every connection under its name:
 the dead one's sender may still stand there, and Postgres would wait for it.
+
+In strict mode (`sync_timeout: never`) the service always waits for some name. A silent standby leaves the set only when another can replace
+it: until then it still has every acknowledged write, and remains the failover candidate. With an empty set and no standby to wait for, the
+service waits for NO_STANDBY.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
 from agent.decision.group import Durability, GroupSpec
 from agent.decision.lease import LeaseRecord
-from agent.decision.view import RefusalCause, Replica, ServiceState, ServiceView
+from agent.decision.view import MemberView, RefusalCause, Replica, ServiceState, ServiceView
 from agent.toolkit.instant import Instant, holder_elapsed_s
 
 
@@ -44,6 +48,8 @@ class SyncPlan:
 NOTED_S = 1.0
 """A silence below this is an ordinary commit on a busy machine."""
 UNANSWERED = (ServiceState.HUNG, ServiceState.UNKNOWN)
+NO_STANDBY = "no standby"
+"""A name that no node can have. Commits that wait for it wait until it is replaced by a standby's name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,12 +59,39 @@ class SyncWait:
     standbys: tuple[str, ...]
     since: Instant
     until: Instant
+    is_indefinite: bool = False
+    """Strict mode, and no standby can replace them: commits wait beyond `until`."""
+    candidates: tuple[str, ...] = ()
+    """The members that could become the synchronous standby. Any of them would end an indefinite wait."""
+
+    @property
+    def awaited(self) -> tuple[str, ...]:
+        return tuple(sorted({*self.standbys, *self.candidates}))
 
     @property
     def sentence(self) -> str:
         """For people, the same at each turn."""
+        if self.is_indefinite:
+            silent = f"no response from synchronous standby {', '.join(self.standbys)}" if self.standbys else "no synchronous standby"
+            awaited = " or ".join(self.awaited) or "a standby without nosync or a replay delay"
+            return f"{silent} (commits wait for {awaited}, because sync_timeout is never)"
         patience_s = holder_elapsed_s(self.since, self.until)
         return f"no response from synchronous standby {', '.join(self.standbys)} (commits wait up to {patience_s:g} s)"
+
+
+def without_delayed(group: GroupSpec, members: Mapping[str, MemberView], starting: Collection[str] = ()) -> GroupSpec:
+    """The group as if its delayed standbys had `nosync`. So have those in `starting`, which have yet to report whether they are delayed."""
+    barred = {name: replace(each, nosync=True) for name, each in group.members.items() if name in starting or _is_delayed(members, name)}
+    return replace(group, members={**group.members, **barred}) if barred else group
+
+
+def _is_delayed(members: Mapping[str, MemberView], name: str) -> bool:
+    return name in members and members[name].replays_late
+
+
+def names_when_alone(group: GroupSpec) -> tuple[str, ...]:
+    """What the service waits for while no standby can be synchronous."""
+    return (NO_STANDBY,) if group.is_strict else ()
 
 
 def plan(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: Instant | None) -> SyncPlan:
@@ -90,13 +123,22 @@ def _plan_async(record: LeaseRecord, service: ServiceView) -> SyncPlan:
 
 
 def _plan_kept(group: GroupSpec, holder: str, wanted: tuple[str, ...], service: ServiceView, missing: Instant | None) -> SyncPlan:
-    """A set stands. It shrinks, record first, when its standby has been away for sync_timeout, or may not lead and another one may."""
-    if silence_s(missing, service) >= group.sync_timeout_s:
+    """The set has a standby. It shrinks, record first, if that one is given up or has nosync, or may not lead while another one may."""
+    if _gives_up(group, holder, service, missing) or _has_nosync(group, wanted):
         return SyncPlan(record_set=(), record_changes=True)
     may_lead = any(name in group.members and group.members[name].may_lead for name in wanted)
     if not may_lead and best_replica(group, holder, service) is not None:
         return SyncPlan(record_set=(), record_changes=True)
     return SyncPlan(names=wanted if service.sync_names != wanted else None)
+
+
+def _gives_up(group: GroupSpec, holder: str, service: ServiceView, missing: Instant | None) -> bool:
+    is_overdue = silence_s(missing, service) >= group.sync_timeout_s
+    return is_overdue and (not group.is_strict or best_replica(group, holder, service) is not None)
+
+
+def _has_nosync(group: GroupSpec, names: tuple[str, ...]) -> bool:
+    return any(name in group.members and group.members[name].nosync for name in names)
 
 
 def _plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing: Instant | None) -> SyncPlan:
@@ -113,18 +155,24 @@ def _plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing: Ins
 
 def _plan_alone(group: GroupSpec, service: ServiceView, missing: Instant | None) -> SyncPlan:
     """Nobody streams. A fresh leader gives the standby that it waits for sync_timeout to come before it goes on alone."""
-    if service.sync_names and silence_s(missing, service) >= group.sync_timeout_s:
-        return SyncPlan(names=())
-    return SyncPlan()
+    names, alone = service.sync_names, names_when_alone(group)
+    is_expected = bool(names) and NO_STANDBY not in names and not _has_nosync(group, names)
+    if names == alone or (is_expected and silence_s(missing, service) < group.sync_timeout_s):
+        return SyncPlan()
+    return SyncPlan(names=alone)
 
 
 def best_replica(group: GroupSpec, holder: str, service: ServiceView) -> Replica | None:
     """The live streaming member to wait for: the one already waited for, else by priority, then by flushed LSN, then by name."""
-    dead = {r.name for r in service.replicas if r.streaming and (r.heard is None or silence_s(r.heard, service) >= group.sync_timeout_s)}
-    live = [r for r in service.replicas if r.streaming and r.name in group.members and r.name not in {holder, *dead}]
-    eligible = [r for r in live if group.members[r.name].may_lead]
+    eligible = _live_candidates(group, holder, service)
     key = {r.name: (r.name not in service.sync_names, -group.members[r.name].priority, -r.flushed_lsn, r.name) for r in eligible}
     return min(eligible, key=lambda r: key[r.name], default=None)
+
+
+def _live_candidates(group: GroupSpec, holder: str, service: ServiceView) -> list[Replica]:
+    dead = {r.name for r in service.replicas if r.streaming and (r.heard is None or silence_s(r.heard, service) >= group.sync_timeout_s)}
+    live = [r for r in service.replicas if r.streaming and r.name in group.members and r.name not in {holder, *dead}]
+    return [r for r in live if group.members[r.name].may_be_synchronous]
 
 
 # ------------------------------------------------------------------ signs of life
@@ -182,12 +230,16 @@ def wait(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: I
     """Whom the service's commits wait for in vain, once that is worth a word."""
     if missing is None or not service.sync_names or silence_s(missing, service) < NOTED_S:
         return None
-    silent = tuple(name for name in _needed(record, service) if _silent_since(name, service, missing) is not None)
-    return SyncWait(silent, missing, missing.after(group.sync_timeout_s))
+    silent = tuple(name for name in _needed(record, service) if name != NO_STANDBY and _silent_since(name, service, missing) is not None)
+    until = missing.after(group.sync_timeout_s)
+    if group.is_strict and (not silent or all(r.name in silent for r in _live_candidates(group, record.holder, service))):
+        able = tuple(name for name, each in group.members.items() if name != record.holder and each.may_be_synchronous)
+        return SyncWait(silent, missing, until, is_indefinite=True, candidates=able)
+    return None if NO_STANDBY in service.sync_names and not silent else SyncWait(silent, missing, until)
 
 
 def refusal_of(service: ServiceView, waiting: SyncWait | None) -> tuple[str, str]:
     """The cause and message to report if writes fail or hang. A silent standby explains waiting commits better than the server can."""
     if waiting is not None and (not service.refuses_writes or service.refusal_cause == RefusalCause.STANDBY_FLUSH):
-        return RefusalCause.STANDBY_SILENT.value, waiting.sentence
+        return (RefusalCause.NO_STANDBY if waiting.is_indefinite else RefusalCause.STANDBY_SILENT).value, waiting.sentence
     return service.refusal_cause, service.refuses_writes

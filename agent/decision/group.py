@@ -37,14 +37,21 @@ class FenceLayer(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Candidacy:
-    """A member's election settings. With priority 0 or `nofailover` it is never promoted."""
+    """The roles that a member may have. With priority 0 or `nofailover` it is never promoted."""
 
     priority: int = 100
     nofailover: bool = False
+    nosync: bool = False
+    noloadbalance: bool = False
 
     @property
     def may_lead(self) -> bool:
         return self.priority > 0 and not self.nofailover
+
+    @property
+    def may_be_synchronous(self) -> bool:
+        """Whether it may be chosen as the synchronous standby, which is also the failover candidate."""
+        return self.may_lead and not self.nosync
 
 
 @dataclass(frozen=True)
@@ -80,6 +87,8 @@ class GroupSpec:
     """Whether an old primary that goes on taking writes can be ended from another host."""
     holds_diverged: bool = False
     """Whether a member with writes that the leader lacks is always kept for the operator, instead of only after a forced promotion."""
+    is_strict: bool = False
+    """Whether commits always need a standby (`sync_timeout: never`). After `sync_timeout_s` a silent one is only ever replaced."""
     dns_ttl_s: float = 0.0
     """The longest TTL of the DNS records that follow the leader."""
 

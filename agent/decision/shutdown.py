@@ -8,7 +8,7 @@ the shutdown, the node takes no lease and starts nothing.
 from __future__ import annotations
 
 from agent.decision import conditions, safeguards, vips
-from agent.decision.candidate import has_replay_backlog
+from agent.decision.candidate import has_replay_backlog, why_never
 from agent.decision.command import Resource, StopService, TakeLease
 from agent.decision.context import Context
 from agent.decision.quorum import is_fresh
@@ -71,7 +71,7 @@ def _waits_for_a_candidate(ctx: Context) -> bool:
     standbys = {
         name: member
         for name, member in ctx.view.members.items()
-        if name != ctx.view.node and name in ctx.group.members and ctx.group.members[name].may_lead
+        if name != ctx.view.node and name in ctx.group.members and not why_never(name, ctx.group, ctx.record, member)
         if is_fresh(member, ctx.group.renew_s, ctx.now) and not member.is_shutting_down
     }
     eligible = (member for name, member in standbys.items() if name in ctx.prospects.order)

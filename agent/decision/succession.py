@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from agent.decision import candidate
+from agent.decision import candidate, durability
 from agent.decision.command import FormGroup
 from agent.decision.context import Context
 from agent.decision.group import Durability
@@ -49,7 +49,7 @@ def first_to_form(ctx: Context) -> bool:
     if len({w.system_identifier for w in with_data.values()}) > 1 or undecided(ctx):
         return False
     counted = _counted(with_data)
-    allowed = [n for n in counted if ctx.group.members[n].may_lead]
+    allowed = [n for n in counted if not _why_never(ctx, n)]
     return bool(allowed) and min(allowed, key=lambda n: _formation_key(ctx, n, counted[n])) == ctx.view.node
 
 
@@ -68,9 +68,13 @@ def undecided(ctx: Context) -> str:
     names = " or ".join(sorted(counted))
     if is_undated and len({w.replication_id for w in counted.values()}) > 1:
         return f"cannot determine whether {names} has the newest data. {ONLY_THAT_ONE}"
-    if counted and not any(ctx.group.members[n].may_lead for n in counted):
-        return f"{names} has the newest data, but is configured with nofailover or priority 0"
+    if counted and all(_why_never(ctx, n) for n in counted):
+        return f"{names} has the newest data, but is {_why_never(ctx, min(counted))}"
     return ""
+
+
+def _why_never(ctx: Context, name: str) -> str:
+    return candidate.why_never(name, ctx.group, None, ctx.view.members.get(name))
 
 
 def silent_on_their_word(ctx: Context) -> tuple[str, ...]:
@@ -160,7 +164,7 @@ def _is_ready_heir(ctx: Context) -> bool:
 
 
 def first_sync_names(ctx: Context) -> tuple[str, ...] | None:
-    """Whom the service waits for from its very first commit; None in `async`; empty when no other standby lives.
+    """Whom the service waits for from its very first commit; None in `async`.
 
     Who is promised in the record comes first, also when it is away: after a restart in place the promise still stands, whatever the file
     says by now.
@@ -169,6 +173,7 @@ def first_sync_names(ctx: Context) -> tuple[str, ...] | None:
         return tuple(sorted(already))
     if ctx.group.durability is not Durability.SYNC:
         return None
+    group = durability.without_delayed(ctx.group, ctx.view.members)
     live = [
         (-(m.position or Position(0, 0)).lsn, -ctx.group.members[n].priority, n)
         for n, m in ctx.view.members.items()
@@ -177,6 +182,6 @@ def first_sync_names(ctx: Context) -> tuple[str, ...] | None:
         and m.state is ServiceState.STANDBY
         and not m.is_shutting_down
         and is_fresh(m, ctx.group.renew_s, ctx.now)
-        and ctx.group.members[n].may_lead
+        and group.members[n].may_be_synchronous
     ]
-    return (min(live)[2],) if live else ()
+    return (min(live)[2],) if live else durability.names_when_alone(group)

@@ -75,6 +75,7 @@ class RefusalCause(StrEnum):
     READ_ONLY = "read_only"
     WRAPAROUND = "wraparound"
     STANDBY_SILENT = "standby_silent"
+    NO_STANDBY = "no_standby"
     STANDBY_FLUSH = "standby_flush"
     STANDBY_REPLAY = "standby_replay"
     DISK_FULL = "disk_full"

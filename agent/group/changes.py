@@ -128,6 +128,7 @@ def standing_facts(service: ServiceView) -> tuple[object, ...]:
         service.must_restart,
         service.is_busy,
         service.pending_restore,
+        service.replays_late,
     )
 
 
@@ -144,5 +145,6 @@ def is_told_at_once(service: ServiceView) -> tuple[object, ...]:
         service.unwell,
         service.refuses_writes,
         service.pending_restore,
+        service.replays_late,
         service.streams_as,
     )

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from agent.decision.candidate import has_replay_backlog
+from agent.decision.candidate import has_replay_backlog, why_never
 from agent.decision.quorum import is_fresh
 from agent.decision.view import Inventory, View
 from agent.toolkit.instant import Instant
@@ -21,7 +21,8 @@ def failover_warnings(view: View, leader: str | None, now: Instant) -> tuple[str
     standbys = {
         name: member
         for name, member in sorted(view.members.items())
-        if name != leader and name in view.group.members and view.group.members[name].may_lead and is_fresh(member, view.group.renew_s, now)
+        if name != leader and name in view.group.members and is_fresh(member, view.group.renew_s, now)
+        if not why_never(name, view.group, view.lease.record, member)
     }
     found = [
         f"{name} has {size_text(member.replay_lag_bytes or 0)} of WAL to replay before it could accept writes"

@@ -69,7 +69,10 @@ def sync_wait_status(wait: SyncWait | None, now: Instant) -> SyncWaitStatus | No
     """For whom commits wait, since when and for how long yet."""
     if wait is None:
         return None
-    return SyncWaitStatus(wait.standbys, max(0.0, observer_elapsed_s(wait.since, now)), remaining_s(wait.until, now))
+    silent_s = max(0.0, observer_elapsed_s(wait.since, now))
+    if wait.is_indefinite:
+        return SyncWaitStatus(wait.awaited, silent_s, 0.0, is_indefinite=True)
+    return SyncWaitStatus(wait.standbys, silent_s, remaining_s(wait.until, now))
 
 
 def _leader(record: LeaseRecord | None) -> str | None:

@@ -41,6 +41,10 @@ def serves_as(view: View, now: Instant) -> ServesAs:
         return _nothing(f"the service is {service.state.value}")
     if record is None or service.upstream != record.holder or not service.receiving:
         return _nothing("the service is a standby that is not streaming from the leader")
+    if service.replays_late:
+        return _nothing("the service is a delayed standby (recovery_min_apply_delay is set)")
+    if view.group.members[view.node].noloadbalance:
+        return _nothing("the service is a standby that is configured with noloadbalance")
     sync = view.node in (record.sync_set or ())
     unreceived = lag_bytes(view, view.node)
     behind = None if unreceived is None else unreceived + (service.replay_lag_bytes or 0)

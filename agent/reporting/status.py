@@ -299,6 +299,8 @@ class SyncWaitStatus:
     standbys: tuple[str, ...]
     silent_s: float
     left_s: float
+    is_indefinite: bool = False
+    """`sync_timeout` is never, and no standby can replace them. Commits wait until any one of `standbys` streams, and `left_s` is 0."""
 
 
 @dataclass(frozen=True, slots=True)

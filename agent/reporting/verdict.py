@@ -40,13 +40,17 @@ REMEDIES: Mapping[str, str] = MappingProxyType(
         RefusalCause.READ_ONLY: "This does not cause a failover. Unless the setting is intended, run on {node}",
         RefusalCause.WRAPAROUND: "Run VACUUM in the databases with the oldest transaction IDs on {node}",
         RefusalCause.STANDBY_SILENT: WAIT_FOR_SYNC_SET.words,
+        RefusalCause.NO_STANDBY: "Start a standby. Or, to accept commits without one, set sync_timeout to a duration and run on {node}",
         RefusalCause.STANDBY_FLUSH: "Check the disk and the network of the synchronous standby",
         RefusalCause.STANDBY_REPLAY: "Cancel the query that blocks replay on the synchronous standby",
     }
 )
 """What to do when a running primary refuses writes. With the other causes it hands over to a standby, if one is eligible."""
 REMEDY_COMMANDS: Mapping[str, str] = MappingProxyType(
-    {RefusalCause.READ_ONLY: "psql -c 'ALTER SYSTEM SET default_transaction_read_only = off' -c 'SELECT pg_reload_conf()'"}
+    {
+        RefusalCause.READ_ONLY: "psql -c 'ALTER SYSTEM SET default_transaction_read_only = off' -c 'SELECT pg_reload_conf()'",
+        RefusalCause.NO_STANDBY: "systemctl reload quorate-agent",
+    }
 )
 
 
@@ -100,7 +104,7 @@ def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:
 
 
 def _nobody(group: GroupStatus, words: str, why: str, asked: str) -> Verdict:
-    if group.sync_wait is not None:  # after a while its commits go on without the standby that they wait for
+    if group.sync_wait is not None and not group.sync_wait.is_indefinite:
         return Verdict(Level.BAD, words, why, WAIT_FOR_SYNC_SET)
     if group.blocking:
         step = Step(END_PAUSE, f"quorate resume {group.name}") if Blocker.PAUSED in group.blockers else _step(group, asked)

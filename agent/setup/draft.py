@@ -13,7 +13,7 @@ Place = tuple[str, ...]
 
 ADDED_UP = frozenset({"sentinels", "witnesses", "health", "keep_slots", "url"})
 """Lists of which each source may know a part. Each member of a Patroni cluster may use its own Consul agent."""
-CANDIDACY = ("priority", "nofailover")
+CANDIDACY = ("priority", "nofailover", "nosync", "noloadbalance")
 """Keys of a member that never apply to other members."""
 NAMESAKE_SUFFIX = "-address"
 """Added to a keepalived group that has the name of a database."""

@@ -38,8 +38,6 @@ WARNINGS: Mapping[str, str] = {
         "not imported; the API uses plain HTTP until you set api.tls",
     ),
     **dict.fromkeys(("restapi.allowlist", "restapi.allowlist_include_members"), "not imported; the API accepts tokens from any address"),
-    "tags.nosync": "not supported; in sync mode, commits wait for this member too",
-    "tags.noloadbalance": "not supported; /groups/GROUP/replica does not exclude this member",
 }
 
 
@@ -107,10 +105,14 @@ def _read_tags(settings: Settings, reading: Reading, member: tuple[str, ...]) ->
         reading.put((*member, "nofailover"), value=True)
     elif priority != 1:
         reading.put((*member, "priority"), 100 * priority)  # Patroni's default is 1 and quorate's 100; the draft rescales large values
-    if (sync_priority := settings.number("tags.sync_priority", 1)) != 1:
-        report = reading.warn if sync_priority <= 0 else reading.remark
-        report("tags.sync_priority", WARNINGS["tags.nosync"])
-    settings.skip_if_off("tags.nosync", "tags.noloadbalance", "tags.clonefrom", "tags.nostream")
+    nosync, sync_priority = settings.flag("tags.nosync"), settings.number("tags.sync_priority", 1)
+    if nosync or sync_priority <= 0:
+        reading.put((*member, "nosync"), value=True)
+    elif sync_priority != 1:
+        reading.remark("tags.sync_priority", "not imported; `priority` also decides which member becomes the synchronous standby")
+    if settings.flag("tags.noloadbalance"):
+        reading.put((*member, "noloadbalance"), value=True)
+    settings.skip_if_off("tags.clonefrom", "tags.nostream")
 
 
 def _read_watchdog(settings: Settings, reading: Reading, node: str) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from agent.configuration.document import UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
-from agent.setup.postgres_safety import CONTINUES_ALONE, PAUSE, put_synchronous
+from agent.setup.postgres_safety import PAUSE, put_synchronous
 from agent.setup.reading import NOT_IMPORTED, Reading, Value
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
@@ -55,7 +55,6 @@ INSTEAD: Mapping[str, str] = {
 WARNINGS: Mapping[str, str] = {
     **POSTGRESQL_WARNINGS,
     "pause": f"Patroni is paused, but {PAUSE}",
-    "synchronous_mode_strict": f"not supported; {CONTINUES_ALONE}",
 }
 
 
@@ -89,7 +88,7 @@ def read(local: Settings, group: str, data_dir: str) -> tuple[int, Reading]:
     _read_slots(settings, reading, group)
     read_postgresql(settings, reading, group)
     reading.put(("groups", group, "postgres", "socket_dir"), socket_dir(settings, data_dir))
-    settings.skip_if_off("pause", "synchronous_mode_strict")
+    settings.skip_if_off("pause")
     reading.remark_rest(settings, INSTEAD, WARNINGS)
     return authority, reading
 
@@ -101,7 +100,9 @@ def read_postgresql(settings: Settings, reading: Reading, group: str) -> None:
             put_synchronous(reading, group, settings.prefix + place)
     for name in ("use_pg_rewind", "remove_data_directory_on_rewind_failure", "remove_data_directory_on_diverged_timelines"):
         if settings.flag(f"postgresql.{name}") is False:
-            reading.warn(f"{settings.prefix}postgresql.{name}", "quorate rewinds or reinitialises a diverged member automatically")
+            reading.warn(
+                f"{settings.prefix}postgresql.{name}", "a diverged member is rewound or reinitialised unless `on_diverged` is hold"
+            )
     if settings.flag("postgresql.use_slots") is False:
         reading.remark(f"{settings.prefix}postgresql.use_slots", "quorate always creates a slot for each standby")
 
@@ -114,11 +115,13 @@ def socket_dir(settings: Settings, data_dir: str) -> str | None:
 
 def _read_durability(settings: Settings, reading: Reading, group: str) -> None:
     is_quorum = (settings.text("synchronous_mode") or "").lower() == "quorum"
-    count = settings.number("synchronous_node_count", 1)
+    count, is_strict = settings.number("synchronous_node_count", 1), settings.flag("synchronous_mode_strict")
     if not is_quorum and not settings.flag("synchronous_mode"):
         reading.put(("groups", group, "durability"), "async")
         return
     reading.put(("groups", group, "durability"), "sync")
+    if is_strict:
+        reading.put(("groups", group, "sync_timeout"), "never")
     if is_quorum:
         reading.remark(
             f"{settings.prefix}synchronous_mode", "imported as `durability: sync`; commits wait for every standby in the sync set"

@@ -9,7 +9,6 @@ from agent.toolkit.errors import ConfigurationError
 
 POSTGRES_PORT = 5432
 PAUSE = "quorate fails over automatically; to prevent that, run `quorate pause GROUP` after the first start"
-CONTINUES_ALONE = "the primary continues alone once no standby has responded for sync_timeout"
 SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 TLS_FILES = {"sslrootcert": "ca", "sslcert": "cert", "sslkey": "key"}
 OTHER_PROTECTION = (
@@ -26,7 +25,7 @@ def put_synchronous(reading: Reading, group: str, what: str) -> None:
     reading.warn(
         what,
         "imported as `durability: sync`. quorate overwrites synchronous_standby_names, so commits wait only for members of the group, "
-        f"and {CONTINUES_ALONE}",
+        "and the primary continues alone when no standby responds. To prevent that, set `sync_timeout: never`",
     )
 
 

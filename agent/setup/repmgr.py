@@ -43,7 +43,7 @@ WARNINGS: Mapping[str, str] = {
     "failover_validation_command": "this command no longer runs, so it cannot prevent a failover",
     "child_nodes_disconnect_command": "this command no longer runs; a primary is fenced when its lease expires",
     "event_notification_command": "this command no longer runs; use `notifications`, or vip, dns or hook under follows_leader",
-    "recovery_min_apply_delay": "not imported; keep it in postgresql.conf, and set nofailover on this member",
+    "recovery_min_apply_delay": "not imported; keep it in postgresql.conf. A delayed standby is never elected",
     **dict.fromkeys(("restore_command", "archive_cleanup_command"), "not imported; set it in postgresql.conf on every member"),
     "tablespace_mapping": "not imported; a base backup uses the primary's tablespace paths",
 }

@@ -22,6 +22,7 @@ from agent.simulation import (
     directed_restarts,
     directed_restores,
     directed_shutdowns,
+    directed_strict,
     run,
 )
 from agent.simulation.schedule import Directed
@@ -41,6 +42,7 @@ SCHEDULES: tuple[Directed, ...] = (
     *directed_pauses.SCHEDULES,
     *directed_restores.SCHEDULES,
     *directed_shutdowns.SCHEDULES,
+    *directed_strict.SCHEDULES,
 )
 BY_NAME = {directed.name: directed for directed in SCHEDULES}
 

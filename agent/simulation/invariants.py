@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 SENTENCES: Mapping[str, str] = {
     "single-writer": "two hosts never accept client writes at the same time",
     "no-acknowledged-loss": "a promoted member has every acknowledged write in sync, and all but max_lag and the latest in async; "
+    "strict mode acknowledges no commit without a standby; "
     "a primary that restarts empty never wipes the other members",
     "one-history": "a standby streams only from a history that continues its own",
     "single-vip": "the VIP is assigned only if no reachable host answers for it, and expires with the lease, rounded up",
@@ -155,6 +156,9 @@ class Invariants:
         """Clients were told."""
         if database.state is ServiceState.PRIMARY:
             self._safe.update(writes)
+            is_adopted = not self.promotions and database.effective_lsn is None  # it runs as the operator started it
+            if database.host.spec.is_strict and not database.sync_names and not is_adopted:
+                self.broken("no-acknowledged-loss", f"{database.host.name} acknowledged a commit without a standby in strict mode")
 
     def replaced(self, host: Host, source: Host, *, is_by_nothing: bool) -> None:
         """A member threw its data away for a whole copy. `is_by_nothing`: of what began on an empty server, later than its own."""

@@ -24,6 +24,7 @@ from agent.simulation import (
     mutants_restores,
     mutants_service,
     mutants_shutdowns,
+    mutants_strict,
     run,
 )
 from agent.simulation.mutant import Mutant
@@ -45,6 +46,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *mutants_pauses.MUTANTS,
     *mutants_restores.MUTANTS,
     *mutants_shutdowns.MUTANTS,
+    *mutants_strict.MUTANTS,
 )
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}
 

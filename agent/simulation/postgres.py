@@ -72,6 +72,8 @@ class Database:
     is_busy: bool = False
     """It is frozen because it is working."""
     has_pending_restore: bool = False
+    is_delayed: bool = False
+    """It has a recovery_min_apply_delay."""
     is_full: bool = False
     """Its disk takes no more writes."""
     is_outdated: bool = False

@@ -81,6 +81,7 @@ class SimulatedService:
             receiving=database.receiving and answers,
             sealed=database.sealed,
             sync_names=database.sync_names if answers else (),
+            replays_late=database.is_delayed and state is ServiceState.STANDBY,
             sync_effective_lsn=database.effective_lsn,
             replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
             unwell="its disk is full" if database.is_full else OUTDATED if database.is_outdated and answers else "",

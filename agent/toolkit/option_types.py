@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
-from pydantic import AfterValidator, BeforeValidator, Field, PlainSerializer, WithJsonSchema
+from pydantic import AfterValidator, BeforeValidator, Field, PlainSerializer, PlainValidator, WithJsonSchema
 
 from agent.toolkit.units import DURATION_PATTERN, SIZE_PATTERN, format_duration, format_size, parse_duration_s, parse_size_bytes
 
@@ -28,6 +28,18 @@ def parsed(parse: Callable[[str], object], text: str, expected: str, *, fits: bo
     raise ValueError(expected)
 
 
+def _duration_or_never(written: object) -> float | Literal["never"]:
+    if written == "never":
+        return "never"
+    try:
+        seconds = parse_duration_s(written)
+    except ValueError as error:
+        raise ValueError(f"{error}; for no limit, write never") from None
+    if not seconds > 0:
+        raise ValueError("expected more than 0; for no limit, write never")
+    return seconds
+
+
 AbsolutePath = Annotated[Path, AfterValidator(absolute)]
 Duration = Annotated[
     float,
@@ -37,6 +49,12 @@ Duration = Annotated[
     WithJsonSchema({"type": "string", "pattern": DURATION_PATTERN, "examples": ["500ms", "5s", "2m"]}),
 ]
 """Seconds, written with a unit: 500ms, 5s, 2m, 1h."""
+DurationOrNever = Annotated[
+    float | Literal["never"],
+    PlainValidator(_duration_or_never),
+    PlainSerializer(lambda value: value if value == "never" else format_duration(value), return_type=str, when_used="json"),
+    WithJsonSchema({"type": "string", "anyOf": [{"pattern": DURATION_PATTERN}, {"const": "never"}], "examples": ["5s", "never"]}),
+]
 Size = Annotated[
     int,
     BeforeValidator(parse_size_bytes),

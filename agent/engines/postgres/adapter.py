@@ -296,6 +296,6 @@ def instance_and_upstreams(configuration: Configuration, group: str, node: str) 
         start_timeout_s=own.start_timeout,
         stop_timeout_s=own.stop_timeout,
         rejoin_timeout_s=own.rejoin_timeout,
-        sender_timeout_s=max(SENDER_TIMEOUT_LEAST_S, SENDER_TIMEOUTS * section.sync_timeout),
+        sender_timeout_s=max(SENDER_TIMEOUT_LEAST_S, SENDER_TIMEOUTS * section.standby_timeout_s),
     )
     return instance, upstreams

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from actions.postgres.instance import stream_name
+from agent.decision.durability import NO_STANDBY
 from checks.postgres.facts import ReplicaFacts
 
 UNKNOWN = "?"
@@ -36,7 +37,8 @@ class Streams:
 
     def member_of(self, name: str) -> str:
         """The member whose stream bears this name; else the name itself, marked. Postgres does not tell capitals apart."""
-        return next((member for member in self.members if self.name_of(member).casefold() == name.casefold()), f"{UNKNOWN}{name}")
+        known = (*self.members, NO_STANDBY)
+        return next((member for member in known if self.name_of(member).casefold() == name.casefold()), f"{UNKNOWN}{name}")
 
     def strangers(self, replicas: Iterable[ReplicaFacts]) -> tuple[str, ...]:
         """Who receives and is no member, for people, and members that receive from two places at once."""

@@ -74,7 +74,9 @@ function heirOf(group) {
 function problems(group) {
   const found = [];
   const wait = group.sync_wait;
-  if (wait) found.push(`No response from synchronous standby ${wait.standbys.join(", ")} for ${lasting(wait.silent_s)}.`);
+  if (wait?.is_indefinite) {
+    found.push(`Commits have been waiting for ${wait.standbys.join(" or ") || "a synchronous standby"} for ${lasting(wait.silent_s)}.`);
+  } else if (wait) found.push(`No response from synchronous standby ${wait.standbys.join(", ")} for ${lasting(wait.silent_s)}.`);
   for (const one of group.members) {
     for (const route of one.routes) if (route.state === "conflict") found.push(`${one.name}: ${route.sentence}.`);
     for (const signpost of one.signposts) if (signpost.sentence) found.push(`${one.name}: ${signpost.name}: ${signpost.sentence}.`);

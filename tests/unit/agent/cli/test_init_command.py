@@ -17,7 +17,7 @@ postgresql:
   connect_address: 192.0.2.11:5432
   data_dir: /srv/pg
   authentication: {replication: {username: repl, password: hunter2}}
-tags: {nosync: true}
+watchdog: {mode: required}
 """
 
 
@@ -26,7 +26,7 @@ def test_another_tools_file_becomes_a_configuration(quorate: Run, tmp_path: Path
     source.write_text(PATRONI)
     ran = quorate("init", "--from", source, "--member", "pg2=192.0.2.12", "--output", output, "--yes")
     assert (ran.code, ran.out) == (0, f"wrote {output}\n")
-    assert f"\nwarning: {source}: tags.nosync: " in f"\n{ran.err}"
+    assert f"\nwarning: {source}: watchdog.mode: " in f"\n{ran.err}"
     assert "hunter2" not in ran.err + output.read_text()
     password = output.with_name("replication.password")
     assert (password.read_text(), password.stat().st_mode & 0o777) == ("hunter2\n", 0o600)

@@ -1,5 +1,6 @@
 import pytest
 
+from agent.configuration.cautions import cautions
 from agent.configuration.group_spec import group_spec_of, node_named
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
@@ -28,6 +29,40 @@ def test_a_list_of_fences_is_exactly_these(base: str, written: str, layers: set[
 def test_on_diverged(base: str, written: str, holds: bool) -> None:
     text = base.replace("engine: postgres", f"engine: postgres\n    {written}")
     assert group_spec_of(parse(text, "f", {}), "pg-main").holds_diverged is holds
+
+
+def with_keys(base: str, group: str, pg2: str = "") -> str:
+    text = base.replace("engine: postgres", "engine: postgres" + "".join(f"\n    {key}" for key in group.split(", ")))
+    return text.replace("priority: 90", f"priority: 90, {pg2}") if pg2 else text
+
+
+def test_strict_mode_keeps_a_finite_timeout_for_replacing_a_standby(base: str) -> None:
+    configuration = parse(with_keys(base, "durability: sync, sync_timeout: never", "noloadbalance: true"), "f", {})
+    spec = group_spec_of(configuration, "pg-main")
+    assert (spec.is_strict, spec.sync_timeout_s, spec.members["pg2"]) == (True, 3.0, Candidacy(90, noloadbalance=True))
+    assert configuration.groups["pg-main"].model_dump(mode="json")["sync_timeout"] == "never"
+
+
+@pytest.mark.parametrize(
+    ("group", "pg2", "reason"),
+    [
+        ("sync_timeout: never", "", "durability: sync"),
+        ("durability: sync, sync_timeout: never", "nosync: true", "two members"),
+        ("durability: sync, sync_timeout: never", "nofailover: true", "two members"),
+        ("durability: sync, sync_timeout: forever", "", "write never"),
+        ("durability: sync, sync_timeout: 0s", "", "write never"),
+    ],
+)
+def test_a_sync_timeout_that_cannot_work_is_refused(base: str, group: str, pg2: str, reason: str) -> None:
+    with pytest.raises(ConfigurationError, match=f"groups.pg-main.sync_timeout: .*{reason}") as refused:
+        parse(with_keys(base, group, pg2), "f", {})
+    assert len(refused.value.problems) == 1
+
+
+@pytest.mark.parametrize(("durability", "count"), [("sync", 1), ("async", 0)])
+def test_nosync_that_leaves_no_candidate_is_a_warning(base: str, durability: str, count: int) -> None:
+    found = cautions(parse(with_keys(base, f"durability: {durability}", "nosync: true"), "f", {}))
+    assert sum("nosync" in each for each in found) == count
 
 
 def test_an_unknown_group_names_the_nearest(configuration: Configuration) -> None:

@@ -8,7 +8,7 @@ def test_the_known_keys_are_found_through_names_lists_and_choices() -> None:
     sections = ("alerts", "api", "checks", "coordination", "defaults", "gates", "groups", "ha", "nodes")
     assert known_keys(Configuration, ()) == (*sections, "notifications", "remediations", "state_dir")
     assert known_keys(Configuration, ("nodes", "any")) == ("address", "api", "listen", "site", "watchdog")
-    assert known_keys(Configuration, ("groups", "any", "members", "any")) == ("nofailover", "priority")
+    assert known_keys(Configuration, ("groups", "any", "members", "any")) == ("nofailover", "noloadbalance", "nosync", "priority")
     assert known_keys(Configuration, ("coordination", "local")) == ("path",)
     assert known_keys(Configuration, ("groups", "any", "witnesses", 0)) == ()
     assert known_keys(Configuration, ("nowhere", "x")) == ()

@@ -1,11 +1,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from agent.decision import durability
+from agent.decision.candidate import Kind
 from agent.decision.durability import SyncPlan
 from agent.decision.lease import Position
 from agent.decision.view import Replica, ServiceState, ServiceView
@@ -203,3 +205,30 @@ def test_commits_that_wait_in_vain_are_named_after_a_second(given: Mapping[str, 
     assert (None if wait is None else (wait.standbys, wait.since, wait.until)) == (
         None if standbys is None else (standbys, ctx.now.after(-seconds), ctx.now.after(3.0 - seconds))
     )
+
+
+@pytest.mark.parametrize(("sync_set", "kind"), [(["pg3"], Kind.NEVER), (["pg2"], None), (None, None)])
+def test_nosync_keeps_a_member_from_leading_only_where_the_sync_set_decides(sync_set: list[str] | None, kind: Kind | None) -> None:
+    """NEVER also keeps a switchover from waiting for it to join the set."""
+    group = {"durability": "async" if sync_set is None else "sync", "members": {"pg1": {}, "pg2": {"nosync": True}, "pg3": {}}}
+    objection = context({"node": "pg1", "group": group, "lease": {"sync_set": sync_set}}).prospects.objections.get("pg2")
+    assert (objection and objection.kind) == kind
+
+
+@pytest.mark.parametrize(
+    ("names", "replicas", "expected"),
+    [
+        (["pg2"], [], (("pg2",), True)),
+        (["pg2"], [{"name": "pg3"}], (("pg2",), False)),
+        ([durability.NO_STANDBY], [], ((), True)),
+    ],
+)
+def test_a_strict_wait_is_indefinite_unless_another_standby_can_take_over(
+    names: list[str], replicas: list[Any], expected: tuple[tuple[str, ...], bool]
+) -> None:
+    service = {"seen": "0s ago", "sync_names": names, "replicas": replicas}
+    ctx = context({"node": "pg1", "group": {"durability": "sync"}, "lease": {"sync_set": []}, "service": service}, sync_missing_since=-2.0)
+    assert ctx.record is not None
+    wait = durability.wait(replace(ctx.group, is_strict=True), ctx.record, ctx.view.service, ctx.memory.sync_missing_since)
+    assert wait is not None
+    assert (wait.standbys, wait.is_indefinite) == expected

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from agent.decision.group import Candidacy
 from agent.decision.lease import Position
 from agent.decision.view import LeaseView, ServiceState, ServiceView, View
 from agent.reporting.serving import serves_as
@@ -44,6 +45,15 @@ def test_a_streaming_standby_is_a_replica_and_sync_when_in_the_set() -> None:
     assert (serves.leader, serves.replica, serves.sync, serves.lag_bytes) == (False, True, True, 0x48)
     alone = replace(standby_view(), lease=lease(replace(record(), sync_set=None)))
     assert (serves_as(alone, NOW).replica, serves_as(alone, NOW).sync) == (True, False)
+
+
+@pytest.mark.parametrize(("is_delayed", "noloadbalance"), [(True, False), (False, True)])
+def test_a_delayed_or_noloadbalance_standby_gets_no_readers(is_delayed: bool, noloadbalance: bool) -> None:
+    view = standby_view()
+    group = replace(view.group, members=dict.fromkeys(view.group.members, Candidacy(noloadbalance=noloadbalance)))
+    serves = serves_as(replace(view, group=group, service=replace(view.service, replays_late=is_delayed)), NOW)
+    assert (serves.replica, serves.sync) == (False, False)
+    assert serves_as(replace(leading_view(), group=group), NOW).leader
 
 
 def test_wal_that_is_not_replayed_yet_counts_as_lag() -> None:

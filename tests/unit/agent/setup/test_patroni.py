@@ -46,14 +46,14 @@ def test_a_complete_file(tmp_path: Path) -> None:
     assert result.keys["nodes"] == {"pg-a": {"address": "192.0.2.11", "api": "192.0.2.11:8008", "watchdog": {"device": "/dev/watchdog"}}}
     assert result.keys["coordination"] == {"consul": {"url": "https://192.0.2.9:8500", "token_file": f"{tmp_path}/consul.token"}}
     group, section = result.group, result.group["postgres"]
-    assert group["members"] == {"pg-a": {"priority": 300}}
+    assert group["members"] == {"pg-a": {"priority": 300, "nosync": True}}
     assert section["port"] == 5433, "of two equal keys the last one counts, as for Patroni"
     assert (section["data_dir"], section["bin_dir"], section["socket_dir"]) == ("/srv/pg", "/usr/lib/postgresql/15/bin", "/srv/pg")
     assert (section["admin"]["user"], result.password(section["admin"])) == ("postgres", "s:u")
     assert section["replication"] == {"user": "repl", "password": "x"}
     assert (group["lease"], group["max_lag"], group["durability"]) == ({"ttl": "20s", "renew": "5s"}, "3000001B", "sync")
     assert group["follows_leader"] == [{"consul_service": {"name": "shop"}}]
-    assert {"bootstrap.dcs.retry_timeout", "bootstrap.initdb", "postgresql.parameters.shared_buffers", "tags.nosync"} <= result.remarks
+    assert {"bootstrap.dcs.retry_timeout", "bootstrap.initdb", "postgresql.parameters.shared_buffers"} <= result.remarks
     assert "tags.nofailover" not in result.remarks
 
 
@@ -99,7 +99,6 @@ def test_group_settings_keep_their_meaning(tmp_path: Path, text: str, key: str, 
     ("more", "dcs", "place"),
     [
         ("{}", "pause: true", "bootstrap.dcs.pause"),
-        ("{}", "{synchronous_mode: on, synchronous_mode_strict: on}", "bootstrap.dcs.synchronous_mode_strict"),
         ("{}", "{synchronous_mode: on, synchronous_node_count: 2}", "bootstrap.dcs.synchronous_node_count"),
         ("{}", "slots: {cdc: {type: logical, database: shop, plugin: pgoutput}}", "bootstrap.dcs.slots.cdc"),
         ("{}", "postgresql: {use_pg_rewind: false}", "bootstrap.dcs.postgresql.use_pg_rewind"),
@@ -109,11 +108,20 @@ def test_group_settings_keep_their_meaning(tmp_path: Path, text: str, key: str, 
         ("postgresql: {authentication: {rewind: {sslcrl: /crl}}}", "{}", "sslcrl of postgresql.authentication.rewind"),
         ("restapi: {certfile: /c}", "{}", "restapi.certfile"),
         ("watchdog: {mode: required}", "{}", "watchdog.mode"),
-        ("tags: {nosync: true}", "{}", "tags.nosync"),
     ],
 )
 def test_a_safety_property_that_is_lost_is_a_warning(tmp_path: Path, more: str, dcs: str, place: str) -> None:
     assert imported(tmp_path, member(1, more, dcs)).warnings == {"bootstrap.dcs", place}
+
+
+@pytest.mark.parametrize(("mode", "sync_timeout"), [("on", "never"), ("off", None)])
+def test_strict_mode_and_the_tags_of_standbys_are_carried_over(tmp_path: Path, mode: str, sync_timeout: str | None) -> None:
+    dcs = f"{{synchronous_mode: {mode}, synchronous_mode_strict: on}}"
+    tags = ("noloadbalance: true", "noloadbalance: true", "noloadbalance: true, nosync: true", "noloadbalance: true, sync_priority: 0")
+    result = imported(tmp_path, *(member(number, f"tags: {{{each}}}", dcs) for number, each in enumerate(tags, start=1)))
+    plain, nosync = {"noloadbalance": True}, {"noloadbalance": True, "nosync": True}
+    assert result.group["members"] == {"pg1": plain, "pg2": plain, "pg3": nosync, "pg4": nosync}
+    assert (result.group.get("sync_timeout"), result.problems, result.warnings) == (sync_timeout, (), {"bootstrap.dcs"})
 
 
 def test_what_is_switched_off_is_no_warning(tmp_path: Path) -> None:

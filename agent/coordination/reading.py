@@ -16,6 +16,7 @@ from agent.coordination.coordinator import Snapshot
 from agent.coordination.intents import decode_intent
 from agent.coordination.values import ConsentValue, MemberValue, VipValue, VoteValue, alike, decode, decode_lease
 from agent.decision.lease import LeaseRecord, ObservedLease, Receipt, group_folder, lease_key, look
+from agent.decision.order import OpenOrder, Order
 from agent.decision.transaction import Entry
 from agent.decision.view import FormationConsent, Intent, LeaseView, MemberView, ReceiptView, VipView, VoteView
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -94,6 +95,7 @@ class GroupReading:
     words: Mapping[str, FormationConsent]
     intents: tuple[Intent, ...]
     receipts: Mapping[str, ReceiptView] = field(default_factory=dict)
+    orders: tuple[OpenOrder, ...] = ()
     entries: Mapping[str, Entry] = field(default_factory=dict, repr=False, compare=False)
 
 
@@ -122,6 +124,7 @@ def read_group(
         words=_read(folder, "formation", same.words, ConsentValue, FormationConsent) if "formation" in changed else same.words,
         intents=intents,
         receipts=_receipts(folder) if "receipts" in changed else same.receipts,
+        orders=tuple(_orders(folder, same.orders, arrived)) if "orders" in changed else same.orders,
         entries=snapshot.entries,
     )
     forced = before.forced if record is None else _forced(record, before, arrived)
@@ -234,3 +237,11 @@ def _intents(folder: _Folder, before: Sightings, arrived: Instant) -> Iterator[I
         intent = decode_intent(identity, entry.index, entry.value, before.intents.get(identity, arrived))
         if intent is not None:
             yield intent
+
+
+def _orders(folder: _Folder, before: tuple[OpenOrder, ...], arrived: Instant) -> Iterator[OpenOrder]:
+    seen = {each.order.identity: each.seen for each in before}
+    for _, entry, _ in sorted(folder.below("orders"), key=itemgetter(0)):
+        order = decode(Order, entry.value)
+        if order is not None and order.outcome is None:
+            yield OpenOrder(order, entry.index, seen.get(order.identity, arrived))

@@ -11,6 +11,7 @@ from functools import cache, lru_cache
 from typing import Any, ClassVar, TypeVar, cast
 
 from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record, member_key
+from agent.decision.order import Divergence, Recollection
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import Branch, EndpointView, Inventory, PrimarySighting, RebuildProgress, ServiceState, Storage
 from agent.toolkit.codec import CodecError, dumps, loads
@@ -73,6 +74,9 @@ class MemberValue:
     replay_lag_bytes: int | None = None
     inventory: Inventory | None = None
     is_shutting_down: bool = False
+    recollection: Recollection | None = None
+    consent: str = ""
+    diverged: Divergence | None = None
     last_write_wall_s: float | None = None
     storage: Storage | None = None
     rebuild: RebuildProgress | None = None

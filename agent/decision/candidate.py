@@ -193,6 +193,8 @@ def _objection(
         return Objection(Kind.NOT_HEARD, member.problem)
     if member.state is not ServiceState.STANDBY:
         return Objection(Kind.SERVICE, state_text(group.engine, member.state))
+    if member.diverged is not None:
+        return Objection(Kind.HISTORY, f"diverged: {member.diverged.sentence}")
     if differs := terms_differ(record, member):
         return Objection(Kind.TERMS, differs)
     if not _durable_enough(name, record):
@@ -215,6 +217,17 @@ def why_never(name: str, group: GroupSpec, record: LeaseRecord | None, member: M
     if candidacy.nosync and record is not None and not _durable_enough(name, record):
         return "configured with nosync, so never a synchronous standby"
     return ""
+
+
+def lasting_objection(
+    name: str, group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
+) -> str:
+    """The objection that remains in a forced failover; empty if none does. Data of unknown age is waived, and a diverged history is not."""
+    member = replace(members[name], problem="", replays_late=False)
+    is_undated = member.position is not None and member.position.timeline == 0
+    record = replace(record, sync_set=None, promotions=() if is_undated else record.promotions)
+    objection = _objection(name, replace(group, members={**group.members, name: Candidacy()}), record, {name: member}, engine, now)
+    return "" if objection is None else objection.sentence
 
 
 def terms_differ(record: LeaseRecord, member: MemberView) -> str:

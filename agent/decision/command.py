@@ -27,6 +27,7 @@ class Resource(StrEnum):
     HOOKS = "hooks"
     RECEIPT = "receipt"
     REMOTE = "remote"
+    ORDER = "order"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,11 +78,22 @@ class VacateLease(Command, resource=Resource.LEASE):
 
 @dataclass(frozen=True, slots=True)
 class TakeLease(Command, resource=Resource.LEASE):
-    """Take the lease over from the record last seen, counting these votes."""
+    """Take the lease over from the record last seen, counting these votes. `order`: the forced failover that this closes, if any."""
 
     record: LeaseRecord
     over: Entry
     votes: tuple[CountedVote, ...]
+    order: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class RecoverGroup(Command, resource=Resource.LEASE):
+    """Replace the lease key as last seen, and close the recovery `order`. With `keeps_lease`, it continues this node's valid lease."""
+
+    record: LeaseRecord
+    over: Entry | None
+    order: str
+    keeps_lease: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,8 +162,12 @@ class StopService(Command, resource=Resource.SERVICE):
     hurry: bool = False
 
 
+@dataclass(frozen=True, slots=True)
 class StartService(Command, resource=Resource.SERVICE):
-    """Start the service read-only (sealed), without an upstream."""
+    """Start the service read-only (sealed), without an upstream. The options are those of `engines.contract.SupportsIsolatedStart`."""
+
+    isolated: bool = False
+    finish_recovery: bool = False
 
 
 class StopReceiving(Command, resource=Resource.SERVICE):
@@ -177,10 +193,11 @@ class RejoinMode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RejoinService(Command, resource=Resource.SERVICE):
-    """Make a diverged member a standby of the leader, by a rewind or from a new base backup."""
+    """Make a diverged member a standby of the leader, by a rewind or from a new base backup. `order`: the `reinit` that asks for it."""
 
     leader: str
     mode: RejoinMode
+    order: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -268,6 +285,23 @@ class FinishIntent(Command, resource=Resource.INTENT):
 
     identity: str
     index: int
+    outcome: IntentOutcome
+    sentence: str
+
+
+@dataclass(frozen=True, slots=True)
+class ConsentToRecovery(Command, resource=Resource.ORDER):
+    """Accept this coordinator, give up any lease unless `keeps_lease`, and publish the consent."""
+
+    order: str
+    keeps_lease: bool
+
+
+@dataclass(frozen=True, slots=True)
+class FinishOrder(Command, resource=Resource.ORDER):
+    """Record the result of an order and close it."""
+
+    order: str
     outcome: IntentOutcome
     sentence: str
 

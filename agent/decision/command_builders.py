@@ -22,6 +22,8 @@ from agent.decision.command import (
     RenewLease,
     RunHooks,
     SetSyncNames,
+    StartService,
+    StopReceiving,
     StopService,
     TakeLease,
     VacateLease,
@@ -30,7 +32,7 @@ from agent.decision.command import (
 from agent.decision.context import Context
 from agent.decision.engine_contract import Rejoin
 from agent.decision.intents import finished
-from agent.decision.lease import CountedVote
+from agent.decision.lease import RESERVED, CountedVote, Promotion
 from agent.decision.succession import first_sync_names
 from agent.decision.view import ServiceState
 from agent.decision.vips import occasion
@@ -134,7 +136,22 @@ def promote(ctx: Context) -> tuple[Command, ...]:
     assert ctx.tenure is not None
     reserved = safeguards.reserved_timeline(ctx)
     known = tuple(p for p in ctx.tenure.record.promotions if p.timeline != reserved)
+    position = ctx.view.service.position
+    if reserved is not None and position is not None and max([position.timeline, *(p.timeline for p in known)]) < reserved - 1:
+        known = (*known, Promotion(0, "", reserved - 1, position.timeline, RESERVED))  # a recovery skips numbers that no record has
     return (PromoteService(ctx.tenure.epoch, first_sync_names(ctx), known),)
+
+
+def start(ctx: Context) -> tuple[Command, ...]:
+    """A member that an operator chose for its restored data must not continue in the archive before it is promoted."""
+    last = ctx.record.overrides[-1] if ctx.record is not None and ctx.record.overrides else None
+    position = ctx.view.service.position
+    is_chosen = last is not None and last.node == ctx.view.node and position is not None and position.timeline < last.timeline
+    return (StartService(conditions.epoch(ctx), isolated=is_chosen or ctx.may_have_diverged),)
+
+
+def keep_diverged(ctx: Context) -> tuple[Command, ...]:
+    return (StopReceiving(conditions.epoch(ctx)),) if conditions.must_disconnect_diverged(ctx) else ()
 
 
 def follow(ctx: Context) -> tuple[Command, ...]:

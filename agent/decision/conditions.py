@@ -26,6 +26,7 @@ from agent.decision.command import (
     WriteReceipt,
 )
 from agent.decision.context import BACKOFF_S, Context
+from agent.decision.divergence import keeps_failing_to_start
 from agent.decision.engine_contract import Rejoin
 from agent.decision.group import FenceLayer
 from agent.decision.quorum import is_fresh
@@ -38,8 +39,6 @@ ASK_AFTER_PERIODS = 1.5
 """Renew periods after the SENT of the last commit: the next renewal is late by half a period, and most of the ttl is left."""
 FAILSAFE_AFTER_PERIODS = 2.0
 """Renew periods by which promises carry the lease beyond the last commit before it is called failsafe: more than the first round does."""
-FAILED_STARTS = 2
-"""So often a standby whose history differs is started before it is rejoined as it lies there."""
 DEAF_S = 0.5
 """How long it may receive nothing before it is told at all: mostly the leader has just died, and a member that is busy cannot take over."""
 RECEIVER_PATIENCE_S = 2.0
@@ -113,7 +112,7 @@ def must_ask(ctx: Context) -> bool:
     if ctx.is_suspended and ctx.is_disarmed:
         return False  # in a pause, a deadline matters only while the watchdog is still armed
     due = tenure.asked is None or holder_elapsed_s(tenure.asked, ctx.now) >= ctx.group.renew_s
-    return due and renewal_is_late(ctx) and not ctx.view.coordination.went_back and not safeguards.cannot_lead(ctx)
+    return due and renewal_is_late(ctx) and not safeguards.cannot_lead(ctx)
 
 
 def _was_just_refused(ctx: Context) -> bool:
@@ -150,7 +149,9 @@ def is_stray(ctx: Context) -> bool:
     first record was written.
     """
     writable = ctx.state is ServiceState.PRIMARY or ctx.in_flight(PromoteService)
-    if not writable or ctx.deadline is not None or ctx.is_live or (paused(ctx) and ctx.is_holder_by_record):
+    if not writable or ctx.deadline is not None or ctx.is_live:
+        return False
+    if ctx.record is not None and ctx.record.paused and ctx.is_holder_by_record and ctx.view.highest_epoch <= ctx.record.epoch:
         return False
     if ctx.in_flight(FormGroup) and _is_covered(ctx):
         return False
@@ -173,7 +174,9 @@ def is_unformed_stray(ctx: Context) -> bool:
 
     Nor while the group can be formed around it as it runs.
     """
-    unformed = is_stray(ctx) and ctx.never_formed and not unheard(ctx) and not (runs_already(ctx) and not is_outdone(ctx))
+    unformed = (
+        ctx.recovery is None and is_stray(ctx) and ctx.never_formed and not unheard(ctx) and not (runs_already(ctx) and not is_outdone(ctx))
+    )
     return unformed and not ctx.is_busy(StopService.resource) and ctx.may_try(StopService)
 
 
@@ -406,7 +409,9 @@ def must_follow(ctx: Context) -> bool:
         or not ctx.may_try(FollowLeader)
     ):
         return False
-    return ctx.record is not None and (ctx.view.service.upstream != ctx.record.holder or receives_nothing(ctx))
+    assert ctx.record is not None
+    has_not_joined = bool(ctx.record.overrides) and 0 < ctx.view.joined_epoch < ctx.record.overrides[-1].epoch
+    return ctx.view.service.upstream != ctx.record.holder or receives_nothing(ctx) or has_not_joined
 
 
 def is_service_busy(ctx: Context) -> bool:
@@ -433,16 +438,15 @@ def receives_nothing(ctx: Context) -> bool:
 
 
 def must_rejoin(ctx: Context) -> bool:
-    cannot_start = ctx.state is ServiceState.DOWN and (not ctx.view.service.initialised or _keeps_failing_to_start(ctx))
+    cannot_start = ctx.state is ServiceState.DOWN and (not ctx.view.service.initialised or keeps_failing_to_start(ctx.view))
     ready = ctx.state is ServiceState.STANDBY or cannot_start
     differs = _has_a_leader(ctx) and ready and ctx.rejoin in (Rejoin.REWIND, Rejoin.COPY)
     return differs and not paused(ctx) and ctx.may_try(RejoinService)
 
 
-def _keeps_failing_to_start(ctx: Context) -> bool:
-    """Data of another history may not even start: its upstream died during a rewind, and the new history lies beside the old data."""
-    last = ctx.view.outcomes.get(StartService.stored_as)
-    return last is not None and not last.ok and last.failures >= FAILED_STARTS
+def must_disconnect_diverged(ctx: Context) -> bool:
+    service = ctx.view.service
+    return ctx.state is ServiceState.STANDBY and (service.upstream is not None or service.receiving) and ctx.may_try(StopReceiving)
 
 
 def sync_names_differ(ctx: Context) -> bool:

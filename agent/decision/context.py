@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.decision import acknowledged, candidate, cooldown, durability, failsafe, quorum, veto
+from agent.decision import acknowledged, candidate, cooldown, divergence, durability, failsafe, quorum, veto
 from agent.decision.candidate import Ranking
 from agent.decision.command import Command, FenceService, PromoteService, Resource
 from agent.decision.cooldown import Hold
 from agent.decision.durability import SyncPlan, SyncWait
 from agent.decision.engine_contract import Engine, Loss, Rejoin
 from agent.decision.group import FenceLayer, GroupSpec
-from agent.decision.lease import MAX_DEBTS, CountedVote, Debt, LeaseRecord, LeaseState, Tenure, is_expired, is_same_boot
+from agent.decision.lease import MAX_DEBTS, CountedVote, Debt, LeaseRecord, LeaseState, Override, Tenure, is_expired, is_same_boot
 from agent.decision.memory import Memory
 from agent.decision.once import once
+from agent.decision.order import Divergence, OpenOrder, OrderKind
 from agent.decision.veto import Veto
 from agent.decision.view import Intent, IntentKind, MemberView, ServiceState, View
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
@@ -34,7 +35,7 @@ WITHOUT_MEMORY = frozenset(
         *("is_blind", "deadline", "is_suspended", "has_time", "is_bound", "missing_fences", "is_expired", "has_stood_still"),
         *("votes", "calls", "hold", "vetoes", "ranking", "prospects", "rejoin", "loss"),
         *("is_member", "never_formed", "is_live", "is_late", "is_holder_by_record", "is_led_by_other", "may_be_writable", "is_called"),
-        *("own_receipt_due", "lease_silence_s"),
+        *("own_receipt_due", "lease_silence_s", "diverged", "recovery"),
     }
 )
 """What can be said of a context whatever its memory is (a test holds them to it)."""
@@ -203,8 +204,45 @@ class Context:
         if self.tenure is None or self.state not in (ServiceState.STANDBY, ServiceState.DOWN):
             return None
         record, candidates = self.tenure.record, () if self.record is None else self.prospects.order
+        override, position = self._own_override(record), self.view.service.position
+        if override is not None and position is not None and self.state is ServiceState.STANDBY:
+            if position < override.position:
+                return Loss("it has less data than when the operator chose it", may_pass=True)
+            if self.engine.survives_a_crash or position == override.position:
+                return None  # the operator has accepted this loss
         by_crash = self.engine.loss(self.view.service, quorum.last_words(self.view, self.now), record)
         return by_crash or acknowledged.loss(self.view, record, candidates, self.engine, self.now)
+
+    def _own_override(self, record: LeaseRecord) -> Override | None:
+        """The override that chose this node, until a promotion is recorded."""
+        if not record.overrides or not self.engine.has_data or (last := record.overrides[-1]).node != self.view.node:
+            return None
+        return None if any(p.epoch >= last.epoch and not p.is_reserved for p in record.promotions) else last
+
+    @once
+    def diverged(self) -> Divergence | None:
+        """Why the local data is kept for the operator."""
+        if self.record is None or self.view.coordination.went_back or not self.is_member or not self.engine.has_data:
+            return None
+        return divergence.held(self.view, self.record)
+
+    @property
+    def may_have_diverged(self) -> bool:
+        """Whether the local data may be the only copy of some writes, so that a start must not apply anybody else's."""
+        if self.record is None or not self.engine.has_data:
+            return False
+        was_primary = any(timeline == getattr(self.view.service.position, "timeline", 0) for _, timeline in self.view.service.own_timelines)
+        return bool(divergence.pending(self.view, self.record)) or (
+            self.group.holds_diverged and (was_primary or self.diverged is not None)
+        )
+
+    @once
+    def recovery(self) -> OpenOrder | None:
+        """The open recovery that this node takes part in. It is obsolete once its epoch has begun in another way."""
+        for found in self.view.orders:
+            if found.order.request.kind is OrderKind.RECOVER and self.view.highest_epoch < found.order.epoch + found.order.keeps_primary:
+                return found
+        return None
 
     # -------------------------------------------------------------- the vacancy
 

@@ -59,6 +59,7 @@ def _follows(ctx: Context) -> bool:
 
 _TABLE: tuple[tuple[Situation, Callable[[Context], bool]], ...] = (
     (Situation.LATE, lambda c: c.is_late and c.may_be_writable),
+    (Situation.RECOVERING, lambda c: c.recovery is not None and not c.is_blind),
     (Situation.WENT_BACK, lambda c: c.view.coordination.went_back or (c.is_restored and not _is_primary(c))),
     (Situation.STRAY_PRIMARY, lambda c: conditions.is_stray(c) and not (c.never_formed and (unheard(c) or runs_already(c)))),
     (Situation.BLIND, lambda c: c.is_blind and c.tenure is None),
@@ -81,6 +82,7 @@ _TABLE: tuple[tuple[Situation, Callable[[Context], bool]], ...] = (
     (Situation.EXPIRED, lambda c: c.is_expired),
     (Situation.SILENT, _is_silent),
     (Situation.WITNESSING, lambda c: not c.is_member),
+    (Situation.DIVERGED, lambda c: c.diverged is not None),
     (Situation.FOLLOWING, _follows),
     (Situation.REJOINING, lambda _: True),
 )

@@ -16,6 +16,10 @@ epoch, and takes its own epoch over only when its service is not writable and no
 A takeover over a live holder's head needs one thing more of this: a vote that was withdrawn still counts as out until the withdrawal is
 READ BACK with the epoch unchanged. (Schedule: A counts V's vote and takes the lease over P's head; V, whose reading is older, withdraws;
 P, cut off by then, asks V for a promise: P would live on by it, and A's wait for P would be too short.)
+
+A coordinator that was lost or restored may hold votes and records that its voters have left behind, so the count above proves nothing. A
+promise given or received in that state is *conditional*: it counts only if every voter has promised in the same round. Then no node is left
+that could take or use another lease.
 """
 
 from __future__ import annotations
@@ -49,6 +53,10 @@ class Question:
     """How far it has written: no renewal can say it now."""
     awaits: tuple[str, ...] = ()
     """Standbys that its commits have waited for in vain for longer than sync_timeout."""
+    knows_conditions: bool = False
+    """The leader understands conditional promises."""
+    recovered_epoch: int = 0
+    """If set, this is no request but a notice to a node that was assumed down: a recovery has ended all epochs below this one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +70,7 @@ class PromiseReply:
     nonce: str
     promised: bool
     reason: str = ""
+    is_conditional: bool = False
 
     def fits(self, question: Question, member: str) -> bool:
         """Whether it is this voter's answer to this very question."""
@@ -125,7 +134,7 @@ class VoterState:
 
 def why_not_promise(question: Question, standing: VoterState, now: Instant) -> str:
     """Why this voter must not promise; empty: it may. Without any one of these lines a promise and a takeover could both come true."""
-    record = standing.record
+    record = None if standing.went_back else standing.record
     foreign = record is not None and record.epoch == question.epoch and record.holder != question.holder
     behind = record is not None and standing.hears and record.epoch != question.epoch
     called = standing.called_unusable_since
@@ -133,7 +142,7 @@ def why_not_promise(question: Question, standing: VoterState, now: Instant) -> s
         (question.holder == standing.node, "the request carries this node's own name"),
         (standing.leads, "this node holds a lease itself"),
         (standing.highest_epoch > question.epoch, f"epoch {standing.highest_epoch} has already begun"),
-        (standing.went_back, "the coordinator's data went back in time or was replaced"),
+        (standing.went_back and not question.knows_conditions, "the coordinator's data went back in time or was replaced"),
         (foreign or behind, "the coordinator shows a different leader or epoch"),
         (not foreign and record is not None and _is_given_up(record, question.epoch), "the lease of this epoch was released"),
         (standing.lost, "this node lost its state directory, and its earlier votes may still count"),
@@ -274,7 +283,7 @@ def question_of(tenure: Tenure, nonce: str, wrote_to: Position | None = None, aw
     """What a round asks."""
     record = tenure.record
     waits_s = (record.longest_wait_s, *(a.record.longest_wait_s for a in tenure.attempts))
-    return Question(record.group, record.epoch, nonce, record.holder, max(waits_s), wrote_to, awaits)
+    return Question(record.group, record.epoch, nonce, record.holder, max(waits_s), wrote_to, awaits, knows_conditions=True)
 
 
 # ---------------------------------------------------------------------------------------------------- the holder's disk

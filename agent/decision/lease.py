@@ -13,8 +13,10 @@ from dataclasses import dataclass, replace
 
 from agent.decision.lease_record import (
     KEPT_FORCED,
+    KEPT_OVERRIDES,
     MAX_DEBTS,
     MAX_SECONDS,
+    NEWEST_VERSION,
     RATE_ERROR,
     RECORD_VERSION,
     RESERVED,
@@ -22,6 +24,7 @@ from agent.decision.lease_record import (
     Debt,
     LeaseRecord,
     LeaseState,
+    Override,
     Position,
     Promotion,
     Receipt,
@@ -29,6 +32,7 @@ from agent.decision.lease_record import (
     UnreadableRecord,
     decode_record,
     encode_record,
+    is_of_a_newer_version,
     is_same_boot,
 )
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
@@ -37,7 +41,11 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 __all__ = [
     "KEPT_FORCED",
     "MAX_ATTEMPTS",
+    "KEPT_OVERRIDES",
     "MAX_DEBTS",
+    "NEWEST_VERSION",
+    "Override",
+    "is_of_a_newer_version",
     "MAX_SECONDS",
     "RATE_ERROR",
     "RECORD_VERSION",
@@ -96,6 +104,11 @@ def receipt_key(group: str, node: str) -> str:
 def intent_key(group: str, identity: str) -> str:
     """One operator's intent."""
     return f"{group}/intents/{identity}"
+
+
+def order_key(group: str, slot: str) -> str:
+    """The latest order of one kind (order.py)."""
+    return f"{group}/orders/{slot}"
 
 
 def history_key(group: str, epoch: int) -> str:
@@ -315,6 +328,13 @@ def takeover(record: LeaseRecord, session: str, entry: Entry, votes: tuple[Count
     """Take the lease as last seen, with the votes counted. A late renewal, a withdrawn vote or a second challenger makes it fail."""
     checks = tuple(Operation(Verb.CHECK_INDEX, vote_key(record.group, v.voter), index=v.index) for v in votes)
     return (*checks, *_release(record.group, entry), _lock(record, session))
+
+
+def replacement(record: LeaseRecord, session: str, entry: Entry | None) -> Transaction:
+    """For a recovery: write the lease over whatever was read there, readable or not, or where there was none."""
+    if entry is None:
+        return (Operation(Verb.CHECK_NOT_EXISTS, lease_key(record.group)), _lock(record, session))
+    return relock(record, session, entry)
 
 
 def _release(group: str, entry: Entry) -> Transaction:

@@ -1,7 +1,7 @@
 """The lease record, which is the value of the lease key, and its encoding. Pure.
 
-Only the newest format version is written. An older one is read with defaults for the missing fields. A newer one is unreadable: it counts
-as a change and never as a free lease, so that an older agent never takes over a lease that it does not understand.
+An older format version is read with defaults for the missing fields. A newer one is unreadable: it counts as a change and never as a free
+lease, so that an older agent never takes over a lease that it does not understand.
 """
 
 from __future__ import annotations
@@ -18,6 +18,9 @@ FASTEST, SLOWEST = 1 + RATE_ERROR, 1 - RATE_ERROR
 RECORD_VERSION = 2
 """The form of the record that is written. 1: one debt, no shared terms, nothing of forced takeovers; it is still read."""
 OLDEST_VERSION = 1
+NEWEST_VERSION = 3
+"""The form of a record with overrides. An agent that cannot read it does not rewind a member whose data must be kept."""
+KEPT_OVERRIDES = 8
 MAX_DEBTS = 4
 """Debts that a record may hold; while so many stand nobody takes a lease over its holder's head."""
 KEPT_FORCED = 16
@@ -102,6 +105,20 @@ class Debt:
 
 
 @dataclass(frozen=True, slots=True)
+class Override:
+    """An epoch that an operator gave to `node` at `position`, with `failover` or `recover`. `timeline` was reserved for its promotion."""
+
+    epoch: int
+    node: str
+    timeline: int
+    position: Position
+    is_recovery: bool = False
+    copy_all: bool = False
+    """No data from before it can be continued or rewound."""
+    assumed_down: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class Receipt:
     """A fencing confirmation from a leader that was replaced by force: its service is fenced for `epoch` and all earlier ones.
 
@@ -168,6 +185,17 @@ class LeaseRecord:
     protocol: int = RECORD_VERSION
     acknowledged: Acknowledged | None = None
     """None: the engine keeps no durable position, or the writer predates this field. Older agents ignore it."""
+    overrides: tuple[Override, ...] = ()
+    """The newest are last. See divergence.py."""
+
+    @property
+    def last_recovery(self) -> Override | None:
+        return next((override for override in reversed(self.overrides) if override.is_recovery), None)
+
+    @property
+    def left_out(self) -> tuple[str, ...]:
+        """The nodes that a recovery assumed down, and that have not become voters again."""
+        return tuple(sorted({name for override in self.overrides for name in override.assumed_down} - {*self.voters}))
 
     @property
     def is_vacant(self) -> bool:
@@ -189,6 +217,10 @@ def encode_record(record: LeaseRecord) -> bytes:
     value: dict[str, object] = {"protocol": record.protocol}
     for name, said in _parts(record).items():
         value |= _parts(said) if name == "terms" else {name: said}
+    if record.overrides:
+        value["protocol"] = NEWEST_VERSION
+    else:
+        del value["overrides"]
     return json.dumps(value, separators=(",", ":"), default=lambda each: [*_parts(each).values()]).encode()
 
 
@@ -200,14 +232,22 @@ def decode_record(value: bytes) -> LeaseRecord:
     """The record in a stored value. Raises `UnreadableRecord`."""
     try:
         raw = cast("dict[str, object]", json.loads(value))
-        if not OLDEST_VERSION <= _whole(raw["protocol"]) <= RECORD_VERSION:
-            spoken = f"{OLDEST_VERSION} to {RECORD_VERSION}"
+        if not OLDEST_VERSION <= _whole(raw["protocol"]) <= NEWEST_VERSION:
+            spoken = f"{OLDEST_VERSION} to {NEWEST_VERSION}"
             raise UnreadableRecord(f"the lease record has protocol version {raw['protocol']!r}, but this agent supports {spoken}")
         return _record_of(raw)
     except UnreadableRecord:
         raise
     except (KeyError, TypeError, ValueError, OverflowError, RecursionError) as error:
         raise UnreadableRecord(f"the lease key does not contain a valid record: {error!r}") from error
+
+
+def is_of_a_newer_version(value: bytes) -> bool:
+    """Whether an unreadable value is a record that a later agent wrote, and not damage."""
+    try:
+        return _whole(json.loads(value)["protocol"]) > NEWEST_VERSION
+    except (KeyError, TypeError, ValueError, RecursionError):
+        return False
 
 
 def _record_of(raw: dict[str, object]) -> LeaseRecord:
@@ -238,7 +278,14 @@ def _record_of(raw: dict[str, object]) -> LeaseRecord:
         forced_epochs=() if is_first_form else tuple(_whole(e) for e in _list(raw["forced_epochs"])),
         shared="" if is_first_form else _text(raw["shared"]),
         acknowledged=_acknowledged_of(raw.get("acknowledged")),
+        overrides=tuple(_override_of(_list(o)) for o in _list(raw.get("overrides", []))),
     )
+
+
+def _override_of(raw: list[object]) -> Override:
+    epoch, node, timeline, position, is_recovery, copy_all, assumed_down = raw
+    at, down = Position(*map(_whole, _list(position))), tuple(map(_text, _list(assumed_down)))
+    return Override(_whole(epoch), _text(node), _whole(timeline), at, _flag(is_recovery), _flag(copy_all), down)
 
 
 def _acknowledged_of(raw: object) -> Acknowledged | None:

@@ -75,6 +75,7 @@ def taken_record(ctx: Context, cause: str) -> LeaseRecord:
         cause=cause,
         acknowledged=None if becomes_sync else ctx.record.acknowledged,
         paused=ctx.record.paused and bool(resume_refusal(ctx)),
+        overrides=ctx.record.overrides,
     )
 
 
@@ -180,11 +181,14 @@ def _forced_epochs(ctx: Context, record: LeaseRecord) -> tuple[int, ...]:
 def _voters(ctx: Context, record: LeaseRecord) -> tuple[str, ...]:
     """Those of the own file. A new one counts once it is heard: else more votes would be needed and no more could be cast.
 
-    Not so where nobody else is left of the old ones: alone, the holder could never be voted out.
+    Not so where nobody else is left of the old ones: alone, the holder could never be voted out. Nodes that a recovery assumed down count
+    only once they are heard.
     """
     known, members = {*record.voters, ctx.view.node}, ctx.view.members
     counted = tuple(name for name in ctx.group.voters if name in known or is_fresh(members.get(name), ctx.group.renew_s, ctx.now))
-    return ctx.group.voters if counted == (ctx.view.node,) else counted
+    if counted != (ctx.view.node,):
+        return counted
+    return tuple(name for name in ctx.group.voters if name in counted or name not in record.left_out)
 
 
 def _shared(ctx: Context, record: LeaseRecord) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from agent.decision import command_builders, conditions, safeguards, shutdown, signposts, stale_clients, vips
+from agent.decision import command_builders, conditions, order_rules, safeguards, shutdown, signposts, stale_clients, vips
 from agent.decision.command import (
     AgreeToForm,
     CastVote,
@@ -22,7 +22,6 @@ from agent.decision.command import (
     Resource,
     RestSignposts,
     SealService,
-    StartService,
     StopReceiving,
     UnsealService,
 )
@@ -56,12 +55,25 @@ _vote = partial(Rule, Resource.VOTE)
 _receipt = partial(Rule, Resource.RECEIPT)
 _remote = partial(Rule, Resource.REMOTE)
 _intent = partial(Rule, Resource.INTENT)
+_order = partial(Rule, Resource.ORDER)
 _routes = partial(Rule, Resource.ROUTES)
 _signposts = partial(Rule, Resource.SIGNPOSTS)
 _hooks = partial(Rule, Resource.HOOKS)
 
 TABLE: tuple[Rule, ...] = (
     # -------- lease
+    _lease(
+        "recover",
+        "An operator ordered a recovery with this member, and every node that is not assumed down has consented. Replace the lease.",
+        order_rules.may_recover,
+        order_rules.recover,
+    ),
+    _lease(
+        "recovery-holds-lease",
+        "A recovery is in progress. Do not take the lease, and renew it only until the service has stopped.",
+        order_rules.leaves_the_lease,
+        command_builders.nothing,
+    ),
     _lease(
         "lease-frozen",
         "The coordinator's data went back in time or was replaced. Do not renew or take the lease; wait for an operator.",
@@ -104,6 +116,12 @@ TABLE: tuple[Rule, ...] = (
         "Take the lease if it was released, or if a quorum reports the primary down and the lease expired or it did not step down.",
         conditions.may_take,
         command_builders.take_vacancy,
+    ),
+    _lease(
+        "force-failover",
+        "An operator ordered a failover to this member, the lease is free and no member is eligible. Take the lease.",
+        order_rules.may_force,
+        order_rules.force,
     ),
     # -------- failsafe
     _failsafe(
@@ -174,6 +192,12 @@ TABLE: tuple[Rule, ...] = (
         command_builders.stop("shutdown"),
     ),
     _service(
+        "prepare-recovery",
+        "A recovery is in progress. Stop a primary cleanly, start the service read-only if it is needed, and read its final position.",
+        lambda c: order_rules.takes_over_the_service(c) and not c.is_shutting_down,
+        order_rules.prepare_service,
+    ),
+    _service(
         "fence-failed-promotion",
         "The service cannot be promoted here and another member is eligible. Fence it, so that the lease can be released.",
         conditions.lets_another_try,
@@ -213,6 +237,12 @@ TABLE: tuple[Rule, ...] = (
         "stay-down", "This node is shutting down. Do not start or promote the service.", shutdown.stays_down, command_builders.nothing
     ),
     _service(
+        "reinit",
+        "An operator ordered a rebuild of this member, and another member is the primary. Rewind, or copy the leader's data.",
+        order_rules.is_rebuilding,
+        order_rules.rebuild,
+    ),
+    _service(
         "leave-restore",
         "A point-in-time restore is pending in the data directory. Starting, promoting or rewinding the server would undo it.",
         lambda c: bool(c.view.service.pending_restore),
@@ -222,7 +252,7 @@ TABLE: tuple[Rule, ...] = (
         "restart-in-place",
         "The leader's service is down and no failover is wanted or possible. Restart it read-only under the same lease.",
         conditions.restarts_in_place,
-        lambda c: (StartService(conditions.epoch(c)),),
+        command_builders.start,
     ),
     _service(
         "restart-standby",
@@ -254,7 +284,13 @@ TABLE: tuple[Rule, ...] = (
         conditions.may_unseal,
         lambda c: (UnsealService(conditions.epoch(c)),),
     ),
-    _service("start", "The service is down. Start it read-only.", conditions.may_start, lambda c: (StartService(conditions.epoch(c)),)),
+    _service("start", "The service is down. Start it read-only.", conditions.may_start, command_builders.start),
+    _service(
+        "keep-diverged",
+        "The local data may have writes that the leader lacks. Keep it read-only and disconnected until an operator rebuilds it.",
+        lambda c: c.diverged is not None,
+        command_builders.keep_diverged,
+    ),
     _service(
         "follow",
         "Another member is the leader and the local history has not diverged from it. Replicate from it.",
@@ -293,6 +329,7 @@ TABLE: tuple[Rule, ...] = (
         lambda c: c.is_busy(Resource.VOTE) or c.view.coordination.lags,
         command_builders.nothing,
     ),
+    _vote("recovery-holds-votes", "A recovery is in progress. Do not vote.", lambda c: c.recovery is not None, command_builders.nothing),
     _vote(
         "give-word",
         "The group is not bootstrapped. Confirm that the service is read-only and will stay so without a lease.",
@@ -345,6 +382,22 @@ TABLE: tuple[Rule, ...] = (
         "An operator's request has succeeded, was refused or timed out. Record the result and close the request.",
         lambda c: finished(c) is not None and not c.view.coordination.went_back and c.may_try(FinishIntent),
         command_builders.finish,
+    ),
+    # -------- orders
+    _order(
+        "order-busy", "Wait for the change to an order that is in progress.", lambda c: c.is_busy(Resource.ORDER), command_builders.nothing
+    ),
+    _order(
+        "finish-order",
+        "An operator's order has ended, is obsolete or has timed out. Record the result and close it.",
+        lambda c: bool(order_rules.finish(c)),
+        order_rules.finish,
+    ),
+    _order(
+        "consent",
+        "A recovery is in progress and the local service is not writable. Accept this coordinator, give up the lease and tell the others.",
+        order_rules.must_consent,
+        order_rules.consent,
     ),
     # -------- what follows the leader
     _routes(

@@ -92,6 +92,7 @@ def forbids_takeover(ctx: Context) -> tuple[str, ...]:
         (bool(ctx.vetoes), "a former primary still accepts writes"),
         (bool(ctx.own_receipt_due) and not ctx.is_proven_over, "the local service has not been fenced since the forced takeover"),
         (ctx.may_be_writable, f"the local service is {ctx.state.value}"),
+        (ctx.diverged is not None, "the local data has diverged"),
         (bool(missing_before_promotion(ctx)), f"required fencing is not available: {', '.join(missing_before_promotion(ctx))}"),
     ]
     return tuple(sentence for forbidden, sentence in reasons if forbidden)
@@ -118,7 +119,7 @@ def resume_refusal(ctx: Context) -> str:
         return ""
     return (
         f"Resuming would discard the restored data on {ctx.view.node}: it is on timeline {timeline}, which the group has never used."
-        " Start the server by hand without standby.signal, so that it is the primary, then resume"
+        f" To keep it, run `quorate recover {ctx.group.name} --to {ctx.view.node} --restored`"
     )
 
 

@@ -181,6 +181,7 @@ def first_sync_names(ctx: Context) -> tuple[str, ...] | None:
         and n != ctx.view.node
         and m.state is ServiceState.STANDBY
         and not m.is_shutting_down
+        and m.diverged is None
         and is_fresh(m, ctx.group.renew_s, ctx.now)
         and group.members[n].may_be_synchronous
     ]

@@ -15,6 +15,7 @@ from agent.decision.conditions import ASK_AFTER_PERIODS, DEAF_S, RECEIVER_PATIEN
 from agent.decision.context import BACKOFF_S, BLIND_PERIODS, INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
 from agent.decision.cooldown import WINDOW_S, hold_ends
 from agent.decision.failsafe import wait_s
+from agent.decision.order import ABANDONED_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S
 from agent.decision.quorum import FRESH_PERIODS
 from agent.decision.safeguards import tries_for_s
 from agent.decision.shutdown import CANDIDATE_WAIT_S, SYNC_SET_WAIT_S
@@ -64,6 +65,10 @@ def _observer_bounds(ctx: Context) -> list[Bound]:
         if not outcome.ok:
             bounds += [(ctx.retry_at(type(outcome.command)), 0), (outcome.ended, BACKOFF_S)]
     bounds += [(intent.seen, after_s) for intent in ctx.view.intents for after_s in (REPLAY_WAIT_S, INTENT_TIMEOUT_S)]
+    for found in ctx.view.orders:
+        named = ctx.view.members.get(found.order.request.node)
+        bounds += [(found.seen, after_s) for after_s in (ABANDONED_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S)]
+        bounds += [(ctx.view.coordination.since, ABANDONED_S), (None if named is None else named.moved, ABANDONED_S)]
     return bounds
 
 

@@ -15,6 +15,7 @@ from agent.decision.command import Command, HookRole
 from agent.decision.failsafe import Promise
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import LeaseRecord, ObservedLease, Position, Receipt, Tenure
+from agent.decision.order import Divergence, OpenOrder, Recollection
 from agent.decision.transaction import Entry
 from agent.toolkit.instant import Instant
 
@@ -388,6 +389,10 @@ class MemberView:
     inventory: Inventory | None = None
     """These three are as in ServiceView."""
     is_shutting_down: bool = False
+    recollection: Recollection | None = None
+    consent: str = ""
+    """The recovery order for which this node stays read-only and without a lease, as long as it is open."""
+    diverged: Divergence | None = None
     last_write_wall_s: float | None = None
     storage: Storage | None = None
     rebuild: RebuildProgress | None = None
@@ -504,3 +509,8 @@ class View:
     """The epochs that the record says were ended by force, each with when this node first saw it said."""
     shutdown_since: Instant | None = None
     """When this node began to leave the group because its host or its watchdog is about to stop; None: it stays."""
+    orders: tuple[OpenOrder, ...] = ()
+    joined_epoch: int = 0
+    """The first epoch that this node saw or, if later, the last override that it has passed (divergence.py); 0: unknown."""
+    seen_writing: Mapping[str, Instant] = field(default_factory=dict)
+    """When this node last saw each other member accept writes, or heard from it as a leader."""

@@ -33,7 +33,7 @@ def tells_news(before: GroupReading | None, now: GroupReading, silence_s: float)
 
 
 def _said(reading: GroupReading) -> tuple[object, ...]:
-    return reading.votes, reading.words, reading.intents, reading.receipts
+    return reading.votes, reading.words, reading.intents, reading.receipts, reading.orders
 
 
 def _lease_news(before: LeaseView, now: LeaseView, silence_s: float) -> bool:
@@ -77,6 +77,8 @@ def _standing(member: MemberView) -> tuple[object, ...]:
         member.is_reloaded,
         member.is_double,
         member.is_shutting_down,
+        member.consent,
+        member.diverged,
         member.paused_epoch,
         member.routes,
         member.shared,

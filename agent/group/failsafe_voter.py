@@ -35,7 +35,11 @@ class FailsafeVoter:
         """Promise, or say why not. What is promised is in force when this returns, and on disk: it outlives the agent and the host."""
         knowledge, now = self._knowledge, self._clock.now()
         knowledge.hear_leader(question, now)
-        reason = why_not_promise(question, standing_of(knowledge, question.epoch, now), now)
+        if question.recovered_epoch:
+            await self._note_recovery(question.recovered_epoch)
+            return self._say(question, "the notice was received")
+        standing = standing_of(knowledge, question.epoch, now)
+        reason = why_not_promise(question, standing, now)
         if reason:
             return self._say(question, reason)
         # from here to the mark there is no await: see the module's docstring
@@ -48,7 +52,15 @@ class FailsafeVoter:
             await self._remembered.note_promise(kept)
         except StorageError as error:
             return self._say(question, str(error))
-        return self._say(question, self._confirm(promise))
+        return replace(self._say(question, self._confirm(promise)), is_conditional=standing.went_back)
+
+    async def _note_recovery(self, epoch: int) -> None:
+        """Every earlier lease now counts as one from a restored coordinator. A primary here has none any more, and is fenced."""
+        knowledge, mark = self._knowledge, HighWaterMark(epoch, 0)
+        if knowledge.high < mark:
+            knowledge.high, knowledge.tenure, knowledge.went_back = mark, None, True
+        with contextlib.suppress(StorageError):  # the notice is repeated
+            await self._remembered.note_seen(epoch, 0)
 
     def _confirm(self, promise: Promise) -> str:
         """The disk has it: it counts from now, the moment of the answer. A sentence when it was overtaken meanwhile."""
@@ -88,7 +100,7 @@ def _record(knowledge: GroupRuntimeState) -> LeaseRecord | None:
 
 def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> None:
     """Begin with what the disk remembers. A promise counts anew, in full, from here: the moments of an earlier life say nothing."""
-    knowledge.own_vote = state.vote
+    knowledge.own_vote, knowledge.joined_epoch = state.vote, state.joined_epoch or state.highest.epoch
     knowledge.undecided_takeover_index = None if state.takeover is None else state.takeover.over_index
     if state.lost:
         knowledge.lost_since = now

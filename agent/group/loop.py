@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 
 import structlog
@@ -29,7 +29,9 @@ from agent.engines.contract import LeaderProbe, SupportsReplicaNames
 from agent.engines.rules import ENGINES, decide
 from agent.group.changes import what_matters
 from agent.group.commands.executor import Executor
+from agent.group.commands.failsafe import announce_recovery
 from agent.group.commands.lease import hand_over
+from agent.group.commands.orders import adopt_recovered_store
 from agent.group.failsafe_voter import forget_loss, settle_vote
 from agent.group.last_error import after_command
 from agent.group.standing_fences import needs_no_deadline, standing_now
@@ -175,6 +177,9 @@ class GroupLoop:
         self.view, self.decision, self._knowledge.sync_wait = view, decision, decision.sync_wait
         loss = decision.context.loss
         self._knowledge.loss = "" if loss is None or loss.may_pass else loss.sentence
+        if decision.context.diverged != self._knowledge.diverged:
+            self._knowledge.diverged = decision.context.diverged
+            self._publish_now.set()
         for report in self._reports.decided:
             report(view, decision, now)
         started = [command for command in decision.commands if not self._stopping and self.executor.start(command)]
@@ -250,6 +255,7 @@ class GroupLoop:
         identity, known = await self._coordinator.identity(), self.tools.remembered.state.coordinator
         if known is None:
             await self.tools.remembered.note_store(identity)
+        self._knowledge.store = identity
         self._knowledge.foreign_store = known not in (None, identity)
 
     async def refresh_reading(self) -> None:
@@ -282,6 +288,7 @@ class GroupLoop:
     async def _after_reading(self, before: Tenure | None) -> None:
         """Adopt the own lease after a restart, hand a newly confirmed deadline over, keep the high water on disk."""
         knowledge = self._knowledge
+        await adopt_recovered_store(self.tools)
         self._adopt_tenure()
         confirmed_by_reading = knowledge.tenure is not None and before is not None and knowledge.tenure.dated != before.dated
         if confirmed_by_reading:
@@ -290,6 +297,7 @@ class GroupLoop:
         if record is not None and not knowledge.went_back:
             is_own = knowledge.tenure is not None  # the holder has every write, and no time for a slow disk
             await self.tools.remembered.note_seen(record.epoch, record.sequence, None if is_own else promises_of(record))
+            knowledge.joined_epoch = self.tools.remembered.state.joined_epoch or knowledge.joined_epoch
         await settle_vote(knowledge, self.tools.remembered)
         await forget_loss(knowledge, self.tools.remembered, self._clock.now())
 
@@ -410,7 +418,9 @@ class GroupLoop:
             period_s = self._knowledge.group.renew_s
             await asyncio.sleep(period_s)
             said = self._knowledge.witnessed(self._clock.now())
-            await asyncio.gather(self._look_at_holder(period_s), self._look_at_debtors(period_s))
+            looks: list[Awaitable[object]] = [self._look_at_holder(period_s), self._look_at_debtors(period_s)]
+            looks += [self._ask(node, period_s) for node in self._knowledge.suspects(self._clock.now())]
+            await asyncio.gather(*looks, announce_recovery(self.tools))
             if self._knowledge.witnessed(self._clock.now()) != said:
                 self._publish_now.set()
 
@@ -419,15 +429,24 @@ class GroupLoop:
         if record is None or record.holder == self._knowledge.node or record.state is not LeaseState.HELD:
             self._knowledge.observation = None
             return
-        writable, sentence = await self._probe.ask(record.holder, max(0.2, period_s))
+        writable, sentence = await self._ask(record.holder, period_s)
         self._note_observation(record.holder, record.epoch, writable, sentence)
 
     async def _look_at_debtors(self, period_s: float) -> None:
         """An old primary that does not let go: who sees it take writes says so, and nobody promotes."""
-        for node in self._knowledge.debtors():
-            writable, sentence = await self._probe.ask(node, max(0.2, period_s))
+
+        async def look(node: str) -> None:
+            writable, sentence = await self._ask(node, period_s)
             self._knowledge.note_debtor(node, writable, sentence, self._clock.now())
             self.wake()
+
+        await asyncio.gather(*map(look, self._knowledge.debtors()))
+
+    async def _ask(self, node: str, period_s: float) -> tuple[bool | None, str]:
+        writable, sentence = await self._probe.ask(node, max(0.2, period_s))
+        if writable:
+            self._knowledge.note_writing(node, self._clock.now())
+        return writable, sentence
 
     def _note_observation(self, node: str, epoch: int, writable: bool | None, sentence: str) -> None:
         """Patience with a holder begins anew with each of its epochs."""

@@ -9,16 +9,19 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from agent.coordination.coordinator import Snapshot
+from agent.coordination.orders import closing
 from agent.coordination.reading import NOTHING, GroupReading, Sightings, published, read_group
 from agent.coordination.values import MemberValue, alike
 from agent.decision import failsafe
-from agent.decision.command import Command, RunHooks
+from agent.decision.command import Command, IntentOutcome, RunHooks
 from agent.decision.durability import SyncWait, refusal_of, with_signs_of_life
 from agent.decision.failsafe import Promise, Question
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.high_water_mark import NOWHERE, HighWaterMark
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Tenure, settle
+from agent.decision.order import Divergence, OpenOrder, Recollection
 from agent.decision.quorum import FRESH_PERIODS, is_fresh
+from agent.decision.transaction import Operation
 from agent.decision.veto import subjects
 from agent.decision.view import (
     CoordinationView,
@@ -40,6 +43,7 @@ from agent.engines.rules import ENGINES
 from agent.group.changes import is_told_at_once, tells_news
 from agent.group.disk.state_folder import SentVote
 from agent.group.last_error import Failure, after_poll, last_error
+from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
@@ -123,6 +127,18 @@ class GroupRuntimeState:
     failure: Failure | None = None
     coordinator_errors: Mapping[str, str] = field(default_factory=dict)
     """By kind of request, the error of the last one, until one succeeds."""
+    store: str | None = None
+    """The identity of the coordinator in use."""
+    last_record: LeaseRecord | None = None
+    """The last record that was trusted. It outlives the loss of the coordinator."""
+    joined_epoch: int = 0
+    diverged: Divergence | None = None
+    """As the last turn found."""
+    consent: str = ""
+    """The recovery order for which this node stays read-only and without a lease, as long as it is open."""
+    closed_order: str = ""
+    """The last order that this node closed, which a reading may still show as open."""
+    seen_writing: Mapping[str, Instant] = field(default_factory=dict)
 
     # ------------------------------------------------------------------ what comes in
 
@@ -149,6 +165,9 @@ class GroupRuntimeState:
             self.went_back = self.went_back or self.high > HighWaterMark(record.epoch, record.sequence)
             if not self.went_back:
                 self.high = max(self.high, HighWaterMark(record.epoch, record.sequence))
+                self.last_record = record
+        if self.consent and not any(each.order.identity == self.consent for each in self.orders):
+            self.consent = ""
         self._settle(self.reading.lease)
         self._settle_takeover(self.reading.lease)
         self._settle_promise(self.reading, arrived)
@@ -253,6 +272,58 @@ class GroupRuntimeState:
         if error or kind in self.coordinator_errors:
             self.coordinator_errors = {name: text for name, text in {**self.coordinator_errors, kind: error}.items() if text}
 
+    # ------------------------------------------------------------------ orders
+
+    @property
+    def orders(self) -> tuple[OpenOrder, ...]:
+        orders = () if self.reading is None else self.reading.orders
+        return orders and tuple(each for each in orders if each.order.identity != self.closed_order)
+
+    def open_order(self, identity: str) -> OpenOrder:
+        """Raises `CoordinationRefused` if it has been closed since the decision."""
+        found = next((each for each in self.orders if each.order.identity == identity), None)
+        if found is None:
+            raise CoordinationRefused("the order is no longer open")
+        return found
+
+    def closing(self, identity: str, outcome: IntentOutcome, sentence: str) -> Operation:
+        found = self.open_order(identity)
+        return closing(self.group.name, found.order, found.index, outcome, sentence)
+
+    def _valid_consent(self) -> str:
+        """A late reply or a restarted watchdog may have given this node a lease again."""
+        if not self.consent or self.tenure is None:
+            return self.consent
+        return self.consent if any(each.order.keeps_primary for each in self.orders) else ""
+
+    def _recollection(self) -> Recollection:
+        service, record, tenure = self.service, self.last_record, self.tenure
+        epoch = max(self.high.epoch, self.heard.epoch)
+        timelines = [service.archived_timeline, 0 if service.position is None else service.position.timeline]
+        timelines += [timeline for _, timeline in self.own_timelines[-1:]]
+        timelines += [] if record is None else [promotion.timeline for promotion in record.promotions]
+        return Recollection(
+            epoch,
+            max(timelines),
+            self.group.voters if record is None else tuple(sorted({*self.group.voters, *record.voters})),
+            wrote_to=record.wrote_to if record is not None and record.epoch == epoch else None,
+            was_primary=bool(self.own_timelines) and self.own_timelines[-1][0] == epoch,
+            leads=tenure is not None and tenure.epoch == epoch and not tenure.record.paused,
+            went_back=self.went_back,
+            is_empty=not service.initialised and ENGINES[self.group.engine].has_data,
+        )
+
+    def note_writing(self, node: str, now: Instant) -> None:
+        if node in self.group.members:
+            self.seen_writing = {**self.seen_writing, node: now}
+
+    def suspects(self, now: Instant) -> tuple[str, ...]:
+        """The members to probe while no trusted lease says who may be the primary: those whose agents are not heard."""
+        if self.reading is None or self.trusted_record is not None:
+            return ()
+        members = self.reading.members
+        return tuple(name for name in self.group.members if name != self.node and not is_fresh(members.get(name), self.group.renew_s, now))
+
     # ------------------------------------------------------------------ what goes out
 
     def member_value(self, now: Instant) -> MemberValue:
@@ -284,6 +355,9 @@ class GroupRuntimeState:
             strangers=self._strangers(now),
             is_double=bool(namesakes),
             is_shutting_down=bool(shutdown),
+            recollection=self._recollection(),
+            consent=self._valid_consent(),
+            diverged=self.diverged,
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             **alike(service, MemberView, "refuses_writes", "refusal_cause", "strangers"),
         )
@@ -347,6 +421,7 @@ class GroupRuntimeState:
 
     def hear_leader(self, question: Question, now: Instant) -> None:
         """Keep how far the leader has written, for those that it does not reach."""
+        self.note_writing(question.holder, now)
         if question.epoch >= self.high.epoch and question.wrote_to is not None:
             self.leader_word = LeaderWord(question.epoch, question.wrote_to, now)
 
@@ -418,5 +493,6 @@ class GroupRuntimeState:
             vote_is_uncertain=self.vote_is_uncertain,
             forced=self.sightings.forced,
             **alike(self, View, "in_flight", "outcomes"),
-            **alike(reading, View, "members"),
+            orders=self.orders,
+            **alike(reading, View, "members", "orders"),
         )

@@ -18,7 +18,7 @@ from actions.base import ActionAbandoned, ActionError, CancellableWait
 from agent.decision import command as kinds
 from agent.decision.command import Command, DropVips, FenceService, Finished, FollowLeader, Resource
 from agent.decision.view import InFlight
-from agent.group.commands import failsafe, followers, lease, receipts, remote_fence, service, votes
+from agent.group.commands import failsafe, followers, lease, orders, receipts, remote_fence, service, votes
 from agent.group.tools import ExecutorContext
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
@@ -34,6 +34,9 @@ EXECUTORS: Mapping[type[Command], Run] = {
     kinds.RenewLease: lease.renew_lease,
     kinds.VacateLease: lease.vacate_lease,
     kinds.TakeLease: lease.take_lease,
+    kinds.RecoverGroup: lease.recover_group,
+    kinds.ConsentToRecovery: orders.consent_to_recovery,
+    kinds.FinishOrder: orders.finish_order,
     kinds.AskPromises: failsafe.ask_promises,
     kinds.CastVote: votes.cast_vote,
     kinds.AgreeToForm: votes.give_word,

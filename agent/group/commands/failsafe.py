@@ -8,6 +8,7 @@ arrives after the deadline, or for a tenure that has ended, is ignored. This mod
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 from agent.decision import failsafe
 from agent.decision.command import AskPromises
@@ -27,6 +28,8 @@ async def ask_promises(tools: ExecutorContext, command: AskPromises) -> str:
     if tenure is None:
         raise CoordinationRefused(f"this node no longer holds a valid lease for epoch {command.epoch}")
     question = failsafe.question_of(tenure, tools.clock.nonce(), command.wrote_to, command.awaits)
+    if tools.knowledge.went_back and not failsafe.voters_asked(tenure) and not is_unanimous(tools, (), []):
+        raise CoordinationRefused("the coordinator's data went back in time, and not every node is a voter")
     tools.knowledge.tenure = failsafe.with_round(tenure, asked)
     _refuse_when_forgotten(tools, tenure)
     await _move_deadline(tools, tenure)  # a lone voter needs nobody else
@@ -49,30 +52,51 @@ async def _ask_all(tools: ExecutorContext, question: Question, voters: tuple[str
     timeout_s = max(SHORTEST_TIMEOUT_S, tools.knowledge.group.renew_s)
     tasks = [asyncio.create_task(_ask(tools, voter, question, timeout_s), name=f"ask {voter}") for voter in voters]
     refusals: list[str] = []
+    conditional: list[str] = []
     try:
         for next_answer in asyncio.as_completed(tasks):
-            voter, refusal = await next_answer
+            voter, refusal, is_conditional = await next_answer
             if refusal:
                 refusals.append(f"{voter}: {refusal}")
+            elif is_conditional or tools.knowledge.went_back:
+                conditional.append(voter)
             else:
                 await _count(tools, question.epoch, voter, asked)
     finally:
         for task in tasks:
             task.cancel()
+    for voter in conditional if is_unanimous(tools, voters, refusals) else ():
+        await _count(tools, question.epoch, voter, asked)
     return refusals
 
 
-async def _ask(tools: ExecutorContext, voter: str, question: Question, timeout_s: float) -> tuple[str, str]:
-    """The voter, and why it did not promise; empty: it did."""
+def is_unanimous(tools: ExecutorContext, voters: tuple[str, ...], refusals: list[str]) -> bool:
+    """Whether every node has promised, including any that is configured but not yet recorded as a voter."""
+    return not refusals and {*tools.knowledge.group.voters} <= {*voters, tools.knowledge.node}
+
+
+async def announce_recovery(tools: ExecutorContext) -> None:
+    """Tell the nodes that a recovery left out. They may use another coordinator, and would elect a leader there."""
+    knowledge, tenure = tools.knowledge, tools.knowledge.tenure
+    recovery = None if tenure is None else tenure.record.last_recovery
+    if tenure is None or recovery is None or _alive(tools, tenure.epoch) is None:
+        return
+    notice = replace(failsafe.question_of(tenure, tools.clock.nonce()), recovered_epoch=recovery.epoch)
+    nodes = (node for node in tenure.record.left_out if node in knowledge.group.voters)
+    await asyncio.gather(*(_ask(tools, node, notice, max(SHORTEST_TIMEOUT_S, knowledge.group.renew_s)) for node in nodes))
+
+
+async def _ask(tools: ExecutorContext, voter: str, question: Question, timeout_s: float) -> tuple[str, str, bool]:
+    """The voter, its reason if it did not promise, and whether its promise is conditional."""
     if tools.peers is None:
-        return voter, "no peer key is configured (api.peer_key_file)"
+        return voter, "no peer key is configured (api.peer_key_file)", False
     try:
         answer: PromiseReply = await tools.peers.ask_promise(voter, question, timeout_s)
     except PeerError as error:
-        return voter, str(error)
+        return voter, str(error), False
     if not answer.fits(question, voter):
-        return voter, "the reply does not match the request or comes from another node"
-    return voter, "" if answer.promised else answer.reason or "refused without a reason"
+        return voter, "the reply does not match the request or comes from another node", False
+    return voter, "" if answer.promised else answer.reason or "refused without a reason", answer.is_conditional
 
 
 async def _count(tools: ExecutorContext, epoch: int, voter: str, asked: Instant) -> None:

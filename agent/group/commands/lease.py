@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from agent.coordination.coordinator import Committed
 from agent.decision import failsafe, lease
-from agent.decision.command import Command, FormGroup, RenewLease, TakeLease, VacateLease
+from agent.decision.command import Command, FormGroup, IntentOutcome, RecoverGroup, RenewLease, TakeLease, VacateLease
 from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import Attempt, LeaseRecord, LeaseState, Tenure
@@ -127,17 +127,40 @@ async def take_lease(tools: ExecutorContext, command: TakeLease) -> str:
     record = _named(tools, command.record)
     knowledge = tools.knowledge
     _refuse_when_promised(tools, command)
+    closing = _closing(tools, command.order, record)
     knowledge.undecided_takeover_index = command.over.index  # no await since the look at the promise, and before the disk: failsafe.py
     try:
         await tools.remembered.note_takeover(record, command.over.index)
         attempt = Attempt(record, tools.clock.now())
-        index = await _send(tools, lease.takeover(record, _session(tools), command.over, command.votes), attempt)
+        index = await _send(tools, (*closing, *lease.takeover(record, _session(tools), command.over, command.votes)), attempt)
     except (CoordinationRefused, StorageError):
         knowledge.undecided_takeover_index = None
         raise
+    knowledge.closed_order = command.order or knowledge.closed_order
     await _hold(tools, record, index, attempt.sent)
     knowledge.undecided_takeover_index = None
     return f"acquired the lease for epoch {record.epoch}: {record.cause}"
+
+
+async def recover_group(tools: ExecutorContext, command: RecoverGroup) -> str:
+    """Replace the lease and close the order in one transaction."""
+    wanted = _above_all_seen(tools, command.record)
+    await tools.remembered.note_record(wanted)
+    closing = _closing(tools, command.order, wanted)
+    if command.keeps_lease:
+        _refuse_without_time(tools, command)
+    attempt = _remember(tools, wanted) if command.keeps_lease else Attempt(_named(tools, wanted), tools.clock.now())
+    record = attempt.record
+    index = await _send(tools, (*closing, *lease.replacement(record, _session(tools), command.over)), attempt)
+    tools.knowledge.closed_order = command.order
+    await _hold(tools, record, index, attempt.sent)
+    return f"wrote the lease of epoch {record.epoch} again" if command.keeps_lease else f"began epoch {record.epoch}: {record.cause}"
+
+
+def _closing(tools: ExecutorContext, order: str, record: LeaseRecord) -> Transaction:
+    if not order:
+        return ()
+    return (tools.knowledge.closing(order, IntentOutcome.DONE, f"{record.holder} holds the lease of epoch {record.epoch}"),)
 
 
 def _refuse_when_promised(tools: ExecutorContext, command: TakeLease) -> None:

@@ -20,11 +20,12 @@ from agent.decision.command import (
     RejoinMode,
     RejoinService,
     SetSyncNames,
+    StartService,
     StopReceiving,
     StopService,
 )
 from agent.decision.lease import Position
-from agent.engines.contract import ServesReads, SupportsCheckpoint
+from agent.engines.contract import ServesReads, SupportsCheckpoint, SupportsIsolatedStart
 from agent.group.disk.journal import JournalOutcome
 from agent.group.tools import ExecutorContext, disk_errors
 from agent.toolkit.errors import QuorateError
@@ -97,9 +98,23 @@ def _where(tools: ExecutorContext, position: Position) -> str:
     return f" at LSN {format_lsn(position.lsn)} on timeline {position.timeline}" if position.lsn else ""
 
 
-async def start(tools: ExecutorContext, command: Command) -> str:
+async def _join(tools: ExecutorContext, epoch: int) -> None:
+    """Note that the local data has passed the overrides up to `epoch`. Without one, it costs no write."""
+    knowledge = tools.knowledge
+    record = knowledge.last_record if knowledge.tenure is None else knowledge.tenure.record
+    passed = max((override.epoch for override in (() if record is None else record.overrides) if override.epoch <= epoch), default=0)
+    if passed > knowledge.joined_epoch:
+        await tools.remembered.note_joined(passed)
+        knowledge.joined_epoch = passed
+
+
+async def start(tools: ExecutorContext, command: StartService) -> str:
     async with _journaled(tools, command) as entry:
-        await tools.the_service().start(tools.open_guard(command, entry))
+        service, guard = tools.the_service(), tools.open_guard(command, entry)
+        if command.isolated and isinstance(service, SupportsIsolatedStart):
+            await service.start_isolated(guard, finish_recovery=command.finish_recovery)
+        else:
+            await service.start(guard)
     return "started the service read-only"
 
 
@@ -113,6 +128,7 @@ async def stop_receiving(tools: ExecutorContext, command: StopReceiving) -> str:
 async def follow(tools: ExecutorContext, command: FollowLeader) -> str:
     async with _journaled(tools, command) as entry:
         tools.knowledge.stopped_for_epoch = None
+        await _join(tools, command.epoch)
         guard = replace(tools.open_guard(command, entry), patience=tools.patience)
         try:
             await tools.the_service().follow(command.leader, guard)
@@ -125,7 +141,10 @@ async def follow(tools: ExecutorContext, command: FollowLeader) -> str:
 async def rejoin(tools: ExecutorContext, command: RejoinService) -> str:
     async with _journaled(tools, command) as entry:
         tools.knowledge.stopped_for_epoch = None
+        if not command.order:
+            await _join(tools, command.epoch)
         await tools.the_service().rejoin(command.leader, command.mode, tools.open_guard(command, entry))
+        await _join(tools, command.epoch)  # data that was held stays so if its rebuild fails
         tools.knowledge.is_stranded = False
     how = "a rewind" if command.mode is RejoinMode.REWIND else "reinitialising the data"
     return f"rejoined {command.leader} after {how}"
@@ -137,6 +156,7 @@ async def promote(tools: ExecutorContext, command: PromoteService) -> str:
     async with _journaled(tools, command) as entry:
         guard = tools.lease_guard(command, entry)
         guard.permit()
+        await _join(tools, command.epoch)
         known = [p.timeline for p in command.known_promotions]
         before = 1 if knowledge.service.position is None else knowledge.service.position.timeline
         await tools.remembered.note_promotion(command.epoch, max([before, *known]) + 1)

@@ -58,6 +58,22 @@ class PersistentGroupState:
         """Keep the identity of the coordinator's store."""
         await self._save(lambda state: replace(state, coordinator=identity))
 
+    async def adopt_store(self, identity: str, recovered_epoch: int, forgets_below: int) -> None:
+        """A recovery has chosen this store. Votes and takeovers against epochs below `forgets_below` were sent to another one."""
+
+        def adopted(state: GroupState) -> GroupState:
+            vote = None if state.vote is None or state.vote.epoch < forgets_below else state.vote
+            takeover = None if state.takeover is None or state.takeover.epoch <= forgets_below else state.takeover
+            return replace(
+                state, coordinator=identity, recovered_epoch=max(state.recovered_epoch, recovered_epoch), vote=vote, takeover=takeover
+            )
+
+        await self._save(adopted)
+
+    async def note_joined(self, epoch: int) -> None:
+        """The local data is about to become part of the history that an override began in `epoch`."""
+        await self._save(lambda state: replace(state, joined_epoch=max(state.joined_epoch, epoch)))
+
     async def note_takeover(self, record: LeaseRecord, over_index: int) -> None:
         """A takeover is about to be sent: until its index is seen gone it counts as done. A promise that would forbid it is over."""
         intent = TakeoverIntent(record.epoch, over_index)
@@ -80,7 +96,7 @@ class PersistentGroupState:
     async def note_promise(self, promise: KeptPromise) -> None:
         """A promise is about to be given. The next ones like it write nothing: what is on disk counts anew from each start."""
         highest = HighWaterMark(promise.epoch, 0)
-        await self._save(lambda state: replace(state, promise=promise, highest=max(state.highest, highest)))
+        await self._save(lambda state: replace(_raised(state, highest), promise=promise))
 
     async def loss_is_over(self) -> None:
         """Nothing that was said before the state folder was lost can count any more."""
@@ -153,4 +169,8 @@ class PersistentGroupState:
 def _seen(state: GroupState, mark: HighWaterMark) -> GroupState:
     """A record of the epoch that an own takeover would begin is read: that takeover has happened, or it never will."""
     done = state.takeover is not None and mark.epoch >= state.takeover.epoch
-    return replace(state, highest=max(state.highest, mark), takeover=None if done else state.takeover)
+    return replace(_raised(state, mark), takeover=None if done else state.takeover)
+
+
+def _raised(state: GroupState, mark: HighWaterMark) -> GroupState:
+    return replace(state, highest=max(state.highest, mark), joined_epoch=state.joined_epoch or state.highest.epoch or mark.epoch)

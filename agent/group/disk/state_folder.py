@@ -95,6 +95,10 @@ class GroupState:
     """The shared terms of the group as its file said them last."""
     shared_before: str = ""
     """Those of before the last change; the others may still have them."""
+    joined_epoch: int = 0
+    """The first epoch that was seen or, if later, the last override that the local data has passed (decision/divergence.py)."""
+    recovered_epoch: int = 0
+    """The last recovery that was found in `coordinator`."""
     writer: Writer | None = None
     """Who wrote it; None: nobody yet."""
 

@@ -1,0 +1,105 @@
+"""Keeps a member read-only, instead of rewinding it, when an operator's override may have left it with the only copy of some writes. Pure.
+
+The lease record lists the latest overrides. A member has *passed* one when it has followed or led since. Until then it starts without an
+upstream or a WAL archive, and it is held if it has anything that the leader lacks. Only `reinit` ends that.
+"""
+
+from __future__ import annotations
+
+from agent.decision.command import StartService
+from agent.decision.lease import LeaseRecord, LeaseState, Override, Position
+from agent.decision.order import Divergence
+from agent.decision.view import Branch, MemberView, ServiceState, View
+from agent.toolkit.words import format_lsn, size_text
+
+FAILED_STARTS = 2
+"""A member that has failed to start this often is rejoined as it is, or held."""
+EMPTY = Position(0, 0)
+
+
+def fork_of(member: MemberView, base: MemberView) -> Position:
+    """The last position of `member` that is also in the history of `base`; EMPTY if they share none."""
+    if None not in (member.system_identifier, base.system_identifier) and member.system_identifier != base.system_identifier:
+        return EMPTY
+    own, other = _timelines(member), _timelines(base)
+    shared = (t for t in own.keys() & other.keys() if t and (None in (own[t][0], other[t][0]) or own[t][0] == other[t][0]))
+    timeline = max(shared, default=0)
+    return Position(timeline, min(own[timeline][1], other[timeline][1])) if timeline else EMPTY
+
+
+def _timelines(member: MemberView) -> dict[int, tuple[Branch | None, int]]:
+    """Where each timeline in a member's history begins, if that is known, and where it ends."""
+    if member.position is None:
+        return {}
+    ends = (*member.history, Branch(member.position.timeline, member.position.lsn))
+    return {end.timeline: (begin, end.switch_lsn) for begin, end in zip((None, *member.history), ends, strict=True)}
+
+
+def extra_bytes(member: MemberView, base: MemberView) -> int:
+    """How much `member` has that `base` lacks."""
+    return 0 if member.position is None else max(0, member.position.lsn - fork_of(member, base).lsn)
+
+
+def is_on_the_timeline_of(member: MemberView, base: MemberView) -> bool:
+    if member.position is None or base.position is None:
+        return False
+    return 0 < fork_of(member, base).timeline == member.position.timeline == base.position.timeline
+
+
+def pending(view: View, record: LeaseRecord) -> tuple[Override, ...]:
+    """The overrides that the local data has not passed."""
+    found: list[Override] = []
+    for override in reversed(record.overrides):
+        if _has_passed(view, override):
+            break
+        found.append(override)
+    return tuple(found)
+
+
+def _has_passed(view: View, override: Override) -> bool:
+    """A node that has lost its state directory counts as having joined, so the timeline must confirm it."""
+    position = view.service.position
+    is_older = position is not None and 0 < position.timeline < override.timeline
+    return override.node == view.node or (not is_older and not 0 < view.joined_epoch < override.epoch)
+
+
+def held(view: View, record: LeaseRecord) -> Divergence | None:
+    """Why the local service must not follow, be rewound or be elected; None if it may."""
+    service, overrides = view.service, pending(view, record)
+    if not (overrides or view.group.holds_diverged) or not service.initialised or service.position == EMPTY:
+        return None
+    leader = view.members.get(record.holder) if record.state is LeaseState.HELD and record.holder != view.node else None
+    if leader is not None and leader.state is not ServiceState.PRIMARY:
+        leader = None
+    if any(override.copy_all for override in overrides):
+        return Divergence("it has the data from before the group was restored", may_rewind=False)
+    if leader is not None and service.receiving and service.upstream == leader.name:
+        return None
+    if service.position is not None and any(service.position.timeline >= override.timeline for override in overrides):
+        return Divergence(f"its timeline {service.position.timeline} was created without the group's knowledge", may_rewind=False)
+    if leader is None:
+        return None
+    if service.state is ServiceState.DOWN and overrides and keeps_failing_to_start(view):
+        return Divergence("it does not start, so its data cannot be compared with the leader's")
+    return _compared(view, leader)
+
+
+def _compared(view: View, leader: MemberView) -> Divergence | None:
+    own = view.members[view.node]
+    if own.position is None or leader.position is None or is_on_the_timeline_of(own, leader):
+        return None
+    fork, extra = fork_of(own, leader), extra_bytes(own, leader)
+    if fork == EMPTY:
+        return Divergence(f"its data shares no known history with that of {leader.name}", may_rewind=False)
+    if extra:
+        where = f"LSN {format_lsn(fork.lsn)} on timeline {fork.timeline}" if own.system_identifier else f"replication offset {fork.lsn}"
+        return Divergence(f"it has {size_text(extra)} of writes after {where} that {leader.name} lacks", fork, extra)
+    if own.is_reloaded and any(timeline == own.position.timeline for _, timeline in view.service.own_timelines):
+        return Divergence(f"it was the primary, and may have writes that {leader.name} lacks", fork)  # its position is a lower bound
+    return None
+
+
+def keeps_failing_to_start(view: View) -> bool:
+    """Data of another history may not even start, for example if its upstream died during a rewind."""
+    last = view.outcomes.get(StartService.stored_as)
+    return last is not None and not last.ok and last.failures >= FAILED_STARTS

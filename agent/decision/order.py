@@ -1,0 +1,148 @@
+"""Orders: an operator's `failover`, `recover` and `reinit`, as values. Pure.
+
+An intent asks the leader for something that the rules already allow. An order overrides the rules, and is carried out by the member that it
+names. It is planned first (order_plan.py), stored in the coordinator once the operator has confirmed the plan, and then carried out
+(order_rules.py). The transaction that writes the new lease also closes the order, so an order that is withdrawn has changed no lease.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import ClassVar
+
+from agent.decision.command import IntentOutcome, RejoinMode
+from agent.decision.lease import Position
+from agent.toolkit.instant import Instant
+
+SILENCE_S = 60.0
+"""How long a node must not have been heard before it can be assumed down."""
+FAILOVER_TIMEOUT_S = 10.0
+ORDER_TIMEOUT_S = 180.0
+"""How long a recovery may take to stop and start servers, and how long a rebuild may wait before it begins."""
+ABANDONED_S = 15.0
+"""The other nodes close an order when the member that it names has been silent for this long."""
+
+
+class OrderKind(StrEnum):
+    """The command that an order comes from."""
+
+    FAILOVER = "failover"
+    RECOVER = "recover"
+    REINIT = "reinit"
+
+
+@dataclass(frozen=True, slots=True)
+class OrderRequest:
+    """The arguments of the operator's command. `node` is the member to promote or to rebuild."""
+
+    may_grow: ClassVar[bool] = True
+    kind: OrderKind
+    node: str
+    assume_down: tuple[str, ...] = ()
+    restored: bool = False
+    rewind: bool = False
+
+    def command_line(self, group: str) -> str:
+        if self.kind is OrderKind.REINIT:
+            return f"quorate reinit {group} {self.node}{' --rewind' * self.rewind}"
+        down = f" --assume-down {','.join(self.assume_down)}" if self.assume_down else ""
+        return f"quorate {self.kind.value} {group} --to {self.node}{down}{' --restored' * self.restored}"
+
+
+@dataclass(frozen=True, slots=True)
+class DataLoss:
+    """What an order may give up. `lost_bytes` is what is known to be missing, so a lower bound; None: unknown.
+
+    Writes after `since_wall_s` are affected, which is at most `lost_s` seconds of them.
+    """
+
+    may_grow: ClassVar[bool] = True
+    sentence: str
+    lost_bytes: int | None = None
+    since_wall_s: float | None = None
+    lost_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Order:
+    """A request with the facts that its plan was based on. `outcome` is None while the order is open."""
+
+    may_grow: ClassVar[bool] = True
+    request: OrderRequest
+    epoch: int
+    """For `recover`, the epoch that it begins or continues. Otherwise the epoch in which it was planned."""
+    loss: DataLoss | None = None
+    """None: nothing is lost, and a recovery verifies that."""
+    position: Position | None = None
+    """The named member must still have this much."""
+    nonce: str = ""
+    """For `failover`, the lease write to replace."""
+    nodes: tuple[str, ...] = ()
+    """The nodes that must consent to a recovery."""
+    awaited: tuple[str, ...] = ()
+    """The members whose final positions a recovery waits for."""
+    keeps_primary: bool = False
+    """The named member is the primary under a valid lease, and only writes its record again."""
+    copy_all: bool = False
+    """No other member can continue from the named member's data, even after a rewind."""
+    modes: tuple[RejoinMode, ...] = ()
+    """For `reinit`, the methods to try in turn."""
+    identity: str = ""
+    who: str = ""
+    why: str = ""
+    outcome: IntentOutcome | None = None
+    sentence: str = ""
+
+    @property
+    def summary(self) -> str:
+        """Who ordered it, why, and the loss that they accepted, for the history."""
+        down = f", assuming {', '.join(self.request.assume_down)} down" if self.request.assume_down else ""
+        what = f"{self.request.kind.value}{' of restored data' * self.request.restored}"
+        loss = "No data is lost" if self.loss is None else self.loss.sentence
+        return f"{what} ordered by {self.who}{down}: {self.why or 'no reason given'}. {loss}"
+
+
+@dataclass(frozen=True, slots=True)
+class OpenOrder:
+    """An open order as read. `seen`: when this node first saw it."""
+
+    order: Order
+    index: int
+    seen: Instant
+
+
+@dataclass(frozen=True, slots=True)
+class Recollection:
+    """What a node knows of its group, whichever coordinator it came from. A heartbeat without it is from an agent that predates orders."""
+
+    may_grow: ClassVar[bool] = True
+    epoch: int
+    timeline: int
+    """The highest that was used or reserved."""
+    nodes: tuple[str, ...]
+    """The voters in its configuration and in the last record that it trusted."""
+    wrote_to: Position | None = None
+    """The leader's last recorded position in `epoch`."""
+    was_primary: bool = False
+    """Its own service was promoted in `epoch`."""
+    leads: bool = False
+    """It holds the lease of `epoch`, which is not paused."""
+    went_back: bool = False
+    is_empty: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Divergence:
+    """Why a member is kept read-only. `fork` is the last position that it shares with the leader; None: unknown."""
+
+    may_grow: ClassVar[bool] = True
+    sentence: str
+    fork: Position | None = None
+    extra_bytes: int | None = None
+    may_rewind: bool = True
+
+
+def slot_of(request: OrderRequest) -> str:
+    """The name of an order's key. Orders that exclude each other share one."""
+    return f"reinit-{request.node}" if request.kind is OrderKind.REINIT else "leader"

@@ -1,0 +1,112 @@
+"""Finds the command that gets a group out of a state which the rules cannot leave by themselves. Pure. No rule reads it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from agent.decision import order_checks
+from agent.decision.context import Context
+from agent.decision.divergence import EMPTY
+from agent.decision.lease import LeaseRecord
+from agent.decision.order import OrderKind, OrderRequest
+from agent.decision.order_checks import reachable
+from agent.decision.order_plan import OrderPlan, has_the_newest_data, plan
+from agent.decision.succession import undecided
+from agent.decision.view import MemberView, ServiceState
+from agent.toolkit.instant import observer_elapsed_s
+
+
+@dataclass(frozen=True, slots=True)
+class Advice:
+    """A command for the present state. `words` says when to run it. Its plan may still be refused, for example for a minute."""
+
+    words: str
+    plan: OrderPlan
+
+
+def advice(ctx: Context, wall_s: float) -> Advice | None:
+    """None while the group is well or is recovering by itself, and while an order is open."""
+    since = ctx.view.coordination.since
+    if ctx.is_blind or ctx.view.orders or since is None or observer_elapsed_s(since, ctx.now) < ctx.group.terms.takeover_wait_s:
+        return None
+    found = _for_the_group(ctx) or _for_a_member(ctx)
+    return None if found is None else Advice(found[0], plan(ctx, found[1], wall_s))
+
+
+def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
+    record, best = ctx.record, _best_member(ctx)
+    if best is None or (ctx.never_formed and not undecided(ctx)):
+        return None
+    silent = tuple(name for name in order_checks.known_nodes(ctx) if name not in reachable(ctx))
+    recover = OrderRequest(OrderKind.RECOVER, best, silent)
+    if_lost = f"If {', '.join(silent)} cannot be brought back, make sure that it is powered off, then promote {best}"
+    if record is None or order_checks.is_untrusted(ctx):
+        return (
+            if_lost if silent else f"If the coordinator is the intended one, form the group in it again with {best} as the leader",
+            recover,
+        )
+    if record.paused:
+        if restored := _restored_member(ctx, record):
+            words = f"To make the restored data on {restored} the group's data"
+            return words, OrderRequest(OrderKind.RECOVER, restored, silent, restored=True)
+        return (if_lost, recover) if record.holder in silent else None
+    if not _is_stuck(ctx, record):
+        return None
+    if not order_checks.failover_refusal(ctx, best):
+        return f"If no eligible member can be brought back, promote {best} and accept the loss", OrderRequest(OrderKind.FAILOVER, best)
+    return if_lost if silent else f"If {record.holder} cannot be repaired, promote {best}", recover
+
+
+def _is_stuck(ctx: Context, record: LeaseRecord) -> bool:
+    """A veto is not overridden: the former primary has to be stopped."""
+    if order_checks.running_primary(ctx) is not None or ctx.vetoes:
+        return False
+    if record.is_vacant or ctx.is_expired:
+        voters = [name for name in record.voters if name != record.holder and name in reachable(ctx)]
+        lacks_voters = not ctx.has_heard_the_others if record.is_vacant else len(voters) < record.votes_needed
+        return lacks_voters or (not order_checks.eligible_soon(ctx) and (ctx.is_vacancy or record.holder in reachable(ctx)))
+    holder, seen = reachable(ctx).get(record.holder), ctx.view.observation
+    since = ctx.memory.unwritable_since or (seen.since if seen is not None and seen.writable is False else None)
+    is_overdue = since is not None and observer_elapsed_s(since, ctx.now) >= ctx.group.restart_timeout_s
+    return holder is not None and (is_overdue or bool(holder.problem)) and not ctx.prospects.order
+
+
+def _best_member(ctx: Context) -> str | None:
+    """The one with the most data, among those that are likely to start."""
+
+    def merit(member: MemberView) -> tuple[object, ...]:
+        works = member.state in (ServiceState.PRIMARY, ServiceState.STANDBY) or not member.last_error
+        is_newest, candidacy = has_the_newest_data(ctx, member), ctx.group.members[member.name]
+        position, is_standby = member.position or EMPTY, member.state is ServiceState.STANDBY
+        return works, member.diverged is None, is_newest, position, is_standby, candidacy.may_lead, candidacy.priority
+
+    members = (member for name, member in reachable(ctx).items() if name in ctx.group.members and not member.pending_restore)
+    best = max((m for m in members if m.recollection is None or not m.recollection.is_empty), key=merit, default=None)
+    return None if best is None else best.name
+
+
+def _restored_member(ctx: Context, record: LeaseRecord) -> str | None:
+    """One that is on a later timeline than the group ever used, or has the result of pg_upgrade. A running primary needs only `resume`."""
+    if record.acknowledged is None or order_checks.running_primary(ctx) is not None:
+        return None
+    used = {promotion.timeline for promotion in record.promotions}
+    for name, member in reachable(ctx).items():
+        timeline = 0 if member.position is None else member.position.timeline
+        is_upgraded = name == record.holder and member.system_identifier not in (None, record.system_identifier)
+        if not member.pending_restore and (is_upgraded or (timeline > record.acknowledged.timeline and timeline not in used)):
+            return name
+    return None
+
+
+def _for_a_member(ctx: Context) -> tuple[str, OrderRequest] | None:
+    for name, member in reachable(ctx).items():
+        if name not in ctx.group.members or member.rebuild is not None or order_checks.reinit_refusal(ctx, name):
+            continue
+        if member.diverged is not None:
+            rewind = member.diverged.may_rewind and ctx.engine.survives_a_crash
+            return f"Save what you need from {name}, which is read-only, then rebuild it", OrderRequest(
+                OrderKind.REINIT, name, rewind=rewind
+            )
+        if ctx.record is not None and member.system_identifier not in (None, ctx.record.system_identifier):
+            return f"If the data on {name} is not needed, replace it", OrderRequest(OrderKind.REINIT, name)
+    return None

@@ -1,0 +1,200 @@
+"""The preconditions of orders. Each function returns the reason for a refusal, or an empty string. Pure.
+
+They are evaluated twice: by the node that plans an order, and by the named member just before it writes the lease.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from agent.decision import candidate
+from agent.decision.candidate import Kind
+from agent.decision.context import Context
+from agent.decision.lease import LeaseState, is_of_a_newer_version
+from agent.decision.order import SILENCE_S, OrderRequest, Recollection
+from agent.decision.quorum import FRESH_PERIODS, is_fresh
+from agent.decision.view import MemberView, ServiceState
+from agent.decision.wording import state_text
+from agent.toolkit.instant import Instant, observer_elapsed_s
+
+
+def reachable(ctx: Context) -> dict[str, MemberView]:
+    """The nodes whose agents are running and use this coordinator."""
+    return {name: member for name, member in sorted(ctx.view.members.items()) if is_fresh(member, ctx.group.renew_s, ctx.now)}
+
+
+def recollections(ctx: Context) -> list[Recollection]:
+    return [member.recollection for member in reachable(ctx).values() if member.recollection is not None]
+
+
+def known_nodes(ctx: Context) -> tuple[str, ...]:
+    """Every node that may take part in the group. One host's configuration is not enough: the leader may be missing from it."""
+    return tuple(sorted({*reachable(ctx), *(name for each in recollections(ctx) for name in each.nodes)}))
+
+
+def highest_epoch(ctx: Context) -> int:
+    view = ctx.view
+    stored = [*(vote.epoch for vote in view.votes.values()), *(member.highest_epoch for member in view.members.values())]
+    return max([0 if ctx.record is None else ctx.record.epoch, *stored, *(each.epoch for each in recollections(ctx))])
+
+
+def highest_timeline(ctx: Context) -> int:
+    """Includes the last heartbeats of nodes that are down."""
+    recorded = () if ctx.record is None else ctx.record.promotions
+    known = (member.recollection.timeline for member in ctx.view.members.values() if member.recollection is not None)
+    return max([0, *known, *(promotion.timeline for promotion in recorded)])
+
+
+def is_untrusted(ctx: Context) -> bool:
+    """Whether the coordinator lacks a lease that all nodes accept."""
+    return ctx.record is None or ctx.is_restored or any(each.went_back for each in recollections(ctx))
+
+
+def running_primary(ctx: Context) -> MemberView | None:
+    return next((member for member in reachable(ctx).values() if member.state is ServiceState.PRIMARY), None)
+
+
+def common_refusal(ctx: Context, node: str) -> str:
+    """What forbids any order."""
+    name, entry, nodes = ctx.group.name, ctx.view.lease.entry, reachable(ctx)
+    if node not in ctx.group.members:
+        return f"{node} is not a member of {name}; members: {', '.join(sorted(ctx.group.members))}"
+    if ctx.is_blind:
+        return (
+            f"{ctx.view.node} cannot reach the coordinator. Restore the connection. If Consul is permanently lost, configure a new, empty"
+            " one on every host and restart the agents"
+        )
+    if ctx.record is None and entry is not None and is_of_a_newer_version(entry.value):
+        return f"a newer version of quorate wrote the lease. Upgrade the agent on {ctx.view.node}"
+    if old := [other for other, member in nodes.items() if member.recollection is None]:
+        return f"the agent on {', '.join(old)} is too old for this command. Finish the upgrade first"
+    if node not in nodes:
+        return f"the agent on {node} is unreachable. Start it, or name another member"
+    if doubled := [member for member in nodes.values() if member.is_double]:
+        return f"{doubled[0].name}: {doubled[0].problem}"
+    return f"{node} is shutting down" if nodes[node].is_shutting_down else ""
+
+
+# ------------------------------------------------------------------ failover
+
+
+def failover_refusal(ctx: Context, node: str) -> str:
+    """A forced failover waives objections to one member. It never waives anything that prevents two primaries."""
+    return common_refusal(ctx, node) or _lease_is_not_free(ctx, node) or _is_not_needed(ctx) or _cannot_be_forced(ctx, node)
+
+
+def _lease_is_not_free(ctx: Context, node: str) -> str:
+    record, name = ctx.record, ctx.group.name
+    recover = f"Use `quorate recover {name} --to {node}`"
+    if record is None or is_untrusted(ctx):
+        return f"the coordinator has no valid lease for {name}. {recover}"
+    if record.paused:
+        return (
+            f"the group is paused. Run `quorate resume {name}`; if {record.holder} is permanently lost, `quorate status` names the command"
+        )
+    if ctx.vetoes:
+        return f"{ctx.vetoes[0].node} still accepts writes. Stop it first"
+    if not (record.is_vacant or ctx.is_expired):
+        if ctx.leader is not None and ctx.leader.state is ServiceState.PRIMARY and ctx.lease_silence_s < record.terms.ttl_s / 2:
+            return f"{record.holder} is the primary and renews its lease. Use `quorate switchover {name} --to {node}`"
+        return f"{record.holder} still holds the lease. Wait until it expires; `quorate status` then names the command"
+    if not ctx.is_vacancy:
+        votes = f"{len(ctx.votes)} of the {record.votes_needed} required voters report {record.holder} as down"
+        return f"{votes}. {recover} if the others are lost"
+    return ""
+
+
+def eligible_soon(ctx: Context) -> tuple[str, ...]:
+    """The members that are eligible for a free lease, or only have to report their final position."""
+    return (*ctx.ranking.order, *(name for name, each in sorted(ctx.ranking.objections.items()) if each.kind is Kind.NOT_FINAL))
+
+
+def _is_not_needed(ctx: Context) -> str:
+    eligible = eligible_soon(ctx)
+    return f"{eligible[0]} is eligible, and is promoted automatically" if eligible else ""
+
+
+def _cannot_be_forced(ctx: Context, node: str) -> str:
+    assert ctx.record is not None
+    member = ctx.view.members[node]
+    objection = member.pending_restore or candidate.lasting_objection(node, ctx.group, ctx.record, ctx.view.members, ctx.engine, ctx.now)
+    return (
+        objection and f"{node} cannot be promoted ({objection}). Name another member, or use `quorate recover {ctx.group.name} --to {node}`"
+    )
+
+
+# ------------------------------------------------------------------ recover
+
+
+def recovery_refusal(ctx: Context, request: OrderRequest) -> str:
+    """Every node must either take part or be assumed down, and nothing may contradict that assumption."""
+    if refusal := common_refusal(ctx, request.node):
+        return refusal
+    nodes, named = known_nodes(ctx), ctx.view.members[request.node]
+    if unknown := [name for name in request.assume_down if name not in nodes]:
+        return f"--assume-down: {unknown[0]} is not a node of {ctx.group.name}; nodes: {', '.join(nodes)}"
+    silent = tuple(name for name in nodes if name not in reachable(ctx))
+    if missing := [name for name in silent if name not in request.assume_down]:
+        command = replace(request, assume_down=silent).command_line(ctx.group.name)
+        return f"the agent on {', '.join(missing)} is unreachable. Start it or, if the host is powered off, run `{command}`"
+    if named.pending_restore:
+        return f"{request.node} cannot be promoted yet: {named.pending_restore}"
+    if named.recollection is not None and named.recollection.is_empty:
+        return f"{request.node} has no data. Name another member, or restore a backup there and add --restored"
+    return _is_not_down(ctx, request.assume_down)
+
+
+def _is_not_down(ctx: Context, nodes: Collection[str]) -> str:
+    for node in nodes:
+        if node in reachable(ctx):
+            return f"the agent on {node} is running. Leave it out of --assume-down"
+        seen = ctx.view.seen_writing.get(node)
+        if seen is not None and observer_elapsed_s(seen, ctx.now) <= FRESH_PERIODS * ctx.group.renew_s:
+            return f"{node} is the primary, although its agent is not seen in this coordinator. Connect all nodes to one coordinator"
+        if streams := [name for name, member in reachable(ctx).items() if member.receiving and member.upstream == node]:
+            return f"{streams[0]} is still streaming from {node}. Stop the server on {node}, or start its agent"
+    left_s = max((SILENCE_S - silence_s(ctx, node) for node in nodes), default=0.0)
+    if left_s > 0:
+        return f"a node can be assumed down only after {SILENCE_S:.0f} s without a sign of life. Try again in {math.ceil(left_s)} s"
+    return ""
+
+
+def silence_s(ctx: Context, node: str) -> float:
+    """How long this node has listened without hearing anything from that one."""
+    since = ctx.view.coordination.since
+    return 0.0 if since is None else min(observer_elapsed_s(moment, ctx.now) for moment in (since, *signs_of_life(ctx, node)))
+
+
+def signs_of_life(ctx: Context, node: str) -> Iterator[Instant]:
+    """When its heartbeat and its lease last changed, and when it was last seen as the primary."""
+    member, sight = ctx.view.members.get(node), ctx.view.lease.sight
+    if member is not None:
+        yield member.moved
+    if sight is not None and ctx.record is not None and ctx.record.holder == node:
+        yield sight.since
+    if node in ctx.view.seen_writing:
+        yield ctx.view.seen_writing[node]
+
+
+# ------------------------------------------------------------------ reinit
+
+
+def reinit_refusal(ctx: Context, node: str) -> str:
+    """A member's data is replaced only while another member is the primary."""
+    if not ctx.engine.has_data:
+        return f"{ctx.group.name} is a service group, which has no data to rebuild. Use `quorate restart`"
+    if refusal := common_refusal(ctx, node):
+        return refusal
+    record = ctx.record
+    if record is None or ctx.is_restored or record.state is not LeaseState.HELD or record.holder not in reachable(ctx):
+        return f"{ctx.group.name} has no primary to copy from. See: quorate status {ctx.group.name}"
+    if record.holder == node:
+        return f"{node} is the leader. Switch over to another member first"
+    if record.paused:
+        return f"the group is paused. Run `quorate resume {ctx.group.name}` first"
+    state = ctx.view.members[record.holder].state
+    return (
+        "" if state is ServiceState.PRIMARY else f"there is no primary to copy from: {state_text(ctx.group.engine, state, record.holder)}"
+    )

@@ -1,0 +1,241 @@
+"""Plans an order: what would happen, what may be lost, or why it is refused. Pure.
+
+Any node can plan, from the heartbeats that it reads. The operator confirms a plan by its token, so a plan that has changed in the meantime
+is not carried out.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from agent.decision import order_checks
+from agent.decision.command import RejoinMode
+from agent.decision.context import Context
+from agent.decision.divergence import extra_bytes, is_on_the_timeline_of
+from agent.decision.lease import LeaseState, Position
+from agent.decision.order import DataLoss, Order, OrderKind, OrderRequest
+from agent.decision.order_checks import reachable, running_primary
+from agent.decision.view import MemberView, ServiceState
+from agent.toolkit.words import size_text
+
+EPOCH_MARGIN = 1000
+"""Nodes that are assumed down may have begun epochs that nobody else knows."""
+RUNNING = (ServiceState.STANDBY, ServiceState.PRIMARY)
+
+
+@dataclass(frozen=True, slots=True)
+class OrderPlan:
+    """The plan of a request. Either `order` or `refusal` is set."""
+
+    request: OrderRequest
+    order: Order | None = None
+    refusal: str = ""
+    steps: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    token: str = ""
+    """Changes whenever the operator would have to confirm again. It is valid only on the node that made the plan."""
+
+
+def plan(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
+    """`wall_s` dates the loss for people and ranks recoveries. No wait depends on it."""
+    request = replace(request, assume_down=tuple(sorted(set(request.assume_down))))
+    planner = {OrderKind.FAILOVER: _failover, OrderKind.RECOVER: _recovery, OrderKind.REINIT: _reinit}[request.kind]
+    planned = planner(ctx, request, wall_s)
+    return planned if planned.order is None else replace(planned, token=_token(ctx, planned.order))
+
+
+def _token(ctx: Context, order: Order) -> str:
+    """The size of a loss counts only while no primary makes it grow."""
+    size = None if order.loss is None else 0 if running_primary(ctx) else order.loss.lost_bytes or 0
+    heard = [moment.boot_ns for node in order.request.assume_down for moment in order_checks.signs_of_life(ctx, node)]
+    facts = (order.request, order_checks.highest_epoch(ctx), order.nonce, order.nodes, order.keeps_primary, order.copy_all, order.modes)
+    return hashlib.blake2s(repr((facts, size, heard)).encode(), digest_size=8).hexdigest()
+
+
+# ------------------------------------------------------------------ failover
+
+
+def _failover(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
+    if refusal := order_checks.failover_refusal(ctx, request.node):
+        return OrderPlan(request, refusal=refusal)
+    assert ctx.record is not None
+    named = ctx.view.members[request.node]
+    loss = _loss(ctx, named, wall_s) if ctx.engine.has_data else None
+    order = Order(request, ctx.record.epoch, loss, named.position, nonce=ctx.record.nonce)
+    steps = (f"Promote {named.name}, although it is not eligible: {ctx.ranking.rejected[named.name]}.", *_afterwards(ctx, order))
+    return OrderPlan(request, order, steps=steps, warnings=tuple(_promotion_warnings(ctx, named)))
+
+
+def _afterwards(ctx: Context, order: Order) -> Iterator[str]:
+    if order.copy_all:
+        yield "Keep every other member read-only with its present data, until `quorate reinit` rebuilds it."
+    elif order.loss is not None:
+        yield f"Let the other members follow {order.request.node}. One that has more data is kept read-only until `quorate reinit`."
+    elif ctx.engine.has_data:
+        yield f"Let the other members follow {order.request.node}."
+
+
+def _promotion_warnings(ctx: Context, named: MemberView) -> Iterator[str]:
+    for name, member in sorted(ctx.view.members.items()):
+        if member.recollection is None and name in ctx.group.members:
+            yield f"{name} last ran an older agent, which cannot rejoin after this command. Upgrade it when its host is back."
+    if named.state is ServiceState.STANDBY and running_primary(ctx) is None:
+        for name, member in reachable(ctx).items():
+            if member.state is ServiceState.STANDBY and extra_bytes(member, named) > extra_bytes(named, member):
+                yield f"{name} has {size_text(extra_bytes(member, named))} that {named.name} lacks. Consider --to {name}."
+
+
+# ------------------------------------------------------------------ the loss
+
+
+def _missing_bytes(ctx: Context, named: MemberView) -> int:
+    """The most that any member, reachable or not, or the last leader is known to have had beyond the named one."""
+    epoch = order_checks.highest_epoch(ctx)
+    recorded = [each.wrote_to for each in order_checks.recollections(ctx) if each.epoch == epoch]
+    recorded += [member.leader_wrote_to for member in reachable(ctx).values()]
+    members = (member for name, member in ctx.view.members.items() if name != named.name and name in ctx.group.members)
+    return max([0, *(extra_bytes(member, named) for member in members), *(_behind(named, at) for at in recorded if at is not None)])
+
+
+def _behind(named: MemberView, position: Position) -> int:
+    left_at = next((branch.switch_lsn for branch in named.history if branch.timeline == position.timeline), None)
+    return position.lsn - (left_at or (0 if named.position is None else named.position.lsn))
+
+
+def _loss(ctx: Context, named: MemberView, wall_s: float) -> DataLoss:
+    lost_bytes, since = None if named.position is None else _missing_bytes(ctx, named), named.last_write_wall_s
+    size = f"{named.name} lacks at least {size_text(lost_bytes)}" if lost_bytes else f"It is unknown how much {named.name} lacks"
+    if since is None or not 0 < since < wall_s + 3600:
+        return DataLoss(f"{size}. The time of its last write is unknown; any later write is lost", lost_bytes or None)
+    last_renewal_s = 0.0 if order_checks.is_untrusted(ctx) or running_primary(ctx) else ctx.lease_silence_s
+    lost_s = round(max(0.0, wall_s - last_renewal_s - since) + ctx.group.renew_s, 1)
+    sentence = f"{size}. Writes after {_time_of_day(since)} are lost (up to {lost_s:.0f} s of them)"
+    return DataLoss(sentence, lost_bytes or None, since, lost_s)
+
+
+def _time_of_day(wall_s: float) -> str:
+    minutes, second = divmod(int(wall_s), 60)
+    return f"{minutes // 60 % 24:02d}:{minutes % 60:02d}:{second:02d} UTC"
+
+
+def has_the_newest_data(ctx: Context, member: MemberView) -> bool:
+    """Whether it was the last primary and cannot have lost anything since. Its position is a lower bound while it is not running."""
+    known = member.recollection
+    is_last = known is not None and known.was_primary and known.epoch == order_checks.highest_epoch(ctx)
+    return member.state is ServiceState.PRIMARY or (is_last and ctx.engine.survives_a_crash and member.state is not ServiceState.STANDBY)
+
+
+def _loses_nothing(ctx: Context, named: MemberView) -> bool:
+    """A prediction. The named member verifies it with the final positions."""
+    others = [member for name, member in reachable(ctx).items() if name != named.name and name in ctx.group.members]
+    primary = running_primary(ctx)
+    source = primary if primary is not None and named.receiving and named.upstream == primary.name else named
+    if has_the_newest_data(ctx, source):
+        return all(is_on_the_timeline_of(member, source) or not extra_bytes(member, source) for member in others)
+    is_known = all(m.state is ServiceState.STANDBY or (m.recollection is not None and m.recollection.is_empty) for m in (named, *others))
+    return is_known and not any(member.is_reloaded for member in others) and not _missing_bytes(ctx, named)
+
+
+# ------------------------------------------------------------------ recover
+
+
+def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
+    if refusal := order_checks.recovery_refusal(ctx, request) or _needs_no_recovery(ctx, request):
+        return OrderPlan(request, refusal=refusal)
+    named, nodes, epoch = ctx.view.members[request.node], tuple(reachable(ctx)), order_checks.highest_epoch(ctx)
+    known = named.recollection
+    is_plain = not request.assume_down and not request.restored
+    if is_plain and named.state is ServiceState.PRIMARY and known is not None and known.leads and known.epoch == epoch:
+        steps = ("Make every node accept this coordinator.", f"Write the lease of {named.name} again. It stays the primary throughout.")
+        return OrderPlan(request, Order(request, epoch, nodes=nodes, keeps_primary=True), steps=steps)
+    is_stuck = named.state is ServiceState.STARTING and ctx.engine.survives_a_crash and not has_the_newest_data(ctx, named)
+    copy_all = ctx.engine.has_data and (request.restored or is_stuck or (named.diverged is not None and not named.diverged.may_rewind))
+    is_lossless = not ctx.engine.has_data or (is_plain and not copy_all and _loses_nothing(ctx, named))
+    running = tuple(name for name, member in reachable(ctx).items() if member.state in RUNNING and name in ctx.group.members)
+    order = Order(
+        request,
+        max(int(wall_s), epoch + EPOCH_MARGIN) if request.assume_down else epoch + 1,  # of two independent recoveries, the later wins
+        None if is_lossless else _loss(ctx, named, wall_s),
+        named.position,
+        nodes=nodes,
+        awaited=running if is_lossless and ctx.engine.has_data else (),
+        copy_all=copy_all,
+    )
+    warnings = (*_assumption(request), *_promotion_warnings(ctx, named))
+    return OrderPlan(request, order, steps=tuple(_recovery_steps(ctx, order)), warnings=warnings)
+
+
+def _needs_no_recovery(ctx: Context, request: OrderRequest) -> str:
+    primary, record, name = running_primary(ctx), ctx.record, ctx.group.name
+    if request.restored:
+        return "" if ctx.engine.has_data else f"--restored does not apply to {name}, which has no data"
+    if primary is None or record is None or order_checks.is_untrusted(ctx) or record.state is not LeaseState.HELD:
+        return ""
+    instead = f"quorate resume {name}" if record.paused else f"quorate switchover {name} --to {request.node}"
+    is_leader = primary.name == request.node and not record.paused
+    return f"{primary.name} is the primary, and the group needs no recovery" + ("" if is_leader else f". Use `{instead}`")
+
+
+def _recovery_steps(ctx: Context, order: Order) -> Iterator[str]:
+    node = order.request.node
+    if primary := running_primary(ctx):
+        yield f"Stop the primary on {primary.name} cleanly. Clients are disconnected."
+    if order.copy_all:
+        yield f"Start {node} read-only from its own files, without the WAL archive."
+    if order.awaited:
+        yield f"Verify that {node} has everything that the other running members have, and give up if it does not."
+    ends_pause = ", which ends the pause" if ctx.record is not None and ctx.record.paused else ""
+    yield f"Give {node} a new lease, with {', '.join(order.nodes)} as the voters{ends_pause}."
+    yield f"Promote {node}."
+    yield from _afterwards(ctx, order)
+
+
+def _assumption(request: OrderRequest) -> Iterator[str]:
+    if names := ", ".join(request.assume_down):
+        yield (
+            f"No response from {names} does not prove a failure. By confirming, you state that no primary has run there for the last"
+            " minute, and that a paused leader there is powered off. Otherwise there will be two primaries (split brain)."
+        )
+
+
+# ------------------------------------------------------------------ reinit
+
+
+def _reinit(ctx: Context, request: OrderRequest, _wall_s: float) -> OrderPlan:
+    if refusal := order_checks.reinit_refusal(ctx, request.node):
+        return OrderPlan(request, refusal=refusal)
+    assert ctx.record is not None
+    named, leader = ctx.view.members[request.node], ctx.view.members[ctx.record.holder]
+    own, needed = named.storage, 0 if leader.storage is None else leader.storage.data_bytes
+    steps, warnings = [], []
+    is_foreign = named.system_identifier != leader.system_identifier or (named.diverged is not None and not named.diverged.may_rewind)
+    rewinds = request.rewind and ctx.engine.survives_a_crash and not is_foreign
+    if rewinds:
+        steps.append(f"Rewind {named.name} to the history of {leader.name}. If that fails, continue with a full copy.")
+    elif request.rewind and ctx.engine.survives_a_crash:
+        warnings.append(f"The data on {named.name} cannot be rewound, so it gets a full copy.")
+    copy = f"all data{f' ({size_text(needed)})' if needed else ''} from {leader.name}"
+    lacks_room = own is not None and needed > own.free_bytes
+    if own is not None and lacks_room:
+        steps.append(f"Delete the data on {named.name} first, because only {size_text(own.free_bytes)} is free there. Then copy {copy}.")
+        warnings.append(f"{named.name} has no data until the copy is complete.")
+    else:
+        steps.append(f"Copy {copy} to {named.name}, and then remove its old data.")
+    if named.name in (ctx.record.sync_set or ()):
+        warnings.append(f"{named.name} is the synchronous standby. Commits wait until it is replaced.")
+    modes = (*(RejoinMode.REWIND,) * rewinds, RejoinMode.REPLACE if lacks_room else RejoinMode.COPY)
+    order = Order(request, ctx.record.epoch, _discarded(named, leader, is_deleted_first=lacks_room), modes=modes)
+    return OrderPlan(request, order, steps=(*steps, f"Let {named.name} follow {leader.name}."), warnings=tuple(warnings))
+
+
+def _discarded(named: MemberView, leader: MemberView, *, is_deleted_first: bool) -> DataLoss | None:
+    if named.diverged is not None:
+        sentence = f"The data on {named.name} is discarded, although {named.diverged.sentence}"
+        return DataLoss(sentence, named.diverged.extra_bytes)
+    if named.recollection is not None and named.recollection.is_empty:
+        return None
+    if not (named.receiving and named.upstream == leader.name):
+        return DataLoss(f"The data on {named.name} is discarded. It is not streaming, so it may have writes that {leader.name} lacks")
+    return DataLoss(f"The data on {named.name} is deleted before its replacement is complete", 0) if is_deleted_first else None

@@ -1,0 +1,322 @@
+"""Carries orders out: the conditions and commands of their rules. Pure. docs/protocol.md gives the reasons.
+
+In a recovery, each node makes its service read-only, gives up any lease and publishes its consent. The named member then replaces the lease
+in one transaction, which fails if the order was closed or the lease key has changed.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import cast
+
+from agent.decision import conditions, order_checks, quorum, records, safeguards
+from agent.decision.command import (
+    Command,
+    ConsentToRecovery,
+    FinishOrder,
+    IntentOutcome,
+    RecoverGroup,
+    RejoinMode,
+    RejoinService,
+    Resource,
+    StartService,
+    StopReceiving,
+    StopService,
+    TakeLease,
+)
+from agent.decision.context import Context
+from agent.decision.divergence import EMPTY, FAILED_STARTS, extra_bytes
+from agent.decision.lease import KEPT_OVERRIDES, RESERVED, Debt, LeaseRecord, Override, Promotion
+from agent.decision.order import ABANDONED_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S, OpenOrder, Order, OrderKind
+from agent.decision.view import Branch, Outcome, ServiceState
+from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.words import size_text
+
+READ_ONLY = (ServiceState.DOWN, ServiceState.STANDBY)
+
+
+def _own(ctx: Context, kind: OrderKind) -> OpenOrder | None:
+    return next((each for each in ctx.view.orders if (each.order.request.kind, each.order.request.node) == (kind, ctx.view.node)), None)
+
+
+def _with_override(ctx: Context, record: LeaseRecord, order: Order) -> LeaseRecord:
+    request, position = order.request, ctx.view.service.position or EMPTY
+    timeline = max((promotion.timeline for promotion in record.promotions), default=0)
+    is_recovery = request.kind is OrderKind.RECOVER
+    override = Override(record.epoch, request.node, timeline, position, is_recovery, order.copy_all, request.assume_down)
+    return replace(record, overrides=(*record.overrides, override)[-KEPT_OVERRIDES:], cause=order.summary)
+
+
+def _has_less_than_planned(ctx: Context, order: Order) -> str:
+    if order.position is None or (ctx.view.service.position or EMPTY) >= order.position:
+        return ""
+    return f"{ctx.view.node} has less data than the plan showed"
+
+
+# ------------------------------------------------------------------ failover
+
+
+def may_force(ctx: Context) -> bool:
+    found = _own(ctx, OrderKind.FAILOVER)
+    return found is not None and ctx.may_try(TakeLease) and not _void(ctx, found) and not _failover_obstacle(ctx, found.order)
+
+
+def _failover_obstacle(ctx: Context, order: Order) -> str:
+    if refusal := order_checks.failover_refusal(ctx, ctx.view.node) or next(iter(safeguards.forbids_takeover(ctx)), ""):
+        return refusal
+    assert ctx.record is not None
+    if ctx.record.is_vacant and not ctx.has_heard_the_others:
+        return "too many voters are unreachable"
+    if ctx.engine.has_data and ctx.view.service.stopped_for_epoch != ctx.record.epoch:
+        return f"{ctx.view.node} has not stopped replicating"
+    return _has_less_than_planned(ctx, order)
+
+
+def force(ctx: Context) -> tuple[Command, ...]:
+    found, entry = _own(ctx, OrderKind.FAILOVER), ctx.view.lease.entry
+    assert found is not None
+    assert entry is not None
+    record = _with_override(ctx, records.taken_record(ctx, ""), found.order)
+    return (TakeLease(conditions.epoch(ctx), record, entry, () if ctx.was_given_up else ctx.votes, found.order.identity),)
+
+
+# ------------------------------------------------------------------ recover: every node
+
+
+def _recovery(ctx: Context) -> Order:
+    assert ctx.recovery is not None
+    return ctx.recovery.order
+
+
+def _is_named(ctx: Context) -> bool:
+    return _recovery(ctx).request.node == ctx.view.node
+
+
+def _has_consented(ctx: Context) -> bool:
+    return ctx.view.members[ctx.view.node].consent == _recovery(ctx).identity
+
+
+def takes_over_the_service(ctx: Context) -> bool:
+    """Whether a recovery suspends the rules that start, promote and rewind the service."""
+    return ctx.recovery is not None and not ctx.recovery.order.keeps_primary
+
+
+def leaves_the_lease(ctx: Context) -> bool:
+    """A leader renews until its service has stopped."""
+    return ctx.recovery is not None and (ctx.recovery.order.keeps_primary or not (ctx.is_live and ctx.may_be_writable))
+
+
+def _must_stop(ctx: Context) -> bool:
+    if not ctx.is_member or _has_consented(ctx):
+        return False
+    return ctx.may_be_writable or (_is_named(ctx) and _recovery(ctx).copy_all and ctx.state is not ServiceState.DOWN)
+
+
+def prepare_service(ctx: Context) -> tuple[Command, ...]:
+    """The next step towards a read-only service whose position is final. The commands carry the order's epoch, which is never stale."""
+    order, service = _recovery(ctx), ctx.view.service
+    if _must_stop(ctx):
+        return (StopService(order.epoch, "recovery", hurry=ctx.state is not ServiceState.PRIMARY),) if ctx.may_try(StopService) else ()
+    if not ctx.is_member or not _has_consented(ctx):
+        return ()
+    if ctx.state is ServiceState.DOWN and (_is_named(ctx) or ctx.view.node in order.awaited) and ctx.may_try(StartService):
+        return (StartService(order.epoch, isolated=True, finish_recovery=_is_named(ctx) and order.copy_all),)
+    is_open = ctx.state is ServiceState.STANDBY and ctx.engine.has_data and service.stopped_for_epoch != order.epoch
+    has_all = not _others_are_not_ready(ctx) if _is_named(ctx) else order_checks.running_primary(ctx) is None
+    return (StopReceiving(order.epoch),) if is_open and has_all and ctx.may_try(StopReceiving) else ()
+
+
+def must_consent(ctx: Context) -> bool:
+    if ctx.recovery is None or _has_consented(ctx) or not ctx.may_try(ConsentToRecovery):
+        return False
+    if ctx.is_busy(Resource.LEASE) or ctx.view.coordination.session is None:
+        return False
+    return _recovery(ctx).keeps_primary or not (_must_stop(ctx) or ctx.is_busy(Resource.SERVICE))
+
+
+def consent(ctx: Context) -> tuple[Command, ...]:
+    order = _recovery(ctx)
+    return (ConsentToRecovery(order.epoch, order.identity, keeps_lease=order.keeps_primary),)
+
+
+# ------------------------------------------------------------------ recover: the named member
+
+
+def _others_are_not_ready(ctx: Context) -> str:
+    order, nodes = _recovery(ctx), order_checks.reachable(ctx)
+    for name in order.nodes:
+        member = nodes.get(name)
+        if name == ctx.view.node:
+            continue
+        if member is None or member.consent != order.identity:
+            return f"{name} has not consented" + ("" if member is None or not member.last_error else f" ({member.last_error})")
+        if name in order.awaited and member.stopped_for_epoch != order.epoch:
+            return f"{name} has not reported its final position" + (f" ({member.last_error})" if member.last_error else "")
+    return ""
+
+
+def _recovery_obstacle(ctx: Context) -> str:
+    """What the named member is still waiting for."""
+    order, node = _recovery(ctx), ctx.view.node
+    if waiting := _others_are_not_ready(ctx):
+        return waiting
+    if not _has_consented(ctx):
+        return f"{node} has not stopped its service"
+    if order.keeps_primary:
+        return ""
+    if ctx.state is not ServiceState.STANDBY or (ctx.engine.has_data and ctx.view.service.stopped_for_epoch != order.epoch):
+        return f"{node} is not running read-only yet"
+    missing = safeguards.missing_before_promotion(ctx)
+    return f"required fencing is not available on {node}: {', '.join(missing)}" if missing else ""
+
+
+def _recovery_failure(ctx: Context, found: OpenOrder) -> str:
+    """Why the named member gives up at once."""
+    order = found.order
+    if refusal := order_checks.recovery_refusal(ctx, order.request):
+        return refusal
+    if not {*order.nodes} >= order_checks.reachable(ctx).keys():
+        return "a node has appeared since the plan was made"
+    if order.keeps_primary:
+        leads = ctx.has_time and ctx.tenure is not None and ctx.tenure.epoch == order.epoch == order_checks.highest_epoch(ctx)
+        return "" if leads and ctx.state is ServiceState.PRIMARY else f"{ctx.view.node} is no longer the primary"
+    if order_checks.highest_epoch(ctx) >= order.epoch:
+        return "a new epoch has begun since the plan was made"
+    start = ctx.view.outcomes.get(StartService.stored_as)
+    if start is not None and start.failures >= FAILED_STARTS and observer_elapsed_s(found.seen, start.ended) > 0:
+        return f"{ctx.view.node} does not start: {start.sentence}"
+    return "" if _recovery_obstacle(ctx) else _has_less_than_planned(ctx, order) or _would_lose(ctx, order)
+
+
+def _would_lose(ctx: Context, order: Order) -> str:
+    own = ctx.view.members[ctx.view.node]
+    for name in order.awaited:
+        if name != own.name and (extra := extra_bytes(ctx.view.members[name], own)):
+            return f"{name} has {size_text(extra)} that {own.name} lacks, and the plan showed no loss"
+    return ""
+
+
+def may_recover(ctx: Context) -> bool:
+    if ctx.recovery is None or not _is_named(ctx) or ctx.is_busy(Resource.LEASE) or not ctx.may_try(RecoverGroup):
+        return False
+    return not (_void(ctx, ctx.recovery) or _recovery_obstacle(ctx) or _recovery_failure(ctx, ctx.recovery))
+
+
+def recover(ctx: Context) -> tuple[Command, ...]:
+    order = _recovery(ctx)
+    record = records.renewed_record(ctx) if order.keeps_primary else _with_override(ctx, recovered_record(ctx, order), order)
+    return (RecoverGroup(order.epoch, record, ctx.view.lease.entry, order.identity, order.keeps_primary),)
+
+
+def recovered_record(ctx: Context, order: Order) -> LeaseRecord:
+    """Only the named member is eligible until it has led, in `async` too. Members that are assumed down are waited for, and watched."""
+    node, position, before = ctx.view.node, ctx.view.service.position or EMPTY, ctx.record
+    wait_s = max(ctx.group.terms.takeover_wait_s, 0.0 if before is None else before.longest_wait_s)
+    reserved = Promotion(order.epoch, node, order_checks.highest_timeline(ctx) + 1, position.timeline, RESERVED)
+    return replace(
+        records.first_record(ctx),
+        epoch=order.epoch,
+        voters=order.nodes,
+        votes_needed=quorum.votes_needed(len(order.nodes)),
+        sync_set=() if ctx.engine.has_data else None,
+        promotions=(*_own_ancestors(ctx), reserved),
+        debts=tuple(Debt(order.epoch - 1, name, wait_s) for name in order.request.assume_down if name in ctx.group.members),
+        overrides=() if before is None else before.overrides,
+    )
+
+
+def _own_ancestors(ctx: Context) -> tuple[Promotion, ...]:
+    """The recorded promotions that the local data has gone through. The others are no longer part of the group's history."""
+    service = ctx.view.service
+    if ctx.record is None or service.position is None or ctx.record.system_identifier != service.system_identifier:
+        return ()
+    began = dict(zip((*(branch.timeline for branch in service.history[1:]), service.position.timeline), service.history, strict=False))
+    return tuple(p for p in ctx.record.promotions if began.get(p.timeline) == Branch(p.parent_timeline, p.switch_lsn))
+
+
+# ------------------------------------------------------------------ reinit
+
+
+def is_rebuilding(ctx: Context) -> bool:
+    return _own(ctx, OrderKind.REINIT) is not None
+
+
+def _last_attempt(ctx: Context, order: Order) -> Outcome | None:
+    last = ctx.view.outcomes.get(RejoinService.stored_as)
+    return last if last is not None and cast("RejoinService", last.command).order == order.identity else None
+
+
+def _next_mode(ctx: Context, order: Order) -> RejoinMode | None:
+    last = _last_attempt(ctx, order)
+    if last is None:
+        return next(iter(order.modes), None)
+    tried = order.modes.index(cast("RejoinService", last.command).mode)
+    return None if last.ok else next(iter(order.modes[tried + 1 :]), None)
+
+
+def rebuild(ctx: Context) -> tuple[Command, ...]:
+    found = _own(ctx, OrderKind.REINIT)
+    assert found is not None
+    mode = _next_mode(ctx, found.order)
+    if mode is None or ctx.record is None or _void(ctx, found) or order_checks.reinit_refusal(ctx, ctx.view.node):
+        return ()
+    return (RejoinService(ctx.record.epoch, ctx.record.holder, mode, found.order.identity),)
+
+
+def _judge_rebuild(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] | None:
+    if any(isinstance(flight.command, RejoinService) and flight.command.order for flight in ctx.view.in_flight):
+        return None
+    last = _last_attempt(ctx, found.order)
+    if last is not None and _next_mode(ctx, found.order) is None:
+        return IntentOutcome.DONE if last.ok else IntentOutcome.REFUSED, last.sentence
+    if refusal := _void(ctx, found) or order_checks.reinit_refusal(ctx, ctx.view.node):
+        return IntentOutcome.REFUSED, refusal
+    is_late = last is None and observer_elapsed_s(found.seen, ctx.now) >= ORDER_TIMEOUT_S
+    return (IntentOutcome.EXPIRED, f"{ctx.view.node} is busy with another change to its service") if is_late else None
+
+
+# ------------------------------------------------------------------ closing an order
+
+
+def _void(ctx: Context, found: OpenOrder) -> str:
+    """Why the named member must no longer act on what the operator confirmed. An order found after a gap may be hours old."""
+    order, record, since = found.order, ctx.record, ctx.view.coordination.since
+    if order.request.kind is OrderKind.REINIT:
+        return "the leader has changed since the plan was made" if record is None or record.epoch != order.epoch else ""
+    if order.request.kind is OrderKind.FAILOVER and (record is None or record.nonce != order.nonce):
+        return "the lease has changed since the plan was made"
+    if since is None or observer_elapsed_s(since, found.seen) <= 0:
+        return f"the agent on {ctx.view.node} was restarted, or lost contact with the coordinator"
+    return ""
+
+
+def _judge_promotion(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] | None:
+    if ctx.in_flight(TakeLease) or ctx.in_flight(RecoverGroup):
+        return None
+    is_failover = found.order.request.kind is OrderKind.FAILOVER
+    if failure := _void(ctx, found) or ("" if is_failover else _recovery_failure(ctx, found)):
+        return IntentOutcome.REFUSED, failure
+    if observer_elapsed_s(found.seen, ctx.now) < (FAILOVER_TIMEOUT_S if is_failover else ORDER_TIMEOUT_S):
+        return None
+    obstacle = _failover_obstacle(ctx, found.order) if is_failover else _recovery_obstacle(ctx)
+    return IntentOutcome.EXPIRED, obstacle or "the coordinator did not accept the new lease"
+
+
+def _judge(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] | None:
+    request = found.order.request
+    if request.node != ctx.view.node:
+        member, since = ctx.view.members.get(request.node), ctx.view.coordination.since
+        heard = (found.seen, since, None if member is None else member.moved)
+        is_abandoned = all(moment is None or observer_elapsed_s(moment, ctx.now) >= ABANDONED_S for moment in heard)
+        return (IntentOutcome.EXPIRED, f"the agent on {request.node} is unreachable") if is_abandoned else None
+    if request.kind is OrderKind.RECOVER and ctx.recovery is None:
+        return IntentOutcome.REFUSED, "a new epoch has begun since the plan was made"
+    return _judge_rebuild(ctx, found) if request.kind is OrderKind.REINIT else _judge_promotion(ctx, found)
+
+
+def finish(ctx: Context) -> tuple[Command, ...]:
+    """The command that closes the first order that has ended, if any has."""
+    if not ctx.view.orders or ctx.is_blind or not ctx.may_try(FinishOrder):
+        return ()
+    ended = ((found.order.identity, verdict) for found in ctx.view.orders if (verdict := _judge(ctx, found)) is not None)
+    return tuple(FinishOrder(conditions.epoch(ctx), identity, *verdict) for identity, verdict in ended)[:1]

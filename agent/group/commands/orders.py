@@ -1,0 +1,55 @@
+"""Executors for orders, apart from the lease writes, and the adoption of a coordinator that a recovery has chosen."""
+
+from __future__ import annotations
+
+from agent.decision.command import ConsentToRecovery, FinishOrder, Resource
+from agent.decision.high_water_mark import HighWaterMark
+from agent.group.commands.votes import commit
+from agent.group.tools import ExecutorContext
+from agent.toolkit.errors import CoordinationRefused
+
+
+async def consent_to_recovery(tools: ExecutorContext, command: ConsentToRecovery) -> str:
+    """The lease is given up without a write, because the coordinator may not have it any more."""
+    knowledge = tools.knowledge
+    await _adopt_store(tools, command.epoch + command.keeps_lease, recovered_epoch=0)
+    knowledge.open_order(command.order)
+    if not command.keeps_lease:
+        if any(flight.command.resource is Resource.LEASE for flight in knowledge.in_flight.values()):
+            raise CoordinationRefused("cannot consent to the recovery while a lease write is in progress")
+        knowledge.tenure = None
+        await tools.release_watchdog()
+    knowledge.consent = command.order
+    return "consented to the recovery"
+
+
+async def finish_order(tools: ExecutorContext, command: FinishOrder) -> str:
+    await commit(tools, (tools.knowledge.closing(command.order, command.outcome, command.sentence),))
+    tools.knowledge.closed_order = command.order
+    return f"{command.outcome.value}: {command.sentence}"
+
+
+async def adopt_recovered_store(tools: ExecutorContext) -> None:
+    """A node that was assumed down accepts the coordinator in which it finds a recovery that it has not seen yet."""
+    knowledge = tools.knowledge
+    record = None if knowledge.reading is None else knowledge.reading.lease.record
+    recovery = None if record is None else record.last_recovery
+    if record is None or recovery is None or recovery.epoch <= tools.remembered.state.recovered_epoch:
+        return
+    if knowledge.store is not None and HighWaterMark(record.epoch, record.sequence) >= knowledge.high:
+        await _adopt_store(tools, recovery.epoch, recovered_epoch=recovery.epoch)
+
+
+async def _adopt_store(tools: ExecutorContext, below_epoch: int, *, recovered_epoch: int) -> None:
+    """Trust this coordinator from now on, and no other. The indexes of another one, or of a lost past, mean nothing in it."""
+    knowledge = tools.knowledge
+    if knowledge.store is None:
+        raise CoordinationRefused("this node has not identified the coordinator yet")
+    forgets_below = below_epoch if knowledge.went_back or knowledge.foreign_store else 0
+    await tools.remembered.adopt_store(knowledge.store, recovered_epoch, forgets_below)
+    if forgets_below:
+        knowledge.foreign_store, knowledge.committed_index = False, 0
+        if knowledge.own_vote is not None and knowledge.own_vote.epoch < forgets_below:
+            knowledge.own_vote = None
+        if tools.remembered.state.takeover is None:
+            knowledge.undecided_takeover_index = None

@@ -91,7 +91,7 @@ class Start(RedisAction[Process]):
 
 
 class StartAnew(Start):
-    """Start a server that fails to start, without its data, before a full synchronisation. The unloadable files are kept for inspection.
+    """Start a server without its data, before a full synchronisation. The old files are kept for inspection.
 
     If it fails to start that way too (its port is in use, or its configuration is wrong), the data was not the cause and is restored.
     """
@@ -157,10 +157,14 @@ def _last_line(path: Path) -> str:
 
 
 class Stop(RedisAction[int | None]):
-    """Shut the server down and return its final offset after a clean stop. No process is left afterwards, or ActionError says why."""
+    """Shut the server down and return its final offset after a clean stop. No process is left afterwards, or ActionError says why.
 
-    def __init__(self, instance: RedisInstance, members: Collection[Address] = ()) -> None:
+    With `must_save`, its data is treated as the only copy.
+    """
+
+    def __init__(self, instance: RedisInstance, members: Collection[Address] = (), *, must_save: bool = False) -> None:
         super().__init__(instance)
+        self._must_save = must_save
         self._members = members
         self.timeout_s = CATCH_UP_S + 2 * instance.query_timeout_s + max(instance.start_timeout_s, instance.stop_timeout_s) + KILL_BUDGET_S
 
@@ -169,6 +173,7 @@ class Stop(RedisAction[int | None]):
         server = find_server(self.instance.data_dir)
         if server is not None:
             offset, has_heirs = await self._last_words()
+            has_heirs = has_heirs and not self._must_save
             limit_s = self.instance.stop_timeout_s if has_heirs else max(self.instance.start_timeout_s, self.instance.stop_timeout_s)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(limit_s):

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
+from dataclasses import replace
 from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout, Guard
@@ -144,6 +145,57 @@ class Copy(Follow):
     def __init__(self, instance: RedisInstance, upstream: Upstream) -> None:
         super().__init__(instance, upstream)
         self.timeout_s = instance.rejoin_timeout_s
+        self.progress = ("preparing", 0, 0)
+        """The current phase, with the bytes that are done and their total (0 if unknown)."""
+
+    def _receives(self, info: dict[str, str]) -> bool:
+        if "loading_loaded_bytes" in info:
+            self.progress = "loading", int(info["loading_loaded_bytes"]), int(info["loading_total_bytes"])
+        elif info.get("master_sync_in_progress") == "1":
+            self.progress = "copying", int(info.get("master_sync_read_bytes", 0)), max(0, int(info.get("master_sync_total_bytes", 0)))
+        return super()._receives(info)
+
+
+async def needs_restart_to_copy(instance: RedisInstance, upstream: Address) -> bool:
+    """Whether a running replica would keep its data if it were told to follow `upstream`, or cannot be told at all.
+
+    Redis has no command that asks for a full synchronisation. It does one only if it cannot continue its own history.
+    """
+    own = await _info_of(instance.local, instance.query_timeout_s)
+    if own is None:
+        return True
+    if own["role"] != "slave" or own["master_sync_in_progress"] != "0":
+        return False
+    is_connected = own["master_link_status"] == "up" and (own["master_host"], int(own["master_port"])) == (upstream.host, upstream.port)
+    if is_connected or own["loading"] != "0":
+        return True
+    leader = await _info_of(upstream, instance.query_timeout_s)
+    if leader is None:
+        return False
+    is_before_switch = own["master_replid"] == leader["master_replid2"] and int(own["master_repl_offset"]) < int(
+        leader["second_repl_offset"]
+    )
+    return is_before_switch or own["master_replid"] == leader["master_replid"]
+
+
+async def require_primary(instance: RedisInstance, node: str, upstream: Address) -> None:
+    """Raises ActionError unless `upstream` is a primary that accepts the replication login."""
+    try:
+        async with asyncio.timeout(instance.query_timeout_s):
+            async with connected(upstream) as session:
+                if (await session.info())["role"] != "master":
+                    raise ActionError(f"{node} is not a primary, so the data of this member is kept")
+            async with connected(replace(upstream, login=instance.replication)) as session:
+                await session.do("PING")
+    except TimeoutError:
+        raise ActionTimeout(f"{upstream} did not respond within {instance.query_timeout_s:g} s") from None
+
+
+async def _info_of(address: Address, timeout_s: float) -> dict[str, str] | None:
+    with contextlib.suppress(ActionError, TimeoutError):
+        async with asyncio.timeout(timeout_s), connected(address) as session:
+            return await session.info()
+    return None
 
 
 class Promote(RedisAction[Line]):

@@ -78,6 +78,15 @@ class SupportsIsolatedStart(Protocol):
         ...
 
 
+@runtime_checkable
+class SupportsSavingStop(Protocol):
+    """Optional: a service whose ordinary stop leaves the data to its replicas, and may come back without it."""
+
+    async def save_and_stop(self, guard: Guard) -> Position | None:
+        """Like `stop`, but the next start has all the data. If it cannot be saved, the service keeps running."""
+        ...
+
+
 class Service(Protocol):
     """One instance of a service on this node."""
 

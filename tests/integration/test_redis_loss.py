@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+import time
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from actions.base import ActionError
+from actions.instance import Login
 from actions.redis import lifecycle as redis_lifecycle
 from actions.redis.files import ASIDE, read_history
 from actions.redis.instance import LOOPBACK, Address
@@ -314,3 +316,81 @@ async def test_a_lone_master_that_cannot_save_goes_on(one: RedisMember) -> None:
     with pytest.raises(ActionError, match="cannot save its data"):
         await Stop(one.instance).apply(one.guard)
     assert await one.ask("SET", "a", "2") == "OK"
+
+
+# ------------------------------------------------------------------ reinit and recover
+
+
+async def replicating(one: RedisMember, two: RedisMember) -> tuple[RedisAdapter, RedisAdapter]:
+    leader, replica = service(one, two), service(two, one)
+    await leader.start(one.guard)
+    await leader.promote(None, (), one.guard)
+    await one.ask("SET", "a", "1")
+    await replica.start(two.guard)
+    await replica.rejoin("n1", RejoinMode.COPY, two.guard)
+    return leader, replica
+
+
+@ON_BOTH
+async def test_every_rejoin_is_a_full_synchronisation(one: RedisMember, two: RedisMember) -> None:
+    leader, replica = await replicating(one, two)
+
+    async def hang(_guard: object) -> None:
+        os.kill(replica.main_pid(), signal.SIGSTOP)
+
+    for mode, before in zip((*RejoinMode, RejoinMode.COPY), (replica.seal, replica.stop_receiving, replica.stop, hang), strict=True):
+        await two.ask("CONFIG", "SET", "replica-read-only", "no")
+        await two.ask("SET", "corrupt", "1")
+        await two.ask("SAVE")
+        await before(two.guard)
+        await replica.rejoin("n1", mode, two.guard)
+        assert await two.ask("KEYS", "*") == ["a"]
+    assert ((await one.info())["sync_full"], (await replica.read(2.0)).rebuild) == ("5", None)
+    await leader.close()
+    await replica.close()
+
+
+async def test_a_replica_keeps_its_data_if_it_could_not_copy_the_leader(one: RedisMember, two: RedisMember) -> None:
+    leader, replica = await replicating(one, two)
+    wrong_login = RedisAdapter(
+        replace(two.instance, replication=Login("nobody", "wrong")), {"n1": one.upstream}, {"n1": Address(LOOPBACK, one.port)}, 1.0
+    )
+    for refused, name, why in ((wrong_login, "n1", "WRONGPASS"), (replica, "n3", "not a member")):
+        with pytest.raises(ActionError, match=why):
+            await refused.rejoin(name, RejoinMode.COPY, two.guard)
+    assert await two.ask("GET", "a") == "1"
+    await leader.close()
+    await replica.close()
+
+
+async def test_a_copy_reports_its_progress(one: RedisMember, two: RedisMember) -> None:
+    leader, replica = await replicating(one, two)
+    await one.ask("EVAL", "for i = 1, 200 do redis.call('SET', i, string.rep('x', 9999)) end", 0)
+    await one.ask("CONFIG", "SET", "rdb-key-save-delay", 5000, "rdbcompression", "no")
+    copy = asyncio.ensure_future(replica.rejoin("n1", RejoinMode.COPY, two.guard))
+
+    async def is_copying() -> bool:
+        rebuild = (await replica.read(2.0)).rebuild
+        return rebuild is not None and rebuild.phase == "copying" and rebuild.done_bytes > 0
+
+    await eventually_async(is_copying)
+    await copy
+    await leader.close()
+    await replica.close()
+
+
+async def test_members_without_persistence_come_back_with_their_data_after_a_saving_stop(one: RedisMember, two: RedisMember) -> None:
+    began_s = time.time()
+    leader, replica = await replicating(one, two)
+    received_s = (await replica.read(2.0)).last_write_wall_s
+    assert began_s - 2 <= received_s <= time.time()
+    assert (await leader.read(2.0)).last_write_wall_s is None
+    await one.ask("SET", "a", "2")
+    final = await leader.save_and_stop(one.guard)
+    await replica.stop_receiving(two.guard)
+    assert (await replica.read(2.0)).last_write_wall_s >= received_s - 1
+    assert await replica.save_and_stop(two.guard) == final
+    for member, node in ((leader, one), (replica, two)):
+        await member.start(node.guard)
+        assert (await node.ask("GET", "a"), await position(member)) == ("2", final)
+        await member.close()

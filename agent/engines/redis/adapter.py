@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import shutil
 import ssl
 from collections.abc import Mapping
 from dataclasses import replace
@@ -16,15 +17,15 @@ from actions.redis.files import Line
 from actions.redis.instance import LOOPBACK, NOBODY, Address, RedisInstance, Upstream
 from actions.redis.lifecycle import DoesNotStart, Fence, Seal, Start, StartAnew, Stop
 from actions.redis.process import find_server, noted_process, program_in
-from actions.redis.replication import Copy, Follow, Promote, StopReceiving, ask_timeline, remember
+from actions.redis.replication import Copy, Follow, Promote, StopReceiving, ask_timeline, needs_restart_to_copy, remember, require_primary
 from actions.redis.session import connected
 from agent.configuration.engine_section import redis_of
 from agent.configuration.model import Configuration
 from agent.configuration.redis_tls import redis_context
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
-from agent.decision.view import ServiceState, ServiceView
-from agent.engines.instances import log_of, login_of
+from agent.decision.view import RebuildProgress, ServiceState, ServiceView
+from agent.engines.instances import log_of, login_of, upstream_of
 from agent.engines.redis.reader import RedisReader, server_of
 from agent.watchdog.deadline import Kind
 from checks.network import ProbeFailed, Reason
@@ -70,6 +71,7 @@ class RedisAdapter:
         self._fence_budget_s = fence_budget_s
         self._is_promoting = False
         self._copied: Copied | None = None
+        self._copying: Copy | None = None
         nodes = {(upstream.host, upstream.port): name for name, upstream in upstreams.items()}
         self._reader = RedisReader(instance, nodes, self._learn)
 
@@ -83,7 +85,7 @@ class RedisAdapter:
         seen = await self._reader.read(timeout_s)
         if seen.state is ServiceState.STANDBY and not self._is_promoting:
             self._note_stranger()
-        return seen
+        return seen if self._copying is None else replace(seen, rebuild=RebuildProgress(*self._copying.progress))
 
     def _note_stranger(self) -> None:
         """A replica that somebody else started is noted as one, so that the watchdog can tell. At once: no promotion may come between."""
@@ -128,8 +130,14 @@ class RedisAdapter:
             raise
 
     async def stop(self, guard: Guard) -> Position | None:
+        return await self._stop(Stop(self._instance, self._observed.values()), guard)
+
+    async def save_and_stop(self, guard: Guard) -> Position | None:
+        return await self._stop(Stop(self._instance, self._observed.values(), must_save=True), guard)
+
+    async def _stop(self, action: Stop, guard: Guard) -> Position | None:
         before = (await self.read(self._instance.query_timeout_s)).position
-        offset = await Stop(self._instance, self._observed.values()).apply(guard)
+        offset = await action.apply(guard)
         self._reader.ended_at = None if offset is None or before is None else replace(before, lsn=max(before.lsn, offset))
         return self._reader.ended_at
 
@@ -142,16 +150,38 @@ class RedisAdapter:
         return seen or Position(0, offset)
 
     async def follow(self, leader: str, guard: Guard) -> None:
-        await self._receive(Follow(self._instance, self._upstreams[leader]), guard)
+        await self._receive(Follow(self._instance, upstream_of(self._upstreams, leader)), guard)
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
-        del mode  # Redis itself knows how much it has to copy
-        if find_server(self.data_dir) is None:
-            await StartAnew(self._instance).apply(guard)
-        patience = CancellableWait()
-        looks = asyncio.create_task(self._end_in_vain(self._upstreams[leader], patience), name=f"the copy of {leader}")
+        del mode  # each is a full synchronisation
+        self._copying = Copy(self._instance, upstream_of(self._upstreams, leader))
         try:
-            await self._receive(Copy(self._instance, self._upstreams[leader]), replace(guard, patience=patience))
+            has_restarted = await self._stop_for_copy(self._copying.upstream, guard)
+            if find_server(self.data_dir) is None:
+                await StartAnew(self._instance).apply(guard)
+            await self._copy(self._copying, guard)
+            if has_restarted:  # its old files were set aside until the copy was complete
+                await asyncio.to_thread(shutil.rmtree, self.data_dir / files.UNLOADABLE, ignore_errors=True)
+        finally:
+            self._copying = None
+
+    async def _stop_for_copy(self, leader: Upstream, guard: Guard) -> bool:
+        """Stop a replica that would not take a full copy as it is. Returns whether it did."""
+        address = self._observed[leader[1:]]
+        if find_server(self.data_dir) is None or not await needs_restart_to_copy(self._instance, address):
+            return False
+        await require_primary(self._instance, leader.node, address)
+        try:
+            await Stop(self._instance).apply(guard)
+        except ActionError:  # it does not respond
+            await self.fence(guard)
+        return True
+
+    async def _copy(self, action: Copy, guard: Guard) -> None:
+        patience = CancellableWait()
+        looks = asyncio.create_task(self._end_in_vain(action.upstream, patience), name=f"the copy of {action.upstream.node}")
+        try:
+            await self._receive(action, replace(guard, patience=patience))
         except ActionAbandoned as left:
             raise ActionError(f"the full synchronisation was abandoned: {left}") from None
         finally:

@@ -70,6 +70,7 @@ class RedisReader:
         self.fault = ""
         """Why it does not start, until it answers."""
         self._copies = FullSyncTracker()
+        self._received: tuple[Process, float] | None = None
 
     async def read(self, timeout_s: float) -> ServiceView:
         """The facts of this moment."""
@@ -103,7 +104,16 @@ class RedisReader:
         position = (await self._dates.position(life, facts) if is_reloaded else None) or seen.position
         unwell = await self._rights.refusal(life, timeout_s) or in_vain
         cause, refuses = await refused_writes(self._connection.ask, facts, timeout_s)
+        seen = replace(seen, last_write_wall_s=self._last_received_wall_s(life, facts))
         return replace(seen, position=position, is_reloaded=is_reloaded, unwell=unwell, refuses_writes=refuses, refusal_cause=cause)
+
+    def _last_received_wall_s(self, life: Process, facts: RedisFacts) -> float | None:
+        """When this replica last received from its primary, in whole seconds. Redis reports that only while the link is up."""
+        if facts.link is None or (self._received is not None and self._received[0] != life):
+            self._received = None
+        if facts.link is not None and facts.link.silent_s is not None:
+            self._received = life, (self._clock.wall_s() - facts.link.silent_s) // 1
+        return None if self._received is None else self._received[1]
 
     async def _read_stopped(self) -> ServiceView:
         """Nothing runs, or only what a dead server forked."""

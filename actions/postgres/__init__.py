@@ -3,6 +3,7 @@
 | action | desired state | module |
 | --- | --- | --- |
 | Start | running read-only; sealed before it is started | lifecycle |
+| StartIsolated | the same, with its own WAL only | isolated_start |
 | Stop | stopped, cleanly if possible and by force if necessary | lifecycle |
 | Fence | no process is left; uses no SQL and no programs | lifecycle |
 | Seal | every restart is read-only | lifecycle |

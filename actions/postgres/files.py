@@ -22,6 +22,7 @@ from actions.postgres.instance import PostgresInstance, parse_lsn, passfile_cont
 from agent.toolkit.files import sync_folder
 
 SEAL = "standby.signal"
+RECOVERY_SIGNAL = "recovery.signal"
 SEAL_POLL_S = 0.0005
 AUTO_CONF = "postgresql.auto.conf"
 ROLE_SETTINGS = ("primary_conninfo", "primary_slot_name", "synchronous_standby_names")
@@ -105,6 +106,11 @@ def seal_again(data_dir: Path, stop: threading.Event) -> None:
 def is_initialised(data_dir: Path) -> bool:
     """Whether there is a cluster that can be started: its control file is written last, and removed first."""
     return (data_dir / "global" / "pg_control").is_file()
+
+
+def start_options(data_dir: Path) -> frozenset[str]:
+    """The names of the settings on the command line of the last start. Backups do not contain this file."""
+    return frozenset(re.findall(r'"-c" "([\w.]+)=', "".join(_lines(data_dir / "postmaster.opts"))))
 
 
 # ------------------------------------------------------------------ the role settings
@@ -278,11 +284,47 @@ def forget_foreign_futures(data_dir: Path, trusted: frozenset[int]) -> None:
         forget_futures(data_dir, foreign)
 
 
+def reachable_timeline(data_dir: Path, timeline: int, lsn: int) -> int:
+    """Like `newest_timeline`, for data that has reached `lsn` of `timeline`: a later timeline that forked before that does not count.
+
+    Postgres fetches segments of such a timeline from the archive, although it can never replay them. They would hide the divergence.
+    """
+    numbers = {int(match[1], 16) for name in _names(data_dir / "pg_wal") if (match := _SEGMENT.match(name))}
+    later = (number for number in numbers if number > timeline)
+    return max((number for number in later if dict(read_history(data_dir, number)).get(timeline, lsn) >= lsn), default=timeline)
+
+
+def forget_unreachable_segments(data_dir: Path, timeline: int, lsn: int) -> None:
+    """Remove the WAL of timelines after `reachable_timeline`. The server has to be down."""
+    own = reachable_timeline(data_dir, timeline, lsn)
+    for name in _names(data_dir / "pg_wal"):
+        if (match := _SEGMENT.match(name)) and int(match[1], 16) > own:
+            (data_dir / "pg_wal" / name).unlink()
+
+
 def forget_futures(data_dir: Path, futures: tuple[int, ...]) -> None:
     """Remove the history files of futures that never came. The server has to be down."""
     for number in futures:
         history_path(data_dir, number).unlink(missing_ok=True)
     sync_folder(data_dir / "pg_wal")
+
+
+# ------------------------------------------------------------------ the archiver's status files
+
+
+def waiting_for_archive(data_dir: Path) -> frozenset[str]:
+    """The files in pg_wal that the archiver has yet to send."""
+    return frozenset(name.removesuffix(".ready") for name in _names(data_dir / "pg_wal" / "archive_status") if name.endswith(".ready"))
+
+
+def mark_archived(data_dir: Path, excepted: frozenset[str]) -> None:
+    """Keep the archiver from sending any segment or history file that is in pg_wal now. The server has to be down."""
+    status = data_dir / "pg_wal" / "archive_status"
+    for name in _names(data_dir / "pg_wal"):
+        if name not in excepted and (_SEGMENT.match(name) or _HISTORY.match(name)):
+            with created(status / f"{name}.done", data_dir.stat(), anew=False):
+                (status / f"{name}.ready").unlink(missing_ok=True)
+    sync_folder(status)
 
 
 # ------------------------------------------------------------------ the first segment of a timeline

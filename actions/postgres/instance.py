@@ -39,6 +39,8 @@ class Upstream:
 class PostgresInstance(Instance):
     """The configuration of one PostgreSQL instance. `admin` must be a superuser and connects over the local socket."""
 
+    group: str = "GROUP"
+    """The group's name, for commands that a message suggests."""
     socket_dir: Path
     port: int
     config_file: Path | None = None

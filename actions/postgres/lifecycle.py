@@ -11,7 +11,7 @@ import contextlib
 import math
 import signal
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import psycopg
@@ -19,17 +19,20 @@ import psycopg
 from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance_process import Process, signal_process, until
 from actions.ownership import created
+from actions.postgres import local_wal
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive import HANGS_S, NO_ARCHIVE, latest_timeline, restoring_s
 from actions.postgres.commands import Finished, run
 from actions.postgres.files import (
     complete_first_segment,
     forget_foreign_futures,
+    forget_unreachable_segments,
     is_initialised,
     newest_timeline,
     read_role_settings,
     remove_placeholders,
     seal,
+    start_options,
     unseal,
     write_passfile,
     write_role_settings,
@@ -52,6 +55,8 @@ from actions.postgres.session import PostgresSession
 from actions.postgres.settings import NO_TARGET, read_recovery_status
 
 KILL_BUDGET_S = 5.0
+ISOLATED = "quorate.isolated"
+"""A setting on the command line of an isolated server, by which a restarted agent recognises it."""
 ARCHIVE_POLL_S = 1.0
 LAST_WORDS_S = 0.5
 """What is left of a server that is shut down has so long to end by itself: its archiver may wait for a silent archive."""
@@ -79,8 +84,12 @@ class Start(PostgresAction[Process]):
 
     A server that would accept no connections without more WAL finishes its recovery in single-user mode first (see recovery.py), or streams
     from the group's leader from the start. If neither is possible it is waited for only `stuck_s`, and keeps recovering. Postgres recovers
-    towards the newest timeline that it finds. If that is not one of the group's, the archive is left out.
+    towards the newest timeline that it finds. If that is not one of the group's, or this member has diverged from it, the archive is left
+    out.
     """
+
+    _options: Mapping[str, str] = NO_TARGET
+    """Settings for the server's command line."""
 
     def __init__(
         self,
@@ -108,7 +117,9 @@ class Start(PostgresAction[Process]):
             await asyncio.to_thread(self._refuse_unfit)
             await guard.step("start")
             await self.session.drop()
-            alone = not self._follows and await must_recover_alone(self.instance, self._group.safe_beyond)
+            if not self._follows:
+                await self._stay_on_own_timeline()
+            alone = not self._follows and await self._must_recover_alone()
             if not self._follows and not alone and await needs_more_wal(self.instance):
                 leader = self._group.leader
                 self._settings["primary_conninfo"] = "" if leader is None else self.instance.starting_conninfo(leader)
@@ -118,7 +129,7 @@ class Start(PostgresAction[Process]):
             await _make_statistics_folder(self.instance)
             if alone:
                 await guard.step("recover_alone")
-                await recover_alone(self.instance)
+                await self._recover_alone()
                 await asyncio.to_thread(unlock, data_dir)
             await self._launch()
         await until(self._answers)
@@ -133,6 +144,27 @@ class Start(PostgresAction[Process]):
         if current_postmaster(self.instance.data_dir) is None:
             return "Postgres is not running"
         return f"Postgres is still recovering ({start_error(self.instance) or 'nothing in its log'})"
+
+    async def _stay_on_own_timeline(self) -> None:
+        """Keep a member with WAL beyond the fork away from the group's later timelines, which it cannot replay."""
+        data_dir = self.instance.data_dir
+        if await asyncio.to_thread((data_dir / "backup_label").exists):  # the control file does not describe the data yet
+            return
+        with contextlib.suppress(ActionError):  # the start itself reports what is wrong
+            facts = await read_offline(self.instance)
+            await asyncio.to_thread(forget_unreachable_segments, data_dir, facts.timeline, facts.at_least_lsn)
+            own = await asyncio.to_thread(newest_timeline, data_dir)
+            fork_lsn = self._group.safe_beyond.get(own)
+            if fork_lsn is None or own >= max(self._group.timelines, default=0):
+                return
+            if facts.at_least_lsn > fork_lsn or not await local_wal.ends_at(self.instance, fork_lsn):
+                self._group = replace(self._group, timelines=frozenset())
+
+    async def _must_recover_alone(self) -> bool:
+        return await must_recover_alone(self.instance, self._group.safe_beyond)
+
+    async def _recover_alone(self) -> None:
+        await recover_alone(self.instance)
 
     def _refuse_unfit(self) -> None:
         data_dir = self.instance.data_dir
@@ -184,7 +216,7 @@ class Start(PostgresAction[Process]):
 
     async def _start_server(self, more: Mapping[str, str]) -> Finished:
         """By pg_ctl, which waits until it answers. An archive that hangs meanwhile is left out."""
-        instance, settings = self.instance, {**NO_TARGET, **({} if self._has_archive else NO_ARCHIVE), **more}
+        instance, settings = self.instance, {**self._options, **({} if self._has_archive else NO_ARCHIVE), **more}
         options = [f"-c {name}={value}" for name, value in settings.items()]
         options += [] if instance.config_file is None else [f"-c config_file='{_shell_safe(instance.config_file)}'"]
         wait_s = max(1, round(min(self.timeout_s, self._stuck_s) if self._is_stuck else self.timeout_s))
@@ -227,7 +259,14 @@ async def why_restart(instance: PostgresInstance, group: GroupHistory) -> str:
     source = (await asyncio.to_thread(read_role_settings, instance.data_dir))["primary_conninfo"]
     if group.leader is None or source in (instance.starting_conninfo(group.leader), instance.primary_conninfo(group.leader)):
         return ""
+    if await asyncio.to_thread(is_isolated, instance.data_dir):
+        return ""
     return f"Postgres needs WAL from {group.leader.node} before it accepts connections"
+
+
+def is_isolated(data_dir: Path) -> bool:
+    """Whether the server was last started by StartIsolated, and has no upstream."""
+    return ISOLATED in start_options(data_dir) and not read_role_settings(data_dir)["primary_conninfo"]
 
 
 def standby_settings(instance: PostgresInstance, upstream: Upstream | None, slot: str = "") -> dict[str, str]:

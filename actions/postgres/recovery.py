@@ -95,6 +95,11 @@ async def _had_a_large_transaction(instance: PostgresInstance, facts: OfflineFac
     return bool(snapshots) and "subxid ov" in snapshots[-1]  # "ovf" before 16, "overflowed" since
 
 
+def is_locked(data_dir: Path) -> bool:
+    """Whether recovery in single-user mode is running, or was interrupted."""
+    return LOCK in read_auto_conf(data_dir)
+
+
 def lock(data_dir: Path) -> None:
     """Let nobody start a server here, sealed or not, durably."""
     lines = read_auto_conf(data_dir)

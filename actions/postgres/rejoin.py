@@ -7,7 +7,7 @@ the WAL that pg_rewind must read.
 A base backup is completed in a separate directory. Only then are the old files removed, the control file first, and the new ones moved in,
 the control file's directory last. All of this uses renames within one file system, so the data directory itself (mount point, owner and
 mode) stays, and an interrupted swap can be resumed. If the disk cannot hold two copies, the old data is removed first, but only if it is
-provably redundant: see `Copy._is_redundant`.
+provably redundant (see `Copy._is_redundant`) or an operator has asked for that.
 """
 
 from __future__ import annotations
@@ -16,12 +16,14 @@ import asyncio
 import contextlib
 import math
 import os
+import re
 import shutil
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 import psycopg
+from psycopg.sql import SQL, Identifier
 
 from actions.base import ActionError, Guard, ReinitRequired
 from actions.instance import Login
@@ -53,6 +55,9 @@ from agent.toolkit.words import format_lsn, size_text
 
 WRITES = (b"need to copy", b"%) copied")
 """What pg_rewind says right before it begins to write, and then once a second: after half an hour only that is left of its words."""
+_PROGRESS = re.compile(rb"(\d+)/(\d+) kB \(")
+PROGRESS_BYTES = 1024
+"""How much of the end of a program's output is searched for its progress."""
 CHECKPOINT_POLL_S = 0.2
 SPARE_BYTES = 256 << 20
 SIZE = """
@@ -80,9 +85,22 @@ class _Rejoin(PostgresAction[None]):
         super().__init__(instance, session)
         self.upstream = upstream
         self.timeout_s = instance.rejoin_timeout_s  # since it last went on: nobody knows how long so much data takes
+        self._phase = "preparing"
+        self._output = Tail(0)
+
+    def progress(self) -> tuple[str, int, int]:
+        """The current phase, with the bytes that its program has copied and has to copy in all (0 if unknown)."""
+        done, total = (_PROGRESS.findall(self._output.content[-PROGRESS_BYTES:]) or [(0, 0)])[-1]
+        return self._phase, int(done) * 1024, int(total) * 1024
+
+    def _begin(self, phase: str) -> Tail:
+        """Enter a phase. Returns the buffer for the output of its program."""
+        self._phase, self._output = phase, Tail(KEPT_BYTES, self.goes_on)
+        return self._output
 
     async def _come_back(self, facts: UpstreamFacts, guard: Guard) -> None:
         """Start as a standby of the upstream and stream. The start needs the upstream: it is not consistent without its WAL."""
+        self._begin("starting")
         await guard.step("start")
         patient = replace(self.instance, start_timeout_s=self.timeout_s)  # it replays all that was written meanwhile before it answers
         await Start(patient, self.session, upstream=self.upstream, slot=facts.slot, group=facts.group).apply(guard)
@@ -154,7 +172,7 @@ class Rewind(_Rejoin):
             raise ActionError(f"cannot read the timeline of the last checkpoint on {self.upstream.node}: {words_of(error)}") from None
 
     async def _rewind(self) -> None:
-        instance, data_dir, said = self.instance, self.instance.data_dir, Tail(KEPT_BYTES, self.goes_on)
+        instance, data_dir, said = self.instance, self.instance.data_dir, self._begin("rewinding")
         source = f"--source-server={instance.remote_conninfo(self.upstream, self._login, instance.database)}"
         arguments = ["-D", str(data_dir), source, "--no-ensure-shutdown", "--progress"]
         try:
@@ -192,7 +210,14 @@ class Rewind(_Rejoin):
 
 
 class Copy(_Rejoin):
-    """Reinitialise this member from a new base backup of the upstream, and follow the upstream."""
+    """Reinitialise this member from a new base backup of the upstream, and follow the upstream. The old data may be in any state.
+
+    With `deletes_first`, the old data is deleted before the backup is taken.
+    """
+
+    def __init__(self, instance: PostgresInstance, session: PostgresSession, upstream: Upstream, *, deletes_first: bool = False) -> None:
+        super().__init__(instance, session, upstream)
+        self._deletes_first = deletes_first
 
     async def _apply(self, guard: Guard) -> None:
         instance = self.instance
@@ -202,15 +227,18 @@ class Copy(_Rejoin):
             await end_leftovers(program, instance.data_dir)
             await end_leftovers(program, staging_folder(instance.data_dir))
         must_discard = False
+        await self._require_primary()
         if not await asyncio.to_thread(swap_is_unfinished, instance.data_dir):
             must_discard = await self._find_room(may_discard=True)  # before anything is stopped
             await self._places()
         await guard.step("stop")
-        await Stop(self.instance, self.session).apply(guard)
+        await self._stop(guard)
         facts = await ask_upstream(instance, self.upstream)
         if must_discard:
+            await self._require_primary()  # again, because a stop takes time
+            self._begin("deleting")
             await guard.step("discard")
-            await asyncio.to_thread(_discard_tables, instance.data_dir)
+            await asyncio.to_thread(discard, instance.data_dir)
         if not await asyncio.to_thread(swap_is_unfinished, instance.data_dir):
             await guard.step("fetch")
             await self._fetch()
@@ -218,6 +246,23 @@ class Copy(_Rejoin):
         await guard.step("swap")
         await asyncio.to_thread(swap, instance.data_dir)
         await self._come_back(facts, guard)
+
+    async def _require_primary(self) -> None:
+        """Raises ActionError unless the upstream accepts the replication login and is a primary."""
+        login = self.instance.replication
+        async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_S, replication=True) as source:
+            setting = "in_hot_standby" if source.info.server_version >= 140000 else "transaction_read_only"
+            rows = await within(source, fetch(source, SQL("SHOW {}").format(Identifier(setting))), UPSTREAM_S)
+        if rows[0][0] not in ("off", b"off"):
+            raise ActionError(f"{self.upstream.node} is not a primary, so the data of this member is kept")
+
+    async def _stop(self, guard: Guard) -> None:
+        """Stop also reads the control file, which may be corrupt or of another major version. Only the processes matter here."""
+        try:
+            await Stop(self.instance, self.session).apply(guard)
+        except ActionError:
+            if not await self._is_over():
+                raise
 
     async def _fetch(self) -> None:
         instance = self.instance
@@ -237,7 +282,7 @@ class Copy(_Rejoin):
             raise ActionError(f"pg_basebackup failed: {done.last_words}")
 
     async def _copy(self, *arguments: str) -> Finished:
-        said = Tail(KEPT_BYTES, self.goes_on)
+        said = self._begin("copying")
         return await run(self.instance, "pg_basebackup", *arguments, timeout_s=math.inf, login=self.instance.replication, said=said)
 
     async def _places(self) -> tuple[dict[str, Path], Path | None]:
@@ -263,19 +308,25 @@ class Copy(_Rejoin):
         return places.places_of_copy(data_dir, instance.node, locations), wal and places.fresh_place(wal, instance.node)
 
     async def _find_room(self, *, may_discard: bool = False) -> bool:
-        """Whether the old data must be removed to make space. Raises ActionError if the copy does not fit. Removes an earlier attempt."""
-        data_dir = self.instance.data_dir
-        needed, staging = await self._size_bytes() + SPARE_BYTES, staging_folder(data_dir)
-        await asyncio.to_thread(shutil.rmtree, staging, ignore_errors=True)
-        place = staging.parent if staging.parent.exists() else staging.parent.parent
+        """Whether the old data is to be deleted first. Raises ActionError if the copy does not fit. Removes an earlier attempt."""
+        instance, data_dir = self.instance, self.instance.data_dir
+        needed = await self._size_bytes() + SPARE_BYTES
+        await asyncio.to_thread(shutil.rmtree, staging_folder(data_dir), ignore_errors=True)
+        place = backup_place(data_dir)
         free = shutil.disk_usage(place).free
         if free >= needed:
-            return False
+            return may_discard and self._deletes_first
         shortage = f"not enough disk space for a base backup in {place}: {size_text(free)} free, {size_text(needed)} needed"
-        if not may_discard or free + await asyncio.to_thread(_tables_bytes, data_dir) < needed:
+        if (
+            not may_discard
+            or free + await asyncio.to_thread(tables_bytes, data_dir) + await asyncio.to_thread(_wal_bytes, data_dir) < needed
+        ):
             raise ActionError(f"{shortage}. Free some space or enlarge the volume")
-        if not await self._is_redundant():
-            raise ActionError(f"{shortage}. The old data is kept because it may be needed. Free some space or enlarge the volume")
+        if not self._deletes_first and not await self._is_redundant():
+            raise ActionError(
+                f"{shortage}. The old data is kept because it may be needed. Free some space, or have it deleted first with"
+                f" `quorate reinit {instance.group} {instance.node}`"
+            )
         return True
 
     async def _is_redundant(self) -> bool:
@@ -320,21 +371,42 @@ class Copy(_Rejoin):
         files.write_durably(staging / COMPLETE, b"")
 
 
-def _tables_bytes(data_dir: Path) -> int:
-    """The space that `_discard_tables` would free."""
+def tables_bytes(data_dir: Path) -> int:
+    """The size of the default tablespace. Blocks for long if there are many files."""
+    return _bytes_of((data_dir / "base").glob("*/*"))
+
+
+def _wal_bytes(data_dir: Path) -> int:
+    """The size of the WAL, unless it has a directory of its own."""
+    return 0 if (data_dir / places.WAL).is_symlink() else _bytes_of((data_dir / places.WAL).glob("*"))
+
+
+def _bytes_of(paths: Iterable[Path]) -> int:
     total = 0
-    for file in (data_dir / "base").glob("*/*"):
+    for path in paths:
         with contextlib.suppress(OSError):  # the server may still be running
-            total += file.lstat().st_blocks * 512
+            total += path.lstat().st_blocks * 512
     return total
 
 
-def _discard_tables(data_dir: Path) -> None:
-    """Remove the tables of the default tablespace. The control file goes first, so that the remainder can never be started."""
+def discard(data_dir: Path) -> None:
+    """Delete the tables and the WAL, wherever they are. The control file goes first, so that the remainder can never be started.
+
+    The configuration stays, and so do the links that show where the copy's tablespaces and WAL belong.
+    """
+    if not data_dir.is_dir():
+        return
     files.write_durably(data_dir / DISCARDED, b"")
+    _remove_control_file(data_dir)
+    places.remove_linked(data_dir)
+    for name in ("base", places.WAL):
+        shutil.rmtree(data_dir / name, ignore_errors=True)  # leaves a link
+
+
+def _remove_control_file(data_dir: Path) -> None:
     (data_dir / "global" / "pg_control").unlink(missing_ok=True)
-    sync_folder(data_dir / "global")
-    shutil.rmtree(data_dir / "base", ignore_errors=True)
+    if (data_dir / "global").is_dir():
+        sync_folder(data_dir / "global")
 
 
 def _is_discarded(data_dir: Path) -> bool:
@@ -349,6 +421,12 @@ def staging_folder(data_dir: Path) -> Path:
     if same_disk and not data_dir.is_mount() and os.access(parent, os.W_OK):
         return data_dir.with_name(f"{data_dir.name}.{INNER_STAGING}")
     return data_dir / INNER_STAGING
+
+
+def backup_place(data_dir: Path) -> Path:
+    """An existing directory on the file system where a base backup is written."""
+    parent = staging_folder(data_dir).parent
+    return parent if parent.exists() else parent.parent
 
 
 def _escaped(path: str) -> str:
@@ -394,9 +472,7 @@ def swap(data_dir: Path) -> None:
 
 def _remove_old(data_dir: Path, staging: Path) -> None:
     """Everything but the copy, and what belongs to the file system; the control file first, durably."""
-    (data_dir / "global" / "pg_control").unlink(missing_ok=True)
-    if (data_dir / "global").is_dir():
-        sync_folder(data_dir / "global")
+    _remove_control_file(data_dir)
     places.remove_linked(data_dir)
     for entry in data_dir.iterdir():
         if entry == staging or entry.name == "lost+found":

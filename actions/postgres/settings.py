@@ -25,6 +25,7 @@ from actions.postgres import local_wal
 from actions.postgres.archive import HELD_UP_S, ArchiveHangs, restoring_s
 from actions.postgres.files import ROLE_SETTINGS, standing_role_settings, write_role_settings
 from actions.postgres.instance import PostgresInstance, parse_lsn
+from actions.postgres.offline import read_setting
 from actions.postgres.process import current_postmaster, nap, signal_member
 from actions.postgres.session import PostgresSession, words_of
 
@@ -75,6 +76,12 @@ async def change_settings(instance: PostgresInstance, session: PostgresSession, 
     await session.rows("SELECT pg_reload_conf()")
     for name, value in settings.items():
         await _until_seen(session, name, value)
+
+
+async def configured_target(instance: PostgresInstance) -> str:
+    """The recovery target in the configuration files, as `name = 'value'`; empty if there is none. Raises ActionError."""
+    values = await asyncio.gather(*(read_setting(instance, name) for name in TARGETS))
+    return next((f"{name} = '{value}'" for name, value in zip(TARGETS, values, strict=True) if value), "")
 
 
 async def refuse_target(instance: PostgresInstance, session: PostgresSession) -> None:

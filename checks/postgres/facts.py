@@ -113,6 +113,10 @@ class PostgresFacts(Facts):
     """Primary: when the oldest statement began whose commit waits for a synchronous standby; None if there is none."""
     is_read_only_for_all: bool = False
     """default_transaction_read_only is on for the whole server, not only for this role or database."""
+    replayed_commit_wall_s: float | None = None
+    """The Unix time of the commit that `replay_age_s` refers to, by the primary's clock."""
+    min_recovery_lsn: int = 0
+    """Standby: its data files may contain changes up to here."""
 
     @property
     def upstream(self) -> tuple[str, int] | None:
@@ -148,6 +152,8 @@ SELECT json_build_object(
   'received_lsn', {_BYTES.format("CASE WHEN server.in_recovery THEN pg_last_wal_receive_lsn() END")},
   'replayed_lsn', {_BYTES.format("CASE WHEN server.in_recovery THEN pg_last_wal_replay_lsn() END")},
   'replay_age_s', CASE WHEN server.in_recovery THEN {_AGE.format("pg_last_xact_replay_timestamp()")} END,
+  'replayed_commit_wall_s', CASE WHEN server.in_recovery THEN extract(epoch FROM pg_last_xact_replay_timestamp())::float8 END,
+  'min_recovery_lsn', {_BYTES.format("recovery.min_recovery_end_lsn")},
   'receiver', CASE WHEN server.in_recovery AND receiver.pid IS NOT NULL THEN json_build_object(
     'status', receiver.status,
     'sender_host', receiver.sender_host,

@@ -14,6 +14,7 @@ import pytest
 
 from actions import postgres
 from actions.postgres.action import PostgresAction
+from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import Fence, Seal, Start, Stop, Unseal
 from actions.postgres.promotion import Promote, SetSyncNames
 from actions.postgres.rejoin import Copy, Rewind
@@ -79,6 +80,7 @@ def the(who: str) -> Callable[[World], object]:
 
 SITUATIONS: Mapping[type[PostgresAction[object]], Situation] = {
     Start: Situation("standby", of(Start, "standby"), stop_standby, ("start",)),
+    StartIsolated: Situation("standby", of(StartIsolated, "standby"), None, ("stop", "start")),
     Stop: Situation("primary", of(Stop, "primary"), None, ("stop",)),
     Fence: Situation("primary", of(Fence, "primary", 0.5)),
     Seal: Situation("primary", of(Seal, "primary"), None, ("seal",)),

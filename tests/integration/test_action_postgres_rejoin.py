@@ -326,9 +326,9 @@ async def test_no_room_is_said_before_anything_is_fetched(one_split: Split, monk
 
 def leave_space_for_one_copy(monkeypatch: pytest.MonkeyPatch, data_dir: Path) -> None:
     """The volume has 4 MiB to spare, plus whatever the old tables free."""
-    size_bytes = rejoin._tables_bytes(data_dir) + (4 << 20)
+    size_bytes = rejoin.tables_bytes(data_dir) + (4 << 20)
     monkeypatch.setattr(rejoin, "SPARE_BYTES", 0)
-    monkeypatch.setattr(rejoin.shutil, "disk_usage", lambda _: SimpleNamespace(free=size_bytes - rejoin._tables_bytes(data_dir)))
+    monkeypatch.setattr(rejoin.shutil, "disk_usage", lambda _: SimpleNamespace(free=size_bytes - rejoin.tables_bytes(data_dir)))
 
 
 @pytest.mark.parametrize("own_data", ["redundant", "the only other copy", "diverged", "delayed"])

@@ -16,6 +16,7 @@ from actions.base import Guard
 from actions.instance import Login
 from actions.postgres.action import PostgresAction
 from actions.postgres.instance import PostgresInstance, Upstream, sync_setting
+from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import Fence, Seal, Stop, Unseal
 from actions.postgres.promotion import Promote, SetSyncNames
 from actions.postgres.rejoin import Copy, Rewind
@@ -87,6 +88,11 @@ class Member:
             case Follow() | Rewind() | Copy():
                 streams = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming' AND sender_port = %s"
                 return bool(in_recovery and await self.session.rows(streams, (action.upstream.port,)))
+            case StartIsolated():
+                restores = (await self.session.rows("SELECT source FROM pg_settings WHERE name = 'restore_command'"))[0][
+                    0
+                ] != "command line"
+                return bool(in_recovery and not upstream and not restores)
             case StopReceiving():
                 return bool(in_recovery and not upstream and not await self.session.rows(RECEIVERS))
             case Promote():

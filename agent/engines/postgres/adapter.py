@@ -11,9 +11,10 @@ import psycopg
 
 from actions.base import ActionError, ActionTimeout, Guard, ReinitRequired
 from actions.postgres.archive import HANGS_S, configured_restore_command, latest_timeline
-from actions.postgres.files import renew_passfile
+from actions.postgres.files import newest_timeline, renew_passfile
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
-from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush
+from actions.postgres.isolated_start import StartIsolated
+from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush, is_isolated
 from actions.postgres.promotion import Promote, SetSyncNames
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
@@ -23,13 +24,14 @@ from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
-from agent.decision.view import Inventory, ServiceState, ServiceView
-from agent.engines.instances import login_of
+from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView
+from agent.engines.instances import login_of, upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.logins import refusal, standby_logins
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
+from agent.engines.postgres.storage import StorageMeter
 from agent.engines.postgres.stuck_start import STUCK_S, StuckStart
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
@@ -51,6 +53,8 @@ WHERE pg_is_in_recovery() AND backend_type = 'client backend' AND pid <> pg_back
   AND backend_start < now() - make_interval(secs => %s) AND application_name NOT LIKE %s
 """
 STANDING_S = 10.0
+ARCHIVE_S = 3.0
+"""How long the promotion of an isolated server waits for the WAL archive."""
 FLUSH_S = 60.0
 """How long a planned stop is put off for a checkpoint, while the server serves: what is dirty then, it has to write without clients."""
 
@@ -70,6 +74,8 @@ class PostgresAdapter:
             (self._renew_password, self._keep_slots, self._check_maintenance, self._check_logins, self._ask_archive), SystemClock()
         )
         self._audit = ArchiveAudit(instance)
+        self._meter = StorageMeter(instance, SystemClock())
+        self._rejoining: Rewind | Copy | None = None
         self._seen: PostgresFacts | None = None
         self._stuck = StuckStart(instance, SystemClock())
         self._record: LeaseRecord | None = None
@@ -91,6 +97,8 @@ class PostgresAdapter:
         gap = self._audit.gap(seen)
         stuck = await self._stuck.reason(seen, self._group() if seen.state is ServiceState.STARTING else UNKNOWN_GROUP)
         seen = replace(seen, must_restart=seen.must_restart or stuck, archived_timeline=self._archived_timeline)
+        rebuild = None if self._rejoining is None else RebuildProgress(*self._rejoining.progress())
+        seen = replace(seen, storage=self._meter.storage(), rebuild=rebuild)
         return replace(seen, inventory=self._inventory, archive_gap=gap, caution=gap or seen.caution)
 
     def main_pid(self) -> int | None:
@@ -187,6 +195,10 @@ class PostgresAdapter:
     async def start(self, guard: Guard) -> None:
         await Start(self._instance, self._session, group=self._group(), stuck_s=STUCK_S).apply(guard)
 
+    async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
+        ends = self._group().safe_beyond
+        await StartIsolated(self._instance, self._session, ends, finish_recovery=finish_recovery, stuck_s=STUCK_S).apply(guard)
+
     async def flush(self) -> None:
         await flush(PostgresSession(self._instance), FLUSH_S)
 
@@ -220,24 +232,37 @@ class PostgresAdapter:
         return False
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
-        if mode is RejoinMode.REWIND:
-            await Rewind(self._instance, self._session, self._upstream(leader)).apply(guard)
-        else:
-            await Copy(self._instance, self._session, self._upstream(leader)).apply(guard)
+        parts = self._instance, self._session, self._upstream(leader)
+        self._rejoining = Rewind(*parts) if mode is RejoinMode.REWIND else Copy(*parts, deletes_first=mode is RejoinMode.REPLACE)
+        try:
+            await self._rejoining.apply(guard)
+        finally:
+            self._rejoining = None
 
     def _upstream(self, leader: str) -> Upstream:
-        return replace(self._upstreams[leader], knows_streams=self._reader.streams.knows(leader))
+        return replace(upstream_of(self._upstreams, leader), knows_streams=self._reader.streams.knows(leader))
 
     def _names_of(self, members: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(self._reader.streams.name_of(member) for member in members)
 
     async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:
         highest = max([self._archived_timeline, *(each.timeline for each in known)])
+        if await asyncio.to_thread(is_isolated, self.data_dir):
+            highest = await self._latest_archived(highest)
         action = Promote(self._instance, self._session, self._names_of(sync_names or ()), highest)
         self._reader.effective = None  # of an earlier promotion: the same names may be told again, and are in force later
         promoted = await action.apply(guard)
         if promoted.waited_from_start:  # whatever was acknowledged before this promotion is below its switch point
             self._reader.effective = (sync_names or (), promoted.switch_lsn)
+
+    async def _latest_archived(self, timeline: int) -> int:
+        """Postgres skips the timeline numbers that are taken in the archive, but an isolated server cannot see them."""
+        with contextlib.suppress(ActionError, psycopg.Error, TimeoutError):
+            async with asyncio.timeout(ARCHIVE_S):
+                if command := await configured_restore_command(self._instance, self._session):
+                    own = await asyncio.to_thread(newest_timeline, self.data_dir)
+                    return await latest_timeline(self._instance, command, max(own, timeline))
+        return timeline
 
     async def disconnect_clients(self, older_than_s: float) -> int:
         session = PostgresSession(self._instance)
@@ -261,6 +286,7 @@ class PostgresAdapter:
     async def close(self) -> None:
         await self._survey.close()
         await self._audit.close()
+        await self._meter.close()
         await self._session.drop()
         await self._reader.close()
 
@@ -280,6 +306,7 @@ def instance_and_upstreams(configuration: Configuration, group: str, node: str) 
     }
     instance = PostgresInstance(
         node=node,
+        group=group,
         data_dir=own.data_dir,
         socket_dir=own.socket_dir,
         port=own.port,

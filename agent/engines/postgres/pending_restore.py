@@ -6,18 +6,14 @@ down, so a restore counts as pending only if quorate has not run this data yet.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Callable
 
 from actions.base import ActionError
-from actions.postgres.files import AUTO_CONF, is_sealed
+from actions.postgres.files import AUTO_CONF, RECOVERY_SIGNAL, is_sealed
 from actions.postgres.instance import PostgresInstance, stream_name
-from actions.postgres.offline import read_setting
 from actions.postgres.process import was_started_with
-from actions.postgres.settings import TARGETS
-
-SIGNAL = "recovery.signal"
+from actions.postgres.settings import configured_target
 
 
 class PendingRestore:
@@ -30,12 +26,12 @@ class PendingRestore:
 
     async def describe(self, postmaster: Callable[[], int | None]) -> str:
         """The restore and what to do about it; empty if there is none."""
-        if not (self._instance.data_dir / SIGNAL).exists() or not self._is_the_operators(postmaster()):
+        if not (self._instance.data_dir / RECOVERY_SIGNAL).exists() or not self._is_the_operators(postmaster()):
             return ""
         target = await self._read_target()
         return target and (
             f"a point-in-time restore is not finished ({target}). To finish it on the leader, start Postgres by hand while the group is"
-            f" paused, wait until it is the primary, then resume. To abandon it, delete {SIGNAL}"
+            f" paused, wait until it is the primary, then resume. To abandon it, delete {RECOVERY_SIGNAL}"
         )
 
     def _is_the_operators(self, postmaster: int | None) -> bool:
@@ -45,11 +41,10 @@ class PendingRestore:
 
     async def _read_target(self) -> str:
         data_dir = self._instance.data_dir
-        files = (data_dir / SIGNAL, data_dir / AUTO_CONF, self._instance.config_file or data_dir / "postgresql.conf")
+        files = (data_dir / RECOVERY_SIGNAL, data_dir / AUTO_CONF, self._instance.config_file or data_dir / "postgresql.conf")
         with contextlib.suppress(ActionError, FileNotFoundError):  # the restore is still copying files, or the server cannot start anyway
             times = tuple(file.stat().st_mtime_ns for file in files if file.exists())
             if self._target is None or self._target[0] != times:
-                values = await asyncio.gather(*(read_setting(self._instance, name) for name in TARGETS))
-                self._target = times, next((f"{name} = '{value}'" for name, value in zip(TARGETS, values, strict=True) if value), "")
+                self._target = times, await configured_target(self._instance)
             return self._target[1]
         return ""

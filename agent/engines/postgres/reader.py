@@ -20,9 +20,10 @@ from pydantic import SecretStr
 
 from actions.base import ActionError
 from actions.instance_process import any_is_runnable, oldest_s
-from actions.postgres.files import newest_timeline, read_history
+from actions.postgres.files import reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
-from actions.postgres.offline import read_offline
+from actions.postgres.keep import rewind_is_unfinished
+from actions.postgres.offline import ControlState, read_offline
 from actions.postgres.process import was_started_with
 from actions.postgres.server_log import exit_cause
 from agent.decision.lease import Position
@@ -92,6 +93,8 @@ class PostgresReader:
         self._answered: tuple[int, int] | None = None
         """The postmaster (pid, start time) that has answered."""
         self._offline: Offline | None = None
+        self._offline_version: tuple[int, int] | None = None
+        self._last_commit: tuple[Position, float | None] | None = None
         self._wrote_to: Position | None = None
         """Where it was when it last took writes, and was not a standby since."""
         self._still: tuple[int, Instant] | None = None
@@ -204,8 +207,9 @@ class PostgresReader:
             if oldest_s < YOUNG_S:
                 return ServiceView(ServiceState.STARTING, sentence="Postgres has just been started")
             return ServiceView(ServiceState.CRASHED, sentence="the postmaster has exited, but other Postgres processes remain")
-        if self._offline is None or self._offline.position is None:
-            self._offline = await self._read_files()
+        version = await asyncio.to_thread(self._control_version)
+        if self._offline is None or self._offline.position is None or version != self._offline_version:
+            self._offline, self._offline_version = await self._read_files(), version
         if not self._offline.initialised:
             return ServiceView(
                 ServiceState.DOWN, sentence="the data directory is incomplete and needs a new base backup", initialised=False
@@ -220,6 +224,13 @@ class PostgresReader:
             unwell=self._room.shortage(),
             error=self._offline.exit_cause,
         )
+
+    def _control_version(self) -> tuple[int, int] | None:
+        """Changes when the data of a stopped server is replaced or deleted; None if there is no data that could be started."""
+        with contextlib.suppress(FileNotFoundError):
+            status = (self._data_dir / "global" / "pg_control").stat()
+            return None if rewind_is_unfinished(self._data_dir) else (status.st_ino, status.st_ctime_ns)
+        return None
 
     def _at_least(self, position: Position | None) -> Position | None:
         """After a crash pg_control tells of the last checkpoint only: a standby that lags far behind would seem to have everything."""
@@ -239,7 +250,7 @@ class PostgresReader:
         names = tuple(streams.member_of(name) for name in parse_sync_names(facts.synchronous_standby_names))
         effective = self.effective[1] if self.effective is not None and self.effective[0] == names else None
         # Without a receiver, a standby's own functions go on naming the timeline of its last restartpoint.
-        timeline = max(facts.timeline, newest_timeline(self._data_dir)) if facts.in_recovery else facts.timeline
+        timeline = reachable_timeline(self._data_dir, facts.timeline, facts.min_recovery_lsn) if facts.in_recovery else facts.timeline
         self._wrote_to = None if facts.in_recovery else Position(timeline, facts.lsn)
         stall = self._stall(facts)
         cause, refusal = self._refusal(facts, stall)
@@ -267,7 +278,14 @@ class PostgresReader:
             must_restart=must_restart,
             caution=self._finding(facts),
             strangers=streams.strangers(facts.replicas),
+            last_write_wall_s=self._last_write_wall_s(facts, Position(timeline, facts.lsn)),
         )
+
+    def _last_write_wall_s(self, facts: PostgresFacts, position: Position) -> float | None:
+        """Postgres forgets the time of the last commit in a restart. It still applies if the standby has not moved."""
+        if facts.replayed_commit_wall_s is not None or self._last_commit is None or self._last_commit[0] != position:
+            self._last_commit = position, facts.replayed_commit_wall_s
+        return self._last_commit[1] if facts.in_recovery else None
 
     def _refusal(self, facts: PostgresFacts, stall: str) -> Refusal:
         refusal = self.refusals.see(facts, self.streams, self._clock.now())
@@ -319,9 +337,12 @@ class PostgresReader:
             facts = await read_offline(self._instance)
         except ActionError as error:
             return Offline(None, (), None, exit_cause=str(error))
+        if facts.state in (ControlState.ABSENT, ControlState.SHUT_DOWN):  # its position is exact, and it may be other data by now
+            self._wrote_to = None
         if not facts.initialised:
             return Offline(None, (), None, initialised=False)
-        timeline = max(facts.timeline, await asyncio.to_thread(newest_timeline, self._data_dir))  # pg_control lags behind a promotion
+        # pg_control lags behind a promotion.
+        timeline = await asyncio.to_thread(reachable_timeline, self._data_dir, facts.timeline, facts.at_least_lsn)
         history = await asyncio.to_thread(self._history, timeline)
         return Offline(Position(timeline, facts.at_least_lsn), history, facts.system_identifier, exit_cause=await self._exit_cause())
 

@@ -114,7 +114,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
 
     monkeypatch.setattr(postgres_reader, "read_facts", read_facts)
     monkeypatch.setattr(postgres_reader, "read_numbers", read_numbers)
-    monkeypatch.setattr(postgres_reader, "newest_timeline", lambda _: one.newest_timeline)
+    monkeypatch.setattr(postgres_reader, "reachable_timeline", lambda _, timeline, _lsn: max(timeline, one.newest_timeline))
     monkeypatch.setattr(postgres_reader, "was_started_with", lambda *_: one.is_ours)
     yield one
     one.stop()

@@ -1,0 +1,57 @@
+"""Measures what a base backup of this member needs, and the space that it has for one, as actions/postgres/rejoin.py does."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+from pathlib import Path
+
+import psycopg
+
+from actions.base import ActionError
+from actions.postgres import rejoin
+from actions.postgres.instance import PostgresInstance
+from actions.postgres.session import PostgresSession
+from agent.decision.view import Storage
+from agent.toolkit.background_poller import BackgroundPoller
+from agent.toolkit.clock import Clock
+
+MEBIBYTE = 1 << 20
+
+
+class StorageMeter:
+    """The size of the data is measured in the background. The free space costs one statvfs() and is always current."""
+
+    def __init__(self, instance: PostgresInstance, clock: Clock) -> None:
+        self._instance = instance
+        self._poller = BackgroundPoller((self._measure,), clock)
+        self._measured: tuple[int, Path] | None = None
+
+    def storage(self) -> Storage | None:
+        """None until the first measurement. Both values are rounded to the safe side, so that they seldom change."""
+        self._poller.finding()
+        if self._measured is not None:
+            data_bytes, place = self._measured
+            with contextlib.suppress(OSError):
+                free_bytes = shutil.disk_usage(place).free
+                return Storage(data_bytes + -data_bytes % MEBIBYTE, free_bytes - free_bytes % MEBIBYTE)
+        return None
+
+    async def _measure(self) -> str:
+        with contextlib.suppress(OSError):
+            place = await asyncio.to_thread(rejoin.backup_place, self._instance.data_dir)
+            self._measured = await self._data_bytes() + rejoin.SPARE_BYTES, place
+        return ""
+
+    async def _data_bytes(self) -> int:
+        session = PostgresSession(self._instance)
+        try:
+            return int((await session.rows(rejoin.SIZE))[0][0])
+        except (ActionError, psycopg.Error):
+            return await asyncio.to_thread(rejoin.tables_bytes, self._instance.data_dir)
+        finally:
+            await session.drop()
+
+    async def close(self) -> None:
+        await self._poller.close()

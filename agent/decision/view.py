@@ -86,7 +86,7 @@ class RefusalCause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    """Server objects that replication does not copy, for comparing members. Reported only; no rule reads it."""
+    """Server objects and settings that replication does not copy, for comparing members. Reported only; no rule reads it."""
 
     may_grow: ClassVar[bool] = True
     logical_slots: tuple[str, ...] = ()
@@ -94,6 +94,12 @@ class Inventory:
     """Without quorate's own."""
     access_rules: tuple[tuple[int, str], ...] = ()
     """Line number and digest of each rule in pg_hba.conf, in order."""
+    pending_restart: tuple[str, ...] = ()
+    """The settings whose new value takes effect only after a restart."""
+    settings_digest: str = ""
+    """Of the settings that should be the same on every member; empty: unknown."""
+    settings: tuple[tuple[str, str], ...] | None = None
+    """Those settings, by name. None: there are too many or, in a heartbeat, no member reports another digest."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ from agent.decision.high_water_mark import NOWHERE, HighWaterMark
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Tenure, settle
 from agent.decision.order import Divergence, OpenOrder, Recollection
 from agent.decision.quorum import FRESH_PERIODS, is_fresh
+from agent.decision.settings import for_heartbeat
 from agent.decision.transaction import Operation
 from agent.decision.veto import subjects
 from agent.decision.view import (
@@ -335,6 +336,7 @@ class GroupRuntimeState:
         service, namesakes = self.service, self.namesakes(now).get(self.node, "")
         record = self.reading.lease.record if self.reading is not None else None
         cause, refusal = refusal_of(service, self.sync_wait)
+        others = () if self.reading is None else (member for name, member in self.reading.members.items() if name != self.node)
         shutdown = "" if self.shutdown_since is None else "shutting down"
         return MemberView(
             name=self.node,
@@ -359,7 +361,8 @@ class GroupRuntimeState:
             consent=self._valid_consent(),
             diverged=self.diverged,
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
-            **alike(service, MemberView, "refuses_writes", "refusal_cause", "strangers"),
+            inventory=for_heartbeat(service.inventory, others),
+            **alike(service, MemberView, "inventory", "refuses_writes", "refusal_cause", "strangers"),
         )
 
     def _strangers(self, now: Instant) -> tuple[str, ...]:

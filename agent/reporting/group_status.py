@@ -12,6 +12,7 @@ from agent.decision.quorum import counted_votes, is_fresh
 from agent.decision.view import MemberView, ServiceState, View, VipState
 from agent.decision.wording import state_text
 from agent.reporting.failover_warnings import failover_warnings
+from agent.reporting.setting_warnings import differing_settings, inventories, setting_warnings
 from agent.reporting.status import (
     FailsafeStatus,
     FenceStatus,
@@ -38,6 +39,7 @@ def build_group_status(
     """The group's part of the document, from one turn of the core. Pure. `blocking`: each reason why there would be no failover."""
     record = view.lease.record
     sight = view.lease.sight
+    reported = inventories(view, now)
     return GroupStatus(
         name=view.group.name,
         engine=view.group.engine,
@@ -61,7 +63,8 @@ def build_group_status(
             IntentStatus(i.identity, i.kind.value, i.node, i.who, i.why, max(0.0, observer_elapsed_s(i.seen, now))) for i in view.intents
         ),
         failsafe=_failsafe(view, now),
-        warnings=failover_warnings(view, _leader(record), now),
+        warnings=(*failover_warnings(view, _leader(record), now), *setting_warnings(view.group.name, reported)),
+        differing_settings=tuple(differing_settings(reported)),
     )
 
 
@@ -123,6 +126,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         strangers=() if seen is None else seen.strangers,
         last_error="" if seen is None or problem in UNHEARD or seen.last_error in problem else seen.last_error,
         replay_lag_bytes=None if seen is None or problem in UNHEARD else seen.replay_lag_bytes,
+        pending_restart=() if seen is None or problem in UNHEARD or seen.inventory is None else seen.inventory.pending_restart,
     )
 
 

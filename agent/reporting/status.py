@@ -250,6 +250,8 @@ class MemberStatus:
     """The last error that its agent met and that still applies; empty if there is none, or if its agent is unreachable."""
     replay_lag_bytes: int | None = None
     """WAL that a Postgres standby has received but not yet replayed; it is not part of `lag_bytes`. None: unknown."""
+    pending_restart: tuple[str, ...] = ()
+    """The Postgres settings whose new value takes effect only after a restart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -389,7 +391,9 @@ class GroupStatus:
     verdict: Verdict | None = None
     """What `quorate status` and the page begin with; None: an agent of an older version tells."""
     warnings: tuple[str, ...] = ()
-    """What a failover or switchover would lose or delay. They do not affect the verdict."""
+    """What a failover or switchover would lose or delay, and settings that differ or need a restart. They do not affect the verdict."""
+    differing_settings: tuple[str, ...] = ()
+    """The names of the server settings that differ between members."""
 
 
 @dataclass(frozen=True, slots=True)

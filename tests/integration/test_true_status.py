@@ -14,11 +14,12 @@ from actions.postgres.instance import slot_name
 from actions.redis import lifecycle as redis_lifecycle
 from agent.cli.config_commands import _ask_consul
 from agent.configuration.loader import parse
-from agent.decision.view import ServiceState, ServiceView
+from agent.decision.view import Inventory, ServiceState, ServiceView
 from agent.engines.contract import Findings, Service
 from agent.engines.postgres.adapter import PostgresAdapter
 from agent.engines.redis.adapter import RedisAdapter
 from agent.reporting.failover_warnings import failover_warnings
+from agent.reporting.setting_warnings import differing_settings, setting_warnings
 from tests.lab.servers.consul.consul import Acl, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async
@@ -197,3 +198,41 @@ async def test_slots_and_access_rules_that_only_the_primary_has_are_named(pair: 
         "physical replication slot barman is lost if pg2 is promoted",
         "pg_hba.conf differs between pg1 and pg2 (only on pg1: line 3)",
     ]
+
+
+async def inventories_of(**services: Service) -> dict[str, Inventory]:
+    found = {name: (await seen_when(service, lambda seen: seen.inventory)).inventory for name, service in services.items()}
+    return {name: inventory for name, inventory in found.items() if inventory is not None}
+
+
+async def test_postgres_settings_that_differ_or_need_a_restart_are_named_without_secrets(pair: Pair) -> None:
+    changes = {
+        pair.a.server: {"archive_command": "PASSWORD=hunter2 true", "synchronous_commit": "remote_write", "temp_buffers": "8MB"},
+        pair.b.server: {"archive_command": "true", "max_files_per_process": "999", "recovery_min_apply_delay": "1ms"},
+    }
+    for server, settings in changes.items():
+        for name, value in {**settings, "work_mem": f"{server.port}kB"}.items():
+            server.psql(f"ALTER SYSTEM SET {name} = '{value}'")
+        server.psql("SELECT pg_reload_conf()")
+        await eventually_async(lambda server=server: server.psql("SHOW work_mem") != "4MB")
+    found = await inventories_of(a=pair.primary, b=pair.standby)
+    a, b = (server.psql("SHOW work_mem") for server in changes)
+    assert setting_warnings("g", found) == (
+        "b needs a restart to apply max_files_per_process. Run `quorate restart g b`",
+        "archive_command differs between members (a: value 1; b: value 2)",
+        "synchronous_commit differs between members (a: remote_write; b: default)",
+        f"work_mem differs between members (a: {a}; b: {b})",
+    )
+    assert "hunter2" not in repr(found)
+    pair.b.server.stop()
+    assert (await seen_when(pair.standby, lambda seen: seen.state is ServiceState.DOWN)).inventory is None
+
+
+async def test_redis_settings_that_differ_are_named(redis_binary: Path) -> None:
+    with RedisMember(redis_binary, "a") as one, RedisMember(redis_binary, "b", {"maxmemory-policy": "allkeys-lru"}) as other:
+        async with AsyncExitStack() as stack:
+            a, b = (RedisAdapter(each.instance, {}, {}, 1.0) for each in (one, other))
+            for service in (a, b):
+                stack.push_async_callback(service.close)
+                await service.start(one.guard)
+            assert differing_settings(await inventories_of(a=a, b=b)) == {"maxmemory-policy": {"a": "noeviction", "b": "allkeys-lru"}}

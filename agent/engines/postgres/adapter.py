@@ -94,6 +94,8 @@ class PostgresAdapter:
     async def read(self, timeout_s: float) -> ServiceView:
         seen = await self._reader.read(timeout_s)
         self._follows = seen.upstream
+        if seen.state in (ServiceState.DOWN, ServiceState.STARTING):
+            self._inventory = None  # a restart applies the pending settings
         gap = self._audit.gap(seen)
         stuck = await self._stuck.reason(seen, self._group() if seen.state is ServiceState.STARTING else UNKNOWN_GROUP)
         seen = replace(seen, must_restart=seen.must_restart or stuck, archived_timeline=self._archived_timeline)

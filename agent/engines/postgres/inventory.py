@@ -1,6 +1,7 @@
-"""Reads what a Postgres has that streaming replication does not copy: replication slots and pg_hba.conf. Needs a superuser.
+"""Reads what streaming replication does not copy: replication slots, pg_hba.conf and settings. Needs a superuser.
 
 The result travels in every heartbeat, so it is bounded, and a rule is represented by its line number and a digest, never by its text.
+So is a setting whose value is text, because commands and connection strings can contain secrets.
 """
 
 from __future__ import annotations
@@ -9,14 +10,27 @@ import hashlib
 
 from pydantic import TypeAdapter
 
+from actions.postgres.files import ROLE_SETTINGS
 from actions.postgres.instance import SLOT_PREFIX
+from agent.decision.settings import concealed, with_settings
 from agent.decision.view import Inventory
 from checks.postgres.client import Connection
 from checks.postgres.facts import read_answer
 
 MAX_SLOTS = 20
+MAX_PENDING = 20
 MAX_RULES = 50
 """Further rules share the last digest."""
+NOT_COMPARED = frozenset(
+    {
+        *ROLE_SETTINGS,
+        *("listen_addresses", "port", "unix_socket_directories", "cluster_name", "application_name"),
+        *("data_directory", "config_file", "hba_file", "ident_file", "external_pid_file", "stats_temp_directory"),
+        *("log_directory", "log_filename", "syslog_ident", "ssl_cert_file", "ssl_key_file", "ssl_passphrase_command", "krb_server_keyfile"),
+        *("recovery_min_apply_delay", "promote_trigger_file"),
+    }
+)
+"""Settings that quorate manages, or that identify one member."""
 
 # Rules for replication alone often differ by host, and the agent tests those logins directly. Options that hold a secret are left out.
 _INVENTORY = """
@@ -28,6 +42,23 @@ SELECT json_build_array(
     FROM pg_hba_file_rules WHERE line_number IS NOT NULL AND database IS DISTINCT FROM '{replication}')
 )::text
 """
+_PENDING = "SELECT coalesce(json_agg(name ORDER BY name), '[]')::text FROM pg_settings WHERE pending_restart AND name !~ '^recovery_target'"
+# Each setting that is not at its default, and whether it is text. The agent's session and its start without the archive hide some of the
+# server's values, so those are taken from the files.
+_SETTINGS = """
+SELECT coalesce(json_agg(json_build_array(name, value, vartype = 'string')), '[]')::text FROM (
+  SELECT name, vartype, boot_val, CASE
+      WHEN source IN ('client', 'session', 'user', 'database', 'database user', 'global')
+        OR (name, source) = ('restore_command', 'command line')
+        THEN (SELECT file.setting FROM pg_file_settings AS file WHERE lower(file.name) = lower(own.name) ORDER BY seqno DESC LIMIT 1)
+      WHEN source IN ('configuration file', 'command line') AND reset_val IS DISTINCT FROM boot_val
+        THEN CASE vartype WHEN 'string' THEN reset_val ELSE current_setting(name) END
+    END AS value
+  FROM pg_settings AS own WHERE context <> 'internal' AND name !~ '^recovery_target'
+) AS settings WHERE value <> coalesce(boot_val, '')
+"""
+_NAMES = TypeAdapter(list[str])
+_VALUES = TypeAdapter(list[tuple[str, str, bool]])
 _ANSWER = TypeAdapter(tuple[list[tuple[str, bool]], list[tuple[int, str]]])
 
 
@@ -36,8 +67,13 @@ async def read_inventory(connection: Connection, timeout_s: float) -> Inventory:
     slots, rules = await read_answer(connection, _INVENTORY, timeout_s, "Postgres", _ANSWER)
     if len(rules) > MAX_RULES:
         rules[MAX_RULES - 1 :] = [(rules[MAX_RULES - 1][0], "".join(text for _, text in rules[MAX_RULES - 1 :]))]
-    return Inventory(
+    pending = await read_answer(connection, _PENDING, timeout_s, "Postgres", _NAMES)  # first: reading pg_file_settings sets the flag too
+    values = await read_answer(connection, _SETTINGS, timeout_s, "Postgres", _VALUES)
+    inventory = Inventory(
+        pending_restart=tuple(pending[:MAX_PENDING]),
         logical_slots=tuple(name for name, is_logical in slots if is_logical)[:MAX_SLOTS],
         physical_slots=tuple(name for name, is_logical in slots if not is_logical and not name.startswith(SLOT_PREFIX))[:MAX_SLOTS],
         access_rules=tuple((line, hashlib.blake2s(text.encode(), digest_size=4).hexdigest()) for line, text in rules),
     )
+    compared = {name: concealed(value) if is_text else value for name, value, is_text in values if name not in NOT_COMPARED}
+    return with_settings(inventory, compared)

@@ -24,9 +24,12 @@ from agent.configuration.model import Configuration
 from agent.configuration.redis_tls import redis_context
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
-from agent.decision.view import RebuildProgress, ServiceState, ServiceView
+from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView
 from agent.engines.instances import log_of, login_of, upstream_of
+from agent.engines.redis.inventory import read_inventory
 from agent.engines.redis.reader import RedisReader, server_of
+from agent.toolkit.background_poller import BackgroundPoller
+from agent.toolkit.clock import SystemClock
 from agent.watchdog.deadline import Kind
 from checks.network import ProbeFailed, Reason
 from checks.redis.asking import Server, ask
@@ -74,6 +77,8 @@ class RedisAdapter:
         self._copying: Copy | None = None
         nodes = {(upstream.host, upstream.port): name for name, upstream in upstreams.items()}
         self._reader = RedisReader(instance, nodes, self._learn)
+        self._inventory: Inventory | None = None
+        self._survey = BackgroundPoller((self._read_inventory,), SystemClock())
 
     @property
     def owner_uid(self) -> int:
@@ -85,7 +90,14 @@ class RedisAdapter:
         seen = await self._reader.read(timeout_s)
         if seen.state is ServiceState.STANDBY and not self._is_promoting:
             self._note_stranger()
+        if seen.state in (ServiceState.PRIMARY, ServiceState.STANDBY):
+            self._survey.finding()
+            seen = replace(seen, inventory=self._inventory)
         return seen if self._copying is None else replace(seen, rebuild=RebuildProgress(*self._copying.progress))
+
+    async def _read_inventory(self) -> str:
+        self._inventory = await read_inventory(self._instance.local)
+        return ""
 
     def _note_stranger(self) -> None:
         """A replica that somebody else started is noted as one, so that the watchdog can tell. At once: no promotion may come between."""
@@ -234,6 +246,7 @@ class RedisAdapter:
             raise ActionError("Redis does not support synchronous replication: it acknowledges a write before any replica has it")
 
     async def close(self) -> None:
+        await self._survey.close()
         await self._reader.close()
 
 

@@ -1,0 +1,36 @@
+"""Server settings in the form in which members compare them. Pure. Reported only; no rule reads them.
+
+A heartbeat carries one digest. The settings themselves are added only while the digests differ.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from agent.decision.view import Inventory, MemberView
+
+MAX_SETTINGS = 100
+CONCEALED = "#"
+"""Begins the digest that stands for a text value."""
+
+
+def concealed(value: str) -> str:
+    """A digest that is long enough to show a difference, and too short to identify a secret in the value."""
+    return CONCEALED + hashlib.blake2s(value.encode(), digest_size=2).hexdigest()
+
+
+def with_settings(inventory: Inventory, settings: Mapping[str, str]) -> Inventory:
+    """Values that may contain a secret must be `concealed` already."""
+    listed = tuple(sorted(settings.items()))
+    digest = hashlib.blake2s(repr(listed).encode(), digest_size=4).hexdigest()
+    return replace(inventory, settings_digest=digest, settings=listed if len(listed) <= MAX_SETTINGS else None)
+
+
+def for_heartbeat(inventory: Inventory | None, members: Iterable[MemberView]) -> Inventory | None:
+    """The inventory without its settings, unless one of the other `members` needs them to name a difference."""
+    if inventory is None:
+        return None
+    digests = {member.inventory.settings_digest for member in members if member.inventory is not None}
+    return inventory if digests - {"", inventory.settings_digest} else replace(inventory, settings=None)

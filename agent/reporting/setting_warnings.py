@@ -1,0 +1,55 @@
+"""Finds server settings that need a restart, or that differ between members. Pure. Neither makes a member unhealthy."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from agent.decision.quorum import is_fresh
+from agent.decision.settings import CONCEALED
+from agent.decision.view import Inventory, View
+from agent.toolkit.instant import Instant
+
+MAX_DETAILED = 5
+DEFAULT = "default"
+
+
+def inventories(view: View, now: Instant) -> Mapping[str, Inventory]:
+    """Of the members whose agents are reachable, by name."""
+    return {
+        name: member.inventory
+        for name, member in sorted(view.members.items())
+        if name in view.group.members and member.inventory is not None and is_fresh(member, view.group.renew_s, now)
+    }
+
+
+def differing_settings(members: Mapping[str, Inventory]) -> Mapping[str, Mapping[str, str]]:
+    """For each setting that differs, its value on each member that lists its settings."""
+    listed = {node: dict(inventory.settings) for node, inventory in members.items() if inventory.settings is not None}
+    names = sorted({name for settings in listed.values() for name in settings})
+    values = {name: {node: settings.get(name, DEFAULT) for node, settings in listed.items()} for name in names}
+    return {name: by_node for name, by_node in values.items() if len(set(by_node.values())) > 1}
+
+
+def setting_warnings(group: str, members: Mapping[str, Inventory]) -> tuple[str, ...]:
+    """One message for each member that needs a restart, and for each of the first settings that differ."""
+    found = [
+        f"{node} needs a restart to apply {', '.join(inventory.pending_restart)}. Run `quorate restart {group} {node}`"
+        for node, inventory in members.items()
+        if inventory.pending_restart
+    ]
+    differing = differing_settings(members)
+    names = list(differing)
+    found += [f"{name} differs between members ({_values(differing[name])})" for name in names[:MAX_DETAILED]]
+    if names[MAX_DETAILED:]:
+        found.append(f"more settings differ between members: {', '.join(names[MAX_DETAILED:])}")
+    digests = {node: inventory.settings_digest for node, inventory in members.items() if inventory.settings_digest}
+    if not names and len(set(digests.values())) > 1:
+        found.append(f"settings differ between members ({_values({node: CONCEALED + digest for node, digest in digests.items()})})")
+    return tuple(found)
+
+
+def _values(by_node: Mapping[str, str]) -> str:
+    """`pg1, pg2: 4MB; pg3: default`. Digests are shown as `value 1`, `value 2`."""
+    nodes = {value: ", ".join(node for node in by_node if by_node[node] == value) for value in by_node.values()}
+    hidden = [value for value in nodes if value.startswith(CONCEALED)]
+    return "; ".join(f"{who}: {f'value {hidden.index(value) + 1}' if value in hidden else value}" for value, who in nodes.items())

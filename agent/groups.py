@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.configuration.remediations import ALL
+from agent.coordination import orders
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.intents import submit
+from agent.decision.command import IntentOutcome
 from agent.decision.event_kind import EventKind
+from agent.decision.order import Order, OrderKind, OrderRequest, slot_of
+from agent.decision.order_plan import OrderPlan, plan
 from agent.decision.situation import Situation
 from agent.decision.view import IntentKind
 from agent.group.loop import GroupLoop
 from agent.reporting.events import EventLog
+from agent.reporting.orders import plan_status
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
 
@@ -24,6 +30,7 @@ CHANGING = frozenset(
     {
         *(Situation.PAUSED, Situation.PROMOTING, Situation.CRASHED, Situation.HUNG, Situation.UNFENCED, Situation.STEPPING_DOWN),
         *(Situation.SILENT, Situation.CALLED_UNUSABLE, Situation.FORCE_HELD, Situation.VACANT, Situation.EXPIRED),
+        Situation.RECOVERING,
     }
 )
 """A group in one of these is paused, or about to change its leader."""
@@ -93,3 +100,45 @@ class Groups:
         identity = await submit(self._coordinator, self._clock, group, kind, node, who, why, TIMEOUT_S)
         self._audit.note(EventKind.INTENT_SUBMITTED, group, record.epoch, f"{kind.value} requested by {who}: {why}", identity=identity)
         return identity
+
+    # -------------------------------------------------------------- orders, which only operators give
+
+    def plan(self, group: str, request: OrderRequest) -> OrderPlan:
+        """Plan an order from this node's last turn."""
+        if group in self._sentinel_groups:
+            raise CoordinationRefused(f"Redis Sentinel fails over {group}, so {request.kind.value} does not apply to it")
+        decision = self._loops[group].decision
+        if decision is None:
+            raise CoordinationRefused(f"the agent has just started and has not evaluated {group} yet. Try again")
+        for other in (each.order for each in decision.context.view.orders if not decision.context.is_blind):
+            if slot_of(other.request) == slot_of(request):
+                return OrderPlan(request, refusal=f"{other.who} is already running `{other.request.command_line(group)}`")
+        return plan(decision.context, request, self._clock.wall_s())
+
+    async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> Order:
+        """Store an order, if its plan is still the one that the operator confirmed."""
+        planned = self.plan(group, request)
+        if planned.order is None:
+            raise CoordinationRefused(planned.refusal)
+        if planned.token != token:
+            raise CoordinationRefused("the group has changed since the plan was made, so nothing was done. Run the command again")
+        if plan_status(group, planned).needs_acceptance and not accepts_loss:
+            raise CoordinationRefused("the plan may lose data, and the request does not set accept_data_loss")
+        order = replace(planned.order, identity=self._clock.nonce(), who=who, why=why)
+        await orders.submit(self._coordinator, group, order, TIMEOUT_S)
+        sentence = f"{request.command_line(group)}: {order.summary}"
+        self._audit.note(EventKind.INTENT_SUBMITTED, group, order.epoch, sentence, identity=order.identity)
+        return order
+
+    async def withdraw_order(self, group: str, identity: str, who: str) -> Order | None:
+        """A rebuild would continue after its order was closed, so it cannot be withdrawn."""
+        before = await orders.read(self._coordinator, group, identity, TIMEOUT_S)
+        if before is None or before.outcome is not None:
+            return before
+        if before.request.kind is OrderKind.REINIT:
+            raise CoordinationRefused("a rebuild cannot be withdrawn")
+        order = await orders.withdraw(self._coordinator, group, identity, who, TIMEOUT_S)
+        if order is not None and order.outcome is IntentOutcome.REFUSED:
+            sentence = f"{order.request.command_line(group)}: {order.sentence}"
+            self._audit.note(EventKind.INTENT_FINISHED, group, order.epoch, sentence, identity=identity)
+        return order

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import agent
 from agent.alerts.remediations import Remediations
+from agent.coordination import orders
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.history import HistoryEntry, read_history
 from agent.coordination.intents import StoredIntent
@@ -22,6 +23,8 @@ from agent.decision.alert_message import AlertMessage
 from agent.decision.context import BLIND_PERIODS
 from agent.decision.event_kind import EventKind
 from agent.decision.lease import intent_key
+from agent.decision.order import OrderRequest
+from agent.decision.order_advice import advice
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.disk.state_folder import StateFolder
 from agent.group.fences.watchdog_client import WatchdogClient
@@ -36,6 +39,7 @@ from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.group_status import build_group_status, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
+from agent.reporting.orders import PlanStatus, order_status, plan_status
 from agent.reporting.serving import ServesAs, serves_as
 from agent.reporting.state_report import state_report
 from agent.reporting.status import (
@@ -45,6 +49,7 @@ from agent.reporting.status import (
     GroupStatus,
     HaStatus,
     MemberStatus,
+    OrderStatus,
     RemediationStatus,
     StatusDocument,
     WatchdogStatus,
@@ -133,7 +138,10 @@ class StatusService:
         return None if self._gates is None else self._gates.ha(self.gates())
 
     def group(self, name: str) -> GroupStatus | None:
-        return self._group(name, self._clock.now()) if name in self._groups or name in self._sentinel_groups else None
+        return self._group(name, self._clock.now()) if self.has_group(name) else None
+
+    def has_group(self, name: str) -> bool:
+        return name in self._groups or name in self._sentinel_groups
 
     def _is_up(self, age_s: float | None) -> bool:
         """A node without groups asks nothing of its coordinator. In one in which nothing happens a group hears once in a renew period."""
@@ -163,7 +171,7 @@ class StatusService:
         whole = replace(status, members=members, blockers=blockers, sync_wait=waits, restart_wanted=restart)
         watch = self._watches.setdefault(name, GroupWatch())
         watch.look(view, decision.sync_wait, now, self._clock.wall_s())
-        return watch.judge(whole, view, decision.outlook.heirs, now)
+        return watch.judge(whole, view, decision.outlook.heirs, now, advice(decision.context, self._clock.wall_s()))
 
     def _as_heard(self, member: MemberStatus, now: Instant) -> MemberStatus:
         """Whoever has said nothing since this agent began counts as silent for long; for how long nobody knows."""
@@ -274,6 +282,20 @@ class StatusService:
 
     async def submit_intent(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
         return await self._asked.submit(kind, group, node, who, why)
+
+    def plan_order(self, group: str, request: OrderRequest) -> PlanStatus:
+        return plan_status(group, self._asked.plan(group, request))
+
+    async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> OrderStatus:
+        return order_status(group, await self._asked.submit_order(group, request, token, who, why, accepts_loss=accepts_loss))
+
+    async def order(self, group: str, identity: str) -> OrderStatus | None:
+        found = await orders.read(self._coordinator, group, identity, TIMEOUT_S)
+        return None if found is None else order_status(group, found)
+
+    async def withdraw_order(self, group: str, identity: str, who: str) -> OrderStatus | None:
+        found = await self._asked.withdraw_order(group, identity, who)
+        return None if found is None else order_status(group, found)
 
 
 def _watchdog_status(watchdog: WatchdogClient) -> WatchdogStatus:

@@ -13,7 +13,7 @@ import queue
 import socket
 import ssl
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
@@ -52,6 +52,15 @@ class ApiResponse:
             return f"HTTP status {self.status}"
         return str(said)
 
+    def parsed(self, kind: type[T]) -> T:
+        """The body as a value. Raises NobodyAnswered if it comes from another version, or not from an agent at all."""
+        from pydantic import TypeAdapter, ValidationError  # noqa: PLC0415 - slow; only when a command runs
+
+        try:
+            return TypeAdapter(kind).validate_json(self.body)
+        except ValidationError:
+            raise NobodyAnswered(f"this version cannot read the response from {self.node}") from None
+
 
 @dataclass(frozen=True, slots=True)
 class ApiClient:
@@ -64,7 +73,13 @@ class ApiClient:
 
     def only(self, node: str) -> ApiClient:
         """The same client for this node alone."""
-        return replace(self, addresses=tuple(address for address in self.addresses if address[0] == node))
+        return self.among((node,))
+
+    def among(self, nodes: Collection[str]) -> ApiClient:
+        return replace(self, addresses=tuple(address for address in self.addresses if address[0] in nodes))
+
+    def preferring(self, node: str) -> ApiClient:
+        return replace(self, addresses=tuple(sorted(self.addresses, key=lambda address: address[0] != node)))
 
     def get(self, path: str, also: int = http.client.OK) -> ApiResponse:
         """The first good answer (status 200 or `also`). Raises Refused when an agent said no, NobodyAnswered when none could say."""
@@ -87,17 +102,14 @@ class ApiClient:
         raise NobodyAnswered("cannot get an answer from any agent (" + "; ".join(silent) + ")")
 
     def read(self, kind: type[T], path: str, also: int = http.client.OK) -> T:
-        """The same as a value. Raises NobodyAnswered also when the answer is none: another version, or no agent at all."""
-        from pydantic import TypeAdapter, ValidationError  # noqa: PLC0415 - slow; only when a command runs
+        """Like `get`, but returns the body as a value."""
+        return self.get(path, also).parsed(kind)
 
-        answer = self.get(path, also)
-        try:
-            return TypeAdapter(kind).validate_json(answer.body)
-        except ValidationError:
-            raise NobodyAnswered(f"this version cannot read the response from {answer.node}") from None
+    def post(self, path: str, body: object, *, also: Collection[int] = (), is_repeatable: bool = False) -> ApiResponse:
+        """Send a write to the first node that accepts the connection. Raises like `get`, except for the statuses in `also`.
 
-    def post(self, path: str, body: object) -> ApiResponse:
-        """Send a write to the first node that takes the connection. Raises like `get`; after a lost answer it may have been done."""
+        A write without a response may have been carried out, so it goes to the next node only if it `is_repeatable`.
+        """
         silent: list[str] = []
         for node, host, port in self.addresses:
             try:
@@ -106,14 +118,19 @@ class ApiClient:
                 silent.append(f"{node}: {_why(error)}")
                 continue
             except (OSError, http.client.HTTPException) as error:
+                if is_repeatable:
+                    silent.append(f"{node}: {_why(error)}")
+                    continue
                 raise NobodyAnswered(
                     f"{node} received the request but did not respond ({_why(error)}). It may have been carried out"
                 ) from None
-            if answer.status < http.client.MULTIPLE_CHOICES:
+            if answer.status < http.client.MULTIPLE_CHOICES or answer.status in also:
                 return answer
             if answer.status < http.client.INTERNAL_SERVER_ERROR:
                 raise Refused(f"{node} refused the request: {answer.sentence}")
-            raise NobodyAnswered(f"{node} reported an error: {answer.sentence}")
+            if not is_repeatable:
+                raise NobodyAnswered(f"{node} reported an error: {answer.sentence}")
+            silent.append(f"{node}: {answer.sentence}")
         raise NobodyAnswered("cannot get an answer from any agent (" + "; ".join(silent) + ")")
 
     def _ask(self, node: str, host: str, port: int, method: str, path: str, body: bytes | None) -> ApiResponse:

@@ -24,6 +24,7 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     "status_commands": ("status", "explain", "history"),
     "gate_command": ("gate", "ha-status"),
     "operator_commands": ("switchover", "pause", "resume", "restart", "leave"),
+    "override_commands": ("failover", "recover", "reinit"),
     "remediation_commands": ("remediation",),
     "notify_command": ("notify",),
     "check_commands": ("check",),

@@ -105,13 +105,14 @@ def resume(group: GroupArgument, reason: ReasonOption = "", *, asked: Asked, no_
 def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) -> None:
     """Record it and see it to its end. Raises typer.Exit when it was refused."""
     refuse_unknown("group", order.group, configuration.groups)
-    _known_member(configuration, order)
+    if order.node is not None:
+        refuse_stranger(configuration, order.group, order.node, "--to ")
     client = asked.client(configuration)
     if order.kind == "switchover":
         with contextlib.suppress(NobodyAnswered):  # the request itself reports that
             for warning in _status(client, order.group).warnings:
                 note(f"warning: {warning}")
-    if not order.yes and sys.stdin.isatty() and not _agrees(order.question):
+    if not order.yes and sys.stdin.isatty() and not agrees(order.question):
         raise Refused("cancelled")
     wish = {"kind": order.kind, "group": order.group, "node": order.node, "who": who(), "why": order.reason}
     answer = client.post("/api/v1/intents", wish)
@@ -123,23 +124,26 @@ def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) 
     _report(order, asked.output, identity, _wait(client, order.group, identity))
 
 
-def _agrees(question: str) -> bool:
-    """Ask the person; beside the answer, so that standard output stays the command's own (typer's question leaves a blank there)."""
-    typer.echo(f"{without_controls(question)} [y/N]: ", nl=False, err=True)
+def agrees(question: str) -> bool:
+    return prompt(f"{question} [y/N]").lower() in {"y", "yes"}
+
+
+def prompt(question: str) -> str:
+    """Ask on standard error, so that standard output holds only the result. typer's own prompt writes a blank there."""
+    typer.echo(f"{without_controls(question)}: ", nl=False, err=True)
     typed = sys.stdin.readline()
     if not typed:
         raise typer.Abort
-    return typed.strip().lower() in {"y", "yes"}
+    return typed.strip()
 
 
-def _known_member(configuration: Configuration, order: IntentRequest) -> None:
+def refuse_stranger(configuration: Configuration, group: str, node: str, option: str) -> None:
+    """Raise UsageError, with the nearest name, unless the node is a member. The message begins with `option`."""
     from agent.configuration.wording import nearest  # noqa: PLC0415 - slow; only when a command runs
 
-    members = configuration.groups[order.group].members
-    if order.node is not None and order.node not in members:
-        raise UsageError(
-            f"--to {order.node} is not a member of {order.group}{nearest(order.node, members)}; members: {', '.join(sorted(members))}"
-        )
+    members = configuration.groups[group].members
+    if node not in members:
+        raise UsageError(f"{option}{node} is not a member of {group}{nearest(node, members)}; members: {', '.join(sorted(members))}")
 
 
 def who() -> str:
@@ -220,14 +224,14 @@ def restart(
         order = IntentRequest("switchover", group, None, reason, question, yes=yes, wait=True)
         carry_out(order, configuration, asked)
     there = client.only(name)
-    _await(there, group, lambda status: _is_well(status, name), f"{name} to become a streaming standby")
+    _await(there, group, lambda status: is_streaming(status, name), f"{name} to become a streaming standby")
     there.post(f"/api/v1/groups/{group}/restart", {"who": who(), "why": reason})
     note(f"restarting the service on {name}")
-    _await(there, group, lambda status: not status.restart_wanted and _is_well(status, name), f"{name} to stream again")
+    _await(there, group, lambda status: not status.restart_wanted and is_streaming(status, name), f"{name} to stream again")
     say(f"done: the service on {name} was restarted and is streaming again")
 
 
-def _is_well(status: GroupStatus, name: str) -> bool:
+def is_streaming(status: GroupStatus, name: str) -> bool:
     return any(member.name == name and member.state.value == "standby" and member.receiving for member in status.members)
 
 

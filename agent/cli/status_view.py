@@ -9,11 +9,12 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from agent.coordination.history import LED_ANEW, PAUSES, HistoryEntry, HistoryReason
+from agent.coordination.history import LED_ANEW, PAUSES, WITHOUT_DOWNTIME, HistoryEntry, HistoryReason
 from agent.decision.explain import NO_CANDIDATE, PAUSED
 from agent.decision.group import FenceLayer
 from agent.decision.view import ServiceState, VipState
 from agent.reporting.group_status import UNHEARD
+from agent.reporting.orders import progress_text
 from agent.reporting.status import (
     CheckStatus,
     GroupStatus,
@@ -131,9 +132,15 @@ def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> It
     for member in group.members:
         if member.last_error and (line := error_line(member.name, member.last_error)) not in said:
             yield Text(f"  {line}", "red")
+        if member.rebuild is not None:
+            yield Text(f"  {member.name} is being rebuilt: {progress_text(member.rebuild)}")
         for stranger in member.strangers:
             yield Text(f"  {member.name} also replicates to {stranger}, which is not a member and never synchronous")
     yield from (Text(f"  warning: {warning}", "yellow") for warning in group.warnings)
+    for name in group.left_out:
+        yield Text(f"  {name} was assumed down in a recovery, and does not vote until its agent is back", "yellow")
+    for order in group.orders:
+        yield Text(f"  in progress: {order.command}, ordered by {order.who}: {order.why or 'no reason given'}")
     for intent in group.intents:
         target = f" to {intent.node}" if intent.node else ""
         yield Text(
@@ -150,8 +157,12 @@ def _verdict(group: GroupStatus, pause: str) -> Iterator[RenderableType]:
     yield Text(verdict.sentence, LEVEL_COLOURS[verdict.level])
     why, marker, error = verdict.why.partition(LAST_ERROR)
     yield from (Text(f"  {line}") for line in (why.removesuffix("; "), f"{marker}{error}", pause) if line)
-    if verdict.step.words:
-        yield Text(f"  {verdict.step.words}").append(f": {verdict.step.command}" if verdict.step.command else "", "bold")
+    for step in (verdict.step, verdict.alternative):
+        if step.words:
+            separator = ":\n    " if step.note else ": "  # an override is long, and must not be wrapped
+            yield Text(f"  {step.words}").append(f"{separator}{step.command}" if step.command else "", "bold")
+        if step.note:
+            yield Text(f"  {step.note}", "yellow")
 
 
 def _problems(group: GroupStatus, said: str) -> Iterator[str]:
@@ -376,7 +387,7 @@ def history(entries: Mapping[str, Sequence[HistoryEntry]], columns: int) -> Tabl
     table = Table("Time (UTC)", "Leader", "Event", "Downtime", *shown, "Details", box=None, pad_edge=False)
     for place, (_, entry) in enumerate(rows):
         ended = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(entry.ended_wall_s))
-        without = NONE if entry.reason in PAUSES else f"{entry.duration_s:.2f} s"
+        without = NONE if entry.reason in WITHOUT_DOWNTIME else f"{entry.duration_s:.2f} s"
         cells = (ended, entry.leader, _event(entry), without, *(more[title][place] for title in shown))
         table.add_row(*cells, Text(entry.sentence))
     return table
@@ -388,6 +399,10 @@ EVENTS = {
     HistoryReason.PAUSED: "paused",
     HistoryReason.UNPAUSED: "resumed",
     HistoryReason.BACK: "write stall",
+    HistoryReason.FAILOVER: "forced failover",
+    HistoryReason.RECOVERED: "recovery",
+    HistoryReason.LEASE_REWRITTEN: "recovery",
+    HistoryReason.REINIT: "reinit",
 }
 
 
@@ -397,6 +412,6 @@ def _event(entry: HistoryEntry) -> str:
 
 
 def _lost(entry: HistoryEntry) -> str:
-    if entry.reason not in LED_ANEW and not entry.lost_bytes:
+    if entry.reason not in (*LED_ANEW, HistoryReason.REINIT) and not entry.lost_bytes:
         return NONE
     return "unknown" if entry.lost_bytes is None else size_text(entry.lost_bytes)

@@ -39,7 +39,9 @@ class HistoryReason(StrEnum):
     """The predecessor renewed, but a quorum could not use its service: it was replaced, or stepped down at that call."""
     SWITCHOVER = "switchover"
     FAILOVER = "failover"
-    """An operator asked for it."""
+    """An operator promoted a member that was not eligible."""
+    RECOVERED = "recovered"
+    """An operator formed the group again. Its epoch may skip numbers."""
     RESUMED = "resumed"
     """The same holder, fenced meanwhile, took the next epoch of its own."""
     SENTINEL = "sentinel"
@@ -50,10 +52,15 @@ class HistoryReason(StrEnum):
     """An operator ended the pause."""
     BACK = "back"
     """The leader takes writes again: no new epoch."""
+    LEASE_REWRITTEN = "lease_rewritten"
+    """An operator recovered the group while its primary kept running: no new epoch."""
+    REINIT = "reinit"
+    """An operator had a member rebuilt: no new epoch."""
 
 
 PAUSES = frozenset({HistoryReason.PAUSED, HistoryReason.UNPAUSED})
-LED_ANEW = tuple(reason for reason in HistoryReason if reason not in PAUSES | {HistoryReason.BACK})
+WITHOUT_DOWNTIME = PAUSES | {HistoryReason.LEASE_REWRITTEN, HistoryReason.REINIT}
+LED_ANEW = tuple(reason for reason in HistoryReason if reason not in WITHOUT_DOWNTIME | {HistoryReason.BACK})
 """With these an epoch began."""
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.coordination.history import VACATED, HistoryStep, in_order
-from agent.decision.command import Command, FenceService, PromoteService, StopService, TakeLease, VacateLease
+from agent.decision.command import Command, FenceService, PromoteService, RecoverGroup, StopService, TakeLease, VacateLease
 from agent.decision.lease import LeaseState
 from agent.decision.view import LeaseView
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -19,6 +19,7 @@ DONE: Mapping[type[Command], str] = {
     StopService: "stopped",
     VacateLease: VACATED,
     TakeLease: "elected",
+    RecoverGroup: "elected",
     PromoteService: "promoted",
 }
 

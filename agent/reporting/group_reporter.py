@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from actions.base import ActionTimeout, ActionTooLate
@@ -22,10 +22,12 @@ from agent.decision.command import (
     FenceService,
     Finished,
     FinishIntent,
+    FinishOrder,
     FollowLeader,
     FormGroup,
     IntentOutcome,
     PromoteService,
+    RecoverGroup,
     RejoinService,
     RenewLease,
     RunHooks,
@@ -42,6 +44,7 @@ from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import Seen
 from agent.decision.lease import Acknowledged, LeaseRecord
+from agent.decision.order import Order, OrderKind
 from agent.decision.safeguards import KILLED
 from agent.decision.situation import Situation
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipState, VipView
@@ -58,6 +61,7 @@ from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s
 KINDS: Mapping[type[Command], EventKind] = {
     FormGroup: EventKind.LEASE_TAKEN,
     TakeLease: EventKind.LEASE_TAKEN,
+    RecoverGroup: EventKind.LEASE_TAKEN,
     VacateLease: EventKind.LEASE_VACATED,
     FenceService: EventKind.SERVICE_FENCED,
     StopService: EventKind.SERVICE_STOPPED,
@@ -66,6 +70,7 @@ KINDS: Mapping[type[Command], EventKind] = {
     FollowLeader: EventKind.MEMBER_FOLLOWED,
     RejoinService: EventKind.MEMBER_REJOINED,
     FinishIntent: EventKind.INTENT_FINISHED,
+    FinishOrder: EventKind.INTENT_FINISHED,
     RunHooks: EventKind.HOOKS_RUN,
     WriteReceipt: EventKind.RECEIPT_WRITTEN,
     FenceRemotely: EventKind.SERVICE_FENCED_REMOTELY,
@@ -94,6 +99,7 @@ class Succession:
     reason: HistoryReason
     vacancy_began: Instant
     sentence: str
+    order: Order | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +133,10 @@ class GroupReporter:
         self._gap: tuple[Instant, Instant] | None = None
         self._ending: dict[str, Intent] = {}
         """Intents that are being finished: the coordinator may show them as gone before the answer is here."""
+        self._closing: dict[type[Command], Order] = {}
+        """The same for orders, by the type of the command that closes them."""
+        self._holder: str | None = None
+        """Of the last lease that this node trusted. It outlives the coordinator's data."""
         self._promoted: Promoted | None = None
         """A promotion that ended; its history is written when the next view shows what came of it."""
         self._acknowledged: Acknowledged | None = None
@@ -150,9 +160,7 @@ class GroupReporter:
         writes = self._look_at_writes(view, decision.sync_wait, now)
         ending = {command.identity for command in decision.commands if isinstance(command, FinishIntent)}
         self._ending.update({intent.identity: intent for intent in view.intents if intent.identity in ending})
-        taking = next((c for c in decision.commands if isinstance(c, TakeLease | FormGroup)), None)
-        if taking is not None:
-            self._attempt = _succession(taking, view, now)
+        self._note_attempts(view, decision, now)
         if self._promoted is not None and view.service.state is ServiceState.PRIMARY:
             self._conclude(self._promoted, view)
         handed_over = self._passage.handed_over(view.lease)
@@ -170,6 +178,23 @@ class GroupReporter:
         is_starting = before is None and decision.situation is Situation.BLIND  # the coordinator has had no time to answer
         is_warning = not is_starting and not is_routine(view, decision)
         self._note(kind, f"{state_report(view, decision)} (state: {change})", now, is_warning=is_warning)
+
+    def _note_attempts(self, view: View, decision: Decision, now: Instant) -> None:
+        """Keep what the history will need if this turn's commands succeed."""
+        if view.lease.record is not None and not view.coordination.went_back:
+            self._holder = view.lease.record.holder
+        for command in decision.commands:
+            identity = command.order if isinstance(command, TakeLease | RecoverGroup | FinishOrder) else ""
+            order = next((each.order for each in view.orders if each.order.identity == identity), None)
+            if order is None:
+                if isinstance(command, TakeLease | FormGroup):
+                    self._attempt = _succession(command, view, now)
+                continue
+            self._closing[type(command)] = order
+            if not isinstance(command, FinishOrder):
+                reason = HistoryReason.FAILOVER if isinstance(command, TakeLease) else HistoryReason.RECOVERED
+                began = now if view.lease.sight is None else view.lease.sight.since
+                self._attempt = Succession(self._holder, reason, began, order.summary, order)
 
     def _look_at_writes(self, view: View, wait: SyncWait | None, now: Instant) -> Writes:
         """Whether anybody takes them. That this node does so again, in its own epoch, is written into the history."""
@@ -243,7 +268,9 @@ class GroupReporter:
             self._metrics.lease_renewed(group, finished.duration_s)
         elif isinstance(command, FenceService):
             self._metrics.service_fenced(group, FenceLayer.WATCHDOG)
-        elif isinstance(command, TakeLease) or (isinstance(command, FormGroup) and command.is_first):
+        elif isinstance(command, FinishOrder) or (isinstance(command, RecoverGroup) and command.keeps_lease):
+            self._tell_order(command, self._view)
+        elif isinstance(command, TakeLease | RecoverGroup) or (isinstance(command, FormGroup) and command.is_first):
             self._succession = self._attempt
         elif isinstance(command, PromoteService) and self._succession is not None:
             self._promoted = Promoted(self._succession, command, self._clock.now(), self._clock.wall_s())
@@ -257,6 +284,20 @@ class GroupReporter:
             entry = HistoryEntry(command.epoch, view.node, view.node, reason, wall_s, wall_s, 0.0, None, None, sentence)
             self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
+    def _tell_order(self, command: FinishOrder | RecoverGroup, view: View) -> None:
+        """Write the history of an order that begins no epoch."""
+        order = self._closing.pop(type(command), None)
+        if order is None or (isinstance(command, FinishOrder) and command.outcome is not IntentOutcome.DONE):
+            return
+        wall_s, lost = self._clock.wall_s(), _ordered_loss(order, None)
+        entry = HistoryEntry(
+            order.epoch, view.node, view.node, HistoryReason.LEASE_REWRITTEN, wall_s, wall_s, 0.0, None, lost, order.summary
+        )
+        if order.request.kind is OrderKind.REINIT:
+            leader, sentence = self._holder or view.node, f"{view.node} was rebuilt; {order.summary}"
+            entry = replace(entry, leader=leader, previous_leader=leader, reason=HistoryReason.REINIT, sentence=sentence)
+        self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
+
     def _conclude(self, promoted: Promoted, view: View) -> None:
         """The epoch has a leader that takes writes: count it, and write it into the history."""
         self._promoted = None
@@ -264,6 +305,7 @@ class GroupReporter:
         duration_s = self._without_writes_s(promoted)
         self._metrics.failover_ended(view.group.name, succession.reason, FailoverOutcome.DONE, duration_s)
         position, is_first = view.service.position, succession.previous_leader is None
+        lost = 0 if is_first and command.sync_names is not None else self._lost_bytes(view)
         entry = HistoryEntry(
             epoch=command.epoch,
             leader=view.node,
@@ -273,14 +315,18 @@ class GroupReporter:
             ended_wall_s=promoted.ended_wall_s,
             duration_s=duration_s,
             timeline=None if position is None else position.timeline,
-            lost_bytes=0 if is_first and command.sync_names is not None else self._lost_bytes(view),
+            lost_bytes=lost if succession.order is None else _ordered_loss(succession.order, lost),
             sentence=succession.sentence,
             steps=() if succession.previous_leader is None else self._passage.steps(promoted.ended.after(-duration_s)),
         )
         self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
         if succession.previous_leader not in (None, view.node):
             words = f"{view.node} replaced {succession.previous_leader} as the leader after {duration_s:.1f} s of downtime"
-            self._note(EventKind.LEADER_CHANGED, f"{words} ({succession.sentence})", promoted.ended, command.epoch)
+        elif succession.order is not None:
+            words = f"{view.node} is the leader after {duration_s:.1f} s of downtime"
+        else:
+            return
+        self._note(EventKind.LEADER_CHANGED, f"{words} ({succession.sentence})", promoted.ended, command.epoch)
 
     def _lost_bytes(self, view: View) -> int | None:
         """In `async`, writes after the last renewal may be lost unseen, so finding no loss proves nothing."""
@@ -337,8 +383,15 @@ def _succession(command: TakeLease | FormGroup, view: View, now: Instant) -> Suc
     return Succession(previous, reason, now if sight is None else sight.since, sentence)
 
 
+def _ordered_loss(order: Order, measured_bytes: int | None) -> int | None:
+    """Both figures are lower bounds, so zero proves nothing if the plan showed a loss of unknown size."""
+    if order.loss is None:
+        return 0
+    return max(measured_bytes, order.loss.lost_bytes or 0) if measured_bytes else order.loss.lost_bytes
+
+
 def _epoch_of(command: Command) -> int:
-    return command.record.epoch if isinstance(command, TakeLease | FormGroup) else command.epoch
+    return command.record.epoch if isinstance(command, TakeLease | FormGroup | RecoverGroup) else command.epoch
 
 
 def _outcome(finished: Finished) -> ActionOutcome:

@@ -12,6 +12,7 @@ from agent.decision.quorum import counted_votes, is_fresh
 from agent.decision.view import MemberView, ServiceState, View, VipState
 from agent.decision.wording import state_text
 from agent.reporting.failover_warnings import failover_warnings
+from agent.reporting.orders import order_status
 from agent.reporting.setting_warnings import differing_settings, inventories, setting_warnings
 from agent.reporting.status import (
     FailsafeStatus,
@@ -39,6 +40,7 @@ def build_group_status(
     """The group's part of the document, from one turn of the core. Pure. `blocking`: each reason why there would be no failover."""
     record = view.lease.record
     sight = view.lease.sight
+    leader, epoch = leadership(view, now)
     reported = inventories(view, now)
     return GroupStatus(
         name=view.group.name,
@@ -46,8 +48,8 @@ def build_group_status(
         situation=diagnosis_situation,
         sentence=sentence,
         rule=rule,
-        leader=_leader(record),
-        epoch=None if record is None else record.epoch,
+        leader=leader,
+        epoch=epoch,
         lease_remaining_s=lease_remaining_s(view, now),
         lease_moved_s=None if sight is None else max(0.0, observer_elapsed_s(sight.since, now)),
         paused=record is not None and record.paused,
@@ -63,7 +65,9 @@ def build_group_status(
             IntentStatus(i.identity, i.kind.value, i.node, i.who, i.why, max(0.0, observer_elapsed_s(i.seen, now))) for i in view.intents
         ),
         failsafe=_failsafe(view, now),
-        warnings=(*failover_warnings(view, _leader(record), now), *setting_warnings(view.group.name, reported)),
+        orders=tuple(order_status(view.group.name, each.order) for each in view.orders),
+        left_out=() if record is None else record.left_out,
+        warnings=(*failover_warnings(view, leader, now), *setting_warnings(view.group.name, reported)),
         differing_settings=tuple(differing_settings(reported)),
     )
 
@@ -78,8 +82,16 @@ def sync_wait_status(wait: SyncWait | None, now: Instant) -> SyncWaitStatus | No
     return SyncWaitStatus(wait.standbys, silent_s, remaining_s(wait.until, now))
 
 
-def _leader(record: LeaseRecord | None) -> str | None:
-    return record.holder if record is not None and record.state is LeaseState.HELD else None
+def leadership(view: View, now: Instant) -> tuple[str | None, int | None]:
+    """The leader and the epoch. A primary can outlive the coordinator's data in failsafe mode, and then only its heartbeat tells."""
+    record = view.lease.record
+    if record is None or view.coordination.went_back:
+        for name, member in view.members.items():
+            if member.recollection is not None and member.recollection.leads and is_fresh(member, view.group.renew_s, now):
+                return name, member.recollection.epoch
+    if record is None:
+        return None, None
+    return record.holder if record.state is LeaseState.HELD else None, record.epoch
 
 
 def lease_remaining_s(view: View, now: Instant) -> float | None:
@@ -107,14 +119,15 @@ def _nodes(view: View) -> tuple[str, ...]:
 
 def _member(view: View, name: str, now: Instant) -> MemberStatus:
     seen = view.members.get(name)
-    role = _role(view, name)
-    problem = _problem(view, seen, role, now)
+    leader, _ = leadership(view, now)
+    role = _role(view, name, leader)
+    problem = _problem(view, seen, role, leader, now)
     return MemberStatus(
         name=name,
         state=ServiceState.UNKNOWN if seen is None else seen.state,
         role=role,
         position_text=None if seen is None or seen.position is None else position_text(seen.position),
-        lag_bytes=lag_bytes(view, name) if role is Role.STANDBY else None,
+        lag_bytes=lag_bytes(view, name, leader) if role is Role.STANDBY else None,
         receiving=seen is not None and seen.receiving,
         upstream=None if seen is None else seen.upstream,
         healthy=not problem,
@@ -126,12 +139,14 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         strangers=() if seen is None else seen.strangers,
         last_error="" if seen is None or problem in UNHEARD or seen.last_error in problem else seen.last_error,
         replay_lag_bytes=None if seen is None or problem in UNHEARD else seen.replay_lag_bytes,
+        diverged=None if seen is None or problem in UNHEARD else seen.diverged,
+        rebuild=None if seen is None or problem in UNHEARD else seen.rebuild,
         pending_restart=() if seen is None or problem in UNHEARD or seen.inventory is None else seen.inventory.pending_restart,
     )
 
 
-def _role(view: View, name: str) -> Role:
-    if name == _leader(view.lease.record):
+def _role(view: View, name: str, leader: str | None) -> Role:
+    if name == leader:
         return Role.LEADER
     return Role.STANDBY if name in view.group.members else Role.WITNESS
 
@@ -139,11 +154,15 @@ def _role(view: View, name: str) -> Role:
 UNHEARD = ("agent has never been seen", "agent is unreachable")
 
 
-def _problem(view: View, seen: MemberView | None, role: Role, now: Instant) -> str:
+def _problem(view: View, seen: MemberView | None, role: Role, leader: str | None, now: Instant) -> str:
     if seen is None:
         return UNHEARD[0]
     if not is_fresh(seen, view.group.renew_s, now):
         return UNHEARD[1]
+    if seen.rebuild is not None:
+        return "being rebuilt"
+    if seen.diverged is not None:
+        return f"diverged, kept read-only: {seen.diverged.sentence}"
     if seen.problem or role is Role.WITNESS:
         return seen.problem
     if view.lease.record is not None and role is Role.STANDBY and (differs := terms_differ(view.lease.record, seen)):
@@ -153,11 +172,10 @@ def _problem(view: View, seen: MemberView | None, role: Role, now: Instant) -> s
     if role is Role.LEADER:
         absent = (route.sentence or f"{route.name} is not assigned" for route in seen.routes if route.state is not VipState.PRESENT)
         return seen.refuses_writes or next(absent, seen.caution)
-    return _standby_problem(seen, view.lease.record, view.group.engine) or seen.caution
+    return _standby_problem(seen, view.lease.record, leader, view.group.engine) or seen.caution
 
 
-def _standby_problem(seen: MemberView, record: LeaseRecord | None, engine: str) -> str:
-    leader = _leader(record)
+def _standby_problem(seen: MemberView, record: LeaseRecord | None, leader: str | None, engine: str) -> str:
     if record is not None and seen.system_identifier is not None and record.system_identifier not in (None, seen.system_identifier):
         return f"data belongs to another cluster (system identifier {seen.system_identifier}, expected {record.system_identifier})"
     if seen.state is ServiceState.PRIMARY:
@@ -172,9 +190,9 @@ def _standby_problem(seen: MemberView, record: LeaseRecord | None, engine: str) 
     return "" if seen.receiving or seen.replays_late or leader is None else f"not streaming from {leader}"
 
 
-def lag_bytes(view: View, name: str) -> int | None:
+def lag_bytes(view: View, name: str, leader_name: str | None) -> int | None:
     """Bytes behind what the leader published last; None where the two cannot be compared: unknown, or another timeline."""
-    leader, seen = view.members.get(_leader(view.lease.record) or ""), view.members.get(name)
+    leader, seen = view.members.get(leader_name or ""), view.members.get(name)
     if leader is None or leader.position is None or seen is None or seen.position is None:
         return None
     if leader.position.timeline != seen.position.timeline:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from agent.decision.durability import SyncWait
 from agent.decision.high_water_mark import Seen
 from agent.decision.lease import LeaseRecord, LeaseState
+from agent.decision.order_advice import Advice
 from agent.decision.quorum import is_fresh
 from agent.decision.view import RefusalCause, View
 from agent.reporting.lag import LagWatch
@@ -47,7 +48,7 @@ class GroupWatch:
         self.writes = step(self.writes, seen)
         return self.writes
 
-    def judge(self, group: GroupStatus, view: View, heirs: tuple[str, ...], now: Instant) -> GroupStatus:
+    def judge(self, group: GroupStatus, view: View, heirs: tuple[str, ...], now: Instant, advice: Advice | None = None) -> GroupStatus:
         """The group's status with what has to be known first, as of the last look."""
         assert self.writes is not None, "a look comes first"
         writes = self.writes
@@ -56,7 +57,7 @@ class GroupWatch:
         )
         members = tuple(self._with_lag(member, view, now) for member in group.members)
         whole = replace(group, members=members, writes=told, heirs=heirs, changed_wall_s=self.changed_wall_s)
-        return judged(whole, view.node)
+        return judged(whole, view.node, advice)
 
     def _with_lag(self, member: MemberStatus, view: View, now: Instant) -> MemberStatus:
         seen = view.members.get(member.name)

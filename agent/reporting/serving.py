@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from agent.decision.quorum import FRESH_PERIODS
 from agent.decision.view import ServiceState, View
-from agent.reporting.group_status import lag_bytes, lease_remaining_s
+from agent.reporting.group_status import lag_bytes, leadership, lease_remaining_s
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
@@ -39,19 +39,20 @@ def serves_as(view: View, now: Instant) -> ServesAs:
         return ServesAs(leader=True, replica=False, sync=False, lag_bytes=None, sentence="the service accepts writes under a valid lease")
     if service.state is not ServiceState.STANDBY:
         return _nothing(f"the service is {service.state.value}")
-    if record is None or service.upstream != record.holder or not service.receiving:
+    if (own := view.members.get(view.node)) is not None and own.diverged is not None:
+        return _nothing("the service has diverged from the leader, and is kept read-only")
+    leader = leadership(view, now)[0] or (None if record is None else record.holder)
+    if leader is None or service.upstream != leader or not service.receiving:
         return _nothing("the service is a standby that is not streaming from the leader")
     if service.replays_late:
         return _nothing("the service is a delayed standby (recovery_min_apply_delay is set)")
     if view.group.members[view.node].noloadbalance:
         return _nothing("the service is a standby that is configured with noloadbalance")
-    sync = view.node in (record.sync_set or ())
-    unreceived = lag_bytes(view, view.node)
+    sync = record is not None and view.node in (record.sync_set or ())
+    unreceived = lag_bytes(view, view.node, leader)
     behind = None if unreceived is None else unreceived + (service.replay_lag_bytes or 0)
     kind = "synchronous standby" if sync else "standby"
-    return ServesAs(
-        leader=False, replica=True, sync=sync, lag_bytes=behind, sentence=f"the service is a streaming {kind} of {record.holder}"
-    )
+    return ServesAs(leader=False, replica=True, sync=sync, lag_bytes=behind, sentence=f"the service is a streaming {kind} of {leader}")
 
 
 def _nothing(sentence: str) -> ServesAs:

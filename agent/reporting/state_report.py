@@ -14,6 +14,7 @@ from agent.decision.command import (
     FollowLeader,
     FormGroup,
     PromoteService,
+    RecoverGroup,
     RejoinMode,
     RejoinService,
     StartService,
@@ -60,6 +61,7 @@ _ACTIONS: Mapping[type[Command], str] = {
     FenceRemotely: "fencing the former primary remotely",
     VacateLease: "releasing the lease",
     TakeLease: "taking the lease",
+    RecoverGroup: "writing the new lease",
     FormGroup: "creating the lease key",
     PromoteService: "promoting {it}",
     StartService: "starting {it} read-only",
@@ -89,8 +91,12 @@ def _fact(view: View, decision: Decision, commands: tuple[Command, ...]) -> str:
         return decision.sync_wait.sentence
     if situation is Situation.CRASHED:
         return f"{service_name(engine)} on {view.node} {_how_it_ended(view, decision)}"
-    if situation is Situation.REJOINING:
+    if situation is Situation.REJOINING or (situation is Situation.DIVERGED and any(isinstance(c, RejoinService) for c in commands)):
         return _rejoining(view, holder, commands)
+    if situation is Situation.DIVERGED and (diverged := decision.context.diverged) is not None:
+        return f"{view.node} is kept read-only until `quorate reinit`, because {diverged.sentence}"
+    if situation is Situation.RECOVERING and (recovery := decision.context.recovery) is not None:
+        return f"{view.node} is preparing for a recovery with {recovery.order.request.node} as the leader"
     names = {"node": view.node, "holder": holder, "service": service_name(engine), "primary": primary_name(engine)}
     return _FACTS.get(situation, situation.sentence).format_map(names)
 
@@ -98,7 +104,7 @@ def _fact(view: View, decision: Decision, commands: tuple[Command, ...]) -> str:
 def _outlook(view: View, decision: Decision) -> str:
     """The next development, for a node that takes no action itself."""
     record = view.lease.record
-    if record is not None and record.paused:
+    if record is not None and record.paused and decision.situation is not Situation.RECOVERING:
         return "" if decision.situation is Situation.PAUSED else "the group is paused, so quorate takes no action"
     if decision.situation is Situation.VACANT and record is not None and record.is_vacant:
         return "an election can start now"

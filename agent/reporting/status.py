@@ -15,7 +15,8 @@ from types import MappingProxyType
 from pydantic import TypeAdapter, ValidationError
 
 from agent.decision.group import FenceLayer
-from agent.decision.view import EndpointView, ServiceState, VipState
+from agent.decision.order import DataLoss, Divergence
+from agent.decision.view import EndpointView, RebuildProgress, ServiceState, VipState
 from agent.toolkit.errors import QuorateError
 
 
@@ -66,6 +67,9 @@ class Step:
 
     words: str = ""
     command: str = ""
+    note: str = ""
+    """For `failover`, `recover` and `reinit`: what the command would lose, or how long it is still refused."""
+    loss: DataLoss | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +80,8 @@ class Verdict:
     sentence: str
     why: str = ""
     step: Step = Step()
+    alternative: Step = Step()
+    """The override to use if `step` does not help."""
 
     @property
     def line(self) -> str:
@@ -250,6 +256,10 @@ class MemberStatus:
     """The last error that its agent met and that still applies; empty if there is none, or if its agent is unreachable."""
     replay_lag_bytes: int | None = None
     """WAL that a Postgres standby has received but not yet replayed; it is not part of `lag_bytes`. None: unknown."""
+    diverged: Divergence | None = None
+    """Why it is kept read-only until `quorate reinit`."""
+    rebuild: RebuildProgress | None = None
+    """The rewind or copy that is in progress."""
     pending_restart: tuple[str, ...] = ()
     """The Postgres settings whose new value takes effect only after a restart."""
 
@@ -315,6 +325,22 @@ class IntentStatus:
     who: str
     why: str
     age_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class OrderStatus:
+    """An operator's `failover`, `recover` or `reinit`. `outcome` is None while it is open, and then done, refused or expired."""
+
+    identity: str
+    kind: str
+    node: str
+    command: str
+    who: str
+    why: str
+    epoch: int
+    loss: DataLoss | None = None
+    outcome: str | None = None
+    sentence: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -392,6 +418,10 @@ class GroupStatus:
     """What `quorate status` and the page begin with; None: an agent of an older version tells."""
     warnings: tuple[str, ...] = ()
     """What a failover or switchover would lose or delay, and settings that differ or need a restart. They do not affect the verdict."""
+    orders: tuple[OrderStatus, ...] = ()
+    """The open ones."""
+    left_out: tuple[str, ...] = ()
+    """The nodes that a recovery assumed down. They do not count as voters until their agents are back."""
     differing_settings: tuple[str, ...] = ()
     """The names of the server settings that differ between members."""
 

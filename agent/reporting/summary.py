@@ -22,6 +22,6 @@ def gist(document: StatusDocument) -> tuple[object, ...]:
 
 def _of_group(group: GroupStatus) -> tuple[object, ...]:
     members = tuple((each.name, each.role, each.healthy, each.receiving, each.problem, bool(each.last_error)) for each in group.members)
-    intents = tuple(intent.identity for intent in group.intents)
+    intents = tuple(intent.identity for intent in group.intents) + tuple(order.identity for order in group.orders)
     waits = None if group.sync_wait is None else group.sync_wait.standbys
     return (group.name, group.verdict, group.leader, group.epoch, group.paused, group.heirs, members, intents, waits, len(group.warnings))

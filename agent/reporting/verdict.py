@@ -10,9 +10,13 @@ from dataclasses import replace
 from types import MappingProxyType
 
 from agent.decision.explain import Blocker
+from agent.decision.order import OrderKind
+from agent.decision.order_advice import Advice
+from agent.decision.situation import Situation
 from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name
 from agent.reporting.group_status import UNHEARD
+from agent.reporting.orders import advised_step
 from agent.reporting.status import GroupStatus, Level, MemberStatus, Step, Verdict, WritesStatus, lasting
 
 LAST_ERROR = "last error on"
@@ -21,7 +25,7 @@ START_AGENTS = Step("{unreachable}", "systemctl start quorate-agent")
 STEPS: Mapping[str, Step] = MappingProxyType(
     {
         Blocker.PAUSED: Step("To re-enable automatic failover", "quorate resume {group}"),
-        Blocker.WENT_BACK: Step("Follow the section went_back in the runbook. For details", "quorate explain {group}"),
+        Blocker.WENT_BACK: Step("The group must be recovered. For the command, wait a few seconds and run", "quorate status {group}"),
         Blocker.VETO: Step("Stop the former primary, which still accepts writes. For details", "quorate explain {group}"),
         Blocker.BLIND: Step("Restore the connection to the coordinator. To test it, run on {asked}", "quorate config check --node {asked}"),
         Blocker.TOO_FEW_VOTERS: START_AGENTS,
@@ -54,14 +58,46 @@ REMEDY_COMMANDS: Mapping[str, str] = MappingProxyType(
 )
 
 
-def judged(group: GroupStatus, asked: str) -> GroupStatus:
-    """The status with its verdict, as the node `asked` sees it."""
+def judged(group: GroupStatus, asked: str, advice: Advice | None = None) -> GroupStatus:
+    """The status with its verdict, as the node `asked` sees it. `advice` is the override that fits the state, if any does."""
     if group.writes is None:
         return group
     verdict = _verdict(group, group.writes, asked)
+    verdict = _with_orders(verdict, group) if advice is None else _with_advice(verdict, group, asked, advice)
     failing = None if verdict.level is Level.GOOD else _first_with_error(group, asked)
     error = "" if failing is None else error_line(failing.name, failing.last_error)
     return replace(group, verdict=replace(verdict, why="; ".join(filter(None, (verdict.why, error)))))
+
+
+def _with_orders(verdict: Verdict, group: GroupStatus) -> Verdict:
+    """A rebuild does not explain an outage."""
+    order = next((each for each in group.orders if each.kind != OrderKind.REINIT or verdict.level is Level.FAIR), None)
+    return verdict if order is None else replace(verdict, step=Step(f"No action is needed yet. {order.who} is running `{order.command}`"))
+
+
+def _with_advice(verdict: Verdict, group: GroupStatus, asked: str, advice: Advice) -> Verdict:
+    """An override replaces the usual step, unless a repair that loses nothing comes first."""
+    assert group.writes is not None
+    step, request = advised_step(group.name, advice), advice.plan.request
+    if request.kind is OrderKind.REINIT:
+        is_urgent = verdict.level is Level.BAD and group.writes.cause != RefusalCause.NO_STANDBY
+        return replace(verdict, alternative=step) if is_urgent else replace(verdict, step=step)
+    if verdict.level is Level.GOOD:  # only another node has noticed that the coordinator went back
+        verdict = Verdict(Level.FAIR, _no_failover(group, group.writes), Situation.WENT_BACK.sentence)
+    failing, fix = _first_with_error(group, asked), _fix_error(group, asked)
+    if fix is not None and failing is not None and failing.name == group.leader and not group.paused and not request.assume_down:
+        return replace(verdict, step=fix, alternative=step)
+    if unreachable := [member.name for member in group.members if member.problem in UNHEARD]:
+        step = replace(step, words=f"First try to start the agent on {', '.join(unreachable)} ({START_AGENTS.command}). {step.words}")
+    return replace(verdict, step=step)
+
+
+def _does(group: GroupStatus) -> str:
+    return "is serving" if group.engine == "service" else "accepts writes"
+
+
+def _no_failover(group: GroupStatus, writes: WritesStatus) -> str:
+    return f"{group.name}: DEGRADED, failover is not possible ({primary_name(group.engine)}: {writes.node}, which {_does(group)})"
 
 
 def error_line(node: str, error: str) -> str:
@@ -76,7 +112,7 @@ def _first_with_error(group: GroupStatus, asked: str) -> MemberStatus | None:
 
 
 def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:
-    does, outage = ("accepts writes", "WRITE OUTAGE") if group.engine != "service" else ("is serving", "OUTAGE")
+    does, outage = _does(group), "OUTAGE" if group.engine == "service" else "WRITE OUTAGE"
     why = f"{writes.node}: {writes.sentence}" if writes.node else writes.sentence
     if writes.taken is None:
         return Verdict(Level.UNKNOWN, f"{group.name}: UNKNOWN, {asked} cannot determine whether the group {does}", why, _step(group, asked))
@@ -94,7 +130,7 @@ def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:
     if group.blocking and group.paused:
         return Verdict(Level.FAIR, f"{group.name}: PAUSED, automatic failover is off {on}", problem, _step(group, asked))
     if group.blocking:
-        return Verdict(Level.FAIR, f"{group.name}: DEGRADED, failover is not possible {on}", group.blocking[0], _step(group, asked))
+        return Verdict(Level.FAIR, _no_failover(group, writes), group.blocking[0], _step(group, asked))
     if problem:
         step = _fix_error(group, asked) or Step("For details", f"quorate explain {group.name}")
         if unreachable := _unreachable(group):

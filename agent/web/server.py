@@ -24,7 +24,7 @@ from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError
 from agent.toolkit.tls import TlsError, server_context
 from agent.toolkit.words import size_text
-from agent.web import alerts, api, gates, page, probes
+from agent.web import alerts, api, gates, orders, page, probes
 from agent.web.access import Access, Need
 from agent.web.connections import Connection
 from agent.web.live import Live
@@ -79,6 +79,10 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
         ("GET", "/api/v1/intents/{group}/{identity}", Need.READ, edge.intent),
         ("POST", "/api/v1/intents", Need.WRITE, edge.submit),
         ("POST", "/api/v1/groups/{group}/restart", Need.WRITE, edge.restart),
+        ("POST", "/api/v1/groups/{group}/orders/plan", Need.WRITE, partial(orders.plan, source)),
+        ("POST", "/api/v1/groups/{group}/orders", Need.WRITE, partial(orders.submit, source)),
+        ("GET", "/api/v1/groups/{group}/orders/{identity}", Need.READ, partial(orders.read, source)),
+        ("POST", "/api/v1/groups/{group}/orders/{identity}/withdraw", Need.WRITE, partial(orders.withdraw, source)),
         ("POST", "/api/v1/alerts", Need.ALERT, partial(alerts.alerts, source, asyncio.Semaphore(alerts.AT_ONCE))),
         ("GET", "/api/v1/remediations", Need.READ, partial(alerts.runs, source)),
         ("POST", "/api/v1/remediations/{identity}/approve", Need.WRITE, partial(alerts.approve, source)),

@@ -8,12 +8,14 @@ from agent.coordination.history import HistoryEntry
 from agent.coordination.intents import StoredIntent
 from agent.decision.alert_calls import MatchedAlerts
 from agent.decision.alert_message import AlertMessage
+from agent.decision.order import OrderRequest
 from agent.decision.view import IntentKind
 from agent.monitoring.check_report import CheckReport
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
+from agent.reporting.orders import PlanStatus
 from agent.reporting.serving import ServesAs
-from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, StatusDocument
+from agent.reporting.status import GateStatus, GroupStatus, HaStatus, OrderStatus, RemediationStatus, StatusDocument
 
 
 class StatusSource(Protocol):
@@ -72,3 +74,18 @@ class StatusSource(Protocol):
 
     async def submit_intent(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
         """Store an operator's request and return its ID. Raises `CoordinationRefused` if it is refused."""
+
+    def has_group(self, name: str) -> bool:
+        """Whether this node takes part in the group."""
+
+    def plan_order(self, group: str, request: OrderRequest) -> PlanStatus:
+        """What an override would do now. Raises `CoordinationRefused` if this node cannot plan for the group."""
+
+    async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> OrderStatus:
+        """Plan again and store the order. Raises `CoordinationRefused` unless that plan is the one that the operator confirmed."""
+
+    async def order(self, group: str, identity: str) -> OrderStatus | None:
+        """An order, open or closed; None if it is unknown or a later one has replaced it."""
+
+    async def withdraw_order(self, group: str, identity: str, who: str) -> OrderStatus | None:
+        """Close an order unless it has ended, and return it as it is then."""

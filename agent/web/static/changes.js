@@ -5,7 +5,16 @@ import { ago, element, within } from "./parts.js";
 const SHOWN = 5;
 const FRESH_S = 3600;
 const PAUSES = { paused: "paused", unpaused: "resumed" };
-const WHAT = { formed: "bootstrap on", switchover: "switchover to", back: "write stall on" };
+const WHAT = {
+  formed: "bootstrap on",
+  switchover: "switchover to",
+  back: "write stall on",
+  failover: "forced failover to",
+  recovered: "recovery on",
+  lease_rewritten: "recovery on",
+  reinit: "reinit from",
+};
+const WITHOUT_DOWNTIME = ["paused", "unpaused", "formed", "lease_rewritten", "reinit"];
 const STEPS = { vacated: "lease released" };
 const seconds = (value) => `${value.toFixed(value < 10 ? 2 : 0)} s`;
 
@@ -14,7 +23,7 @@ const isFailover = (change) => !isPause(change) && change.reason !== "formed" &&
 
 // Whoever was woken by it should see first that it is over.
 export function newsOf(changes, wall_s) {
-  const last = changes.findLast((change) => !isPause(change));
+  const last = changes.findLast((change) => !WITHOUT_DOWNTIME.includes(change.reason));
   if (!last || !isFailover(last) || wall_s - last.ended_wall_s > FRESH_S) return "";
   const when = ago(last.ended_wall_s, wall_s);
   return `${last.leader} replaced ${last.previous_leader} as the leader ${when}, with ${seconds(last.duration_s)} of downtime.`;
@@ -39,7 +48,7 @@ function changed(change) {
   time.dateTime = time.title = new Date(change.ended_wall_s * 1000).toISOString();
   const event = WHAT[change.reason] ?? (isFailover(change) ? "failover to" : "re-election of");
   const what = PAUSES[change.reason] ?? `${event} ${change.leader}`;
-  const without = isPause(change) || change.reason === "formed" ? null : element("span", `${seconds(change.duration_s)} of downtime`);
+  const without = WITHOUT_DOWNTIME.includes(change.reason) ? null : element("span", `${seconds(change.duration_s)} of downtime`);
   const steps = isFailover(change) && change.steps?.length > 1 ? picture(change.steps) : null;
   return within("li", null, time, element("strong", what), without, element("span", change.sentence, "small"), steps);
 }

@@ -26,7 +26,7 @@ export function showGroup(group, changes, wall_s, asks) {
   const place = placeOf(group);
   const [head, first, next, members, past, orders, more] = place.children;
   const [verdict, cause] = head.children;
-  const { level, sentence, why, step } = verdictOf(group);
+  const { level, sentence, why, step, alternative } = verdictOf(group);
   const news = level === "good" || level === "fair" ? newsOf(changes, wall_s) : "";
   const pause = group.paused ? pauseOf(changes, wall_s) : "";
   const recent = changesOf(changes, wall_s);
@@ -34,9 +34,9 @@ export function showGroup(group, changes, wall_s, asks) {
   show(verdict, [level, sentence], () => [symbol(level), element("span", sentence)]);
   cause.hidden = !why;
   show(cause, why, () => [element("span", asSentence(why, group))]);
-  show(first, [step, level, news, pause, group.warnings?.length, asks.map((run) => run.identity)], () => [
+  show(first, [step, alternative, level, news, pause, group.warnings?.length, asks.map((run) => run.identity)], () => [
     pause ? element("p", pause) : null,
-    step.words ? todo(step.words, step.command) : null,
+    ...[step, alternative].filter((one) => one?.words).map(action),
     ...asks.map(asked),
     news ? element("p", news) : null,
     level === "good" && !asks.length && !group.warnings?.length ? element("p", "No action is needed.", "rest") : null,
@@ -44,8 +44,10 @@ export function showGroup(group, changes, wall_s, asks) {
   const heir = group.failover_possible && group.heirs.length ? heirOf(group) : "";
   const found = problems(group);
   const warnings = group.warnings ?? [];
-  show(next, [heir, found, warnings], () => [
+  const running = (group.orders ?? []).map((one) => `In progress: ${one.command}, ordered by ${one.who}: ${one.why || "no reason given"}`);
+  show(next, [heir, running, found, warnings], () => [
     heir ? element("p", heir) : null,
+    ...running.map((order) => element("p", order)),
     ...found.map((problem) => element("p", problem, "bad")),
     ...warnings.map((warning) => element("p", `Warning: ${warning}.`, "fair")),
   ]);
@@ -59,6 +61,8 @@ export function showGroup(group, changes, wall_s, asks) {
   show(more, facts, () => [folded(`${group.name} details`, "epoch, lease, votes, fencing", ...lines())]);
   return place;
 }
+
+const action = (step) => todo(step.words, step.command, step.note ? element("p", `${step.note}.`) : null);
 
 // A node's name stays as it is.
 function asSentence(text, group) {
@@ -77,6 +81,7 @@ function problems(group) {
   if (wait?.is_indefinite) {
     found.push(`Commits have been waiting for ${wait.standbys.join(" or ") || "a synchronous standby"} for ${lasting(wait.silent_s)}.`);
   } else if (wait) found.push(`No response from synchronous standby ${wait.standbys.join(", ")} for ${lasting(wait.silent_s)}.`);
+  for (const name of group.left_out ?? []) found.push(`${name} was assumed down in a recovery, and does not vote until its agent is back.`);
   for (const one of group.members) {
     for (const route of one.routes) if (route.state === "conflict") found.push(`${one.name}: ${route.sentence}.`);
     for (const signpost of one.signposts) if (signpost.sentence) found.push(`${one.name}: ${signpost.name}: ${signpost.sentence}.`);
@@ -103,8 +108,15 @@ function cardOf(one, group) {
   const behind = [bytes, one.lag_s >= 1 ? lasting(one.lag_s) : ""].filter(Boolean);
   const replay = one.replay_lag_bytes > NOTHING_BYTES ? `replay lag ${size(one.replay_lag_bytes)}` : "";
   const isKnown = one.state !== "down" && !one.problem.startsWith("agent "); // else the position is stale, or only a checkpoint
-  const late = [behind.length && isKnown ? `lag ${behind.join(", ")}` : "", replay].filter(Boolean).join("; ");
+  const late = [behind.length && isKnown ? `lag ${behind.join(", ")}` : "", replay, progressOf(one.rebuild)].filter(Boolean).join("; ");
   return { name: one.name, role: one.role, title: roleOf(one, group), problem, error: one.last_error ?? "", late, here: here.join(", ") };
+}
+
+function progressOf(rebuild) {
+  if (!rebuild) return "";
+  const { phase, done_bytes, total_bytes } = rebuild;
+  if (!total_bytes) return done_bytes ? `${phase}, ${size(done_bytes)}` : phase;
+  return `${phase}, ${size(done_bytes)} of ${size(total_bytes)} (${Math.min(100, Math.floor((100 * done_bytes) / total_bytes))}%)`;
 }
 
 function card(one) {

@@ -136,10 +136,10 @@ def test_a_member_that_was_never_heard_of_is_listed() -> None:
 
 def test_lag_is_unknown_across_timelines_and_never_negative() -> None:
     other_timeline = replace(member("pg2", ServiceState.STANDBY, 5, "pg1"), position=Position(1, 5))
-    assert lag_bytes(with_member(other_timeline), "pg2") is None
-    assert lag_bytes(with_member(replace(other_timeline, position=None)), "pg2") is None
+    assert lag_bytes(with_member(other_timeline), "pg2", "pg1") is None
+    assert lag_bytes(with_member(replace(other_timeline, position=None)), "pg2", "pg1") is None
     ahead = member("pg2", ServiceState.STANDBY, 0x9999999, "pg1")
-    assert lag_bytes(with_member(ahead), "pg2") == 0
+    assert lag_bytes(with_member(ahead), "pg2", "pg1") == 0
 
 
 def test_only_votes_of_this_epoch_by_the_living_count() -> None:

@@ -1,0 +1,209 @@
+"""`quorate failover`, `recover` and `reinit`: the operator's overrides for states that quorate cannot leave by itself.
+
+Each prints a plan, has it confirmed, and submits it as an order to the agent that made the plan. override_progress.py follows the order.
+Exit codes: 0 done, 1 refused or failed, 3 unknown, 130 interrupted.
+"""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import asdict, dataclass
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from agent.cli.operator_commands import ReasonOption, YesOption, agrees, prompt, refuse_stranger, who
+from agent.cli.options import Asked, GroupArgument, Output, Refused, asking, note, refuse_unknown, say, say_json
+from agent.toolkit.errors import UsageError
+
+if TYPE_CHECKING:
+    from agent.cli.api_client import ApiClient
+    from agent.cli.override_progress import Result
+    from agent.configuration.model import Configuration
+    from agent.reporting.orders import PlanStatus
+
+MAX_REASON = 300
+
+app = typer.Typer()
+
+ToOption = Annotated[str, typer.Option("--to", metavar="NODE", help="Member to promote.", show_default=False)]
+DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Print the plan and change nothing.")]
+AcceptOption = Annotated[bool, typer.Option("--accept-data-loss", help="With --yes, confirm a plan that may lose data.")]
+
+
+@dataclass(frozen=True, slots=True)
+class Arguments:
+    """What to plan, as the API takes it."""
+
+    kind: str
+    node: str
+    assume_down: tuple[str, ...] = ()
+    restored: bool = False
+    rewind: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Confirmation:
+    """The options that all three commands have."""
+
+    reason: str
+    dry_run: bool
+    yes: bool
+    accepts_loss: bool
+
+
+@asking(app)
+def failover(
+    group: GroupArgument,
+    to: ToOption,
+    reason: ReasonOption = "",
+    *,
+    asked: Asked,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    accept_data_loss: AcceptOption = False,
+) -> None:
+    """Promote a member that is not eligible.
+
+    Use it when the primary is lost and automatic failover refuses, for example because every standby lags. Writes that the member lacks are
+    lost. If the primary is running, use switchover.
+
+    Example: quorate failover pg-main --to pg2 --dry-run
+    """
+    _override(group, Arguments("failover", to), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
+
+
+@asking(app)
+def recover(
+    group: GroupArgument,
+    to: ToOption,
+    reason: ReasonOption = "",
+    *,
+    asked: Asked,
+    assume_down: Annotated[
+        list[str] | None,
+        typer.Option("--assume-down", metavar="NODES", help="Comma-separated nodes that you know to be down.", show_default=False),
+    ] = None,
+    restored: Annotated[bool, typer.Option("--restored", help="The member's data was restored, and replaces all other data.")] = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    accept_data_loss: AcceptOption = False,
+) -> None:
+    """Form a group again, with the named member as leader.
+
+    Use it after a lost quorum, a lost or restored Consul, the loss of a paused leader, or a point-in-time restore. Every node must take
+    part or be named in --assume-down. If a node that is assumed down still runs a primary, there will be two primaries.
+
+    Example: quorate recover pg-main --to pg2 --assume-down pg1 --dry-run
+    """
+    down = tuple(name.strip() for names in assume_down or () for name in names.split(","))
+    _override(group, Arguments("recover", to, down, restored), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
+
+
+@asking(app)
+def reinit(
+    group: GroupArgument,
+    member: Annotated[str, typer.Argument(metavar="NODE", help="Member to rebuild.", show_default=False)],
+    reason: ReasonOption = "",
+    *,
+    asked: Asked,
+    rewind: Annotated[bool, typer.Option("--rewind", help="Try pg_rewind before a full copy.")] = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    accept_data_loss: AcceptOption = False,
+) -> None:
+    """Rebuild a member from the primary.
+
+    Discards the member's data, including the extra writes of a diverged member. Shows the progress until the member streams. After Ctrl-C
+    the rebuild continues.
+
+    Example: quorate reinit pg-main pg2 --rewind --dry-run
+    """
+    _override(group, Arguments("reinit", member, rewind=rewind), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
+
+
+def _override(group: str, arguments: Arguments, given: Confirmation, asked: Asked) -> None:
+    from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts  # noqa: PLC0415 - slow; only when a command runs
+    from agent.reporting.status import OrderStatus  # noqa: PLC0415 - the same
+
+    configuration = asked.configuration()
+    _validate(configuration, group, arguments, given)
+    client = asked.client(configuration).among({*configuration.groups[group].members, *configuration.groups[group].witnesses})
+    planner, plan = _plan(client, group, arguments)
+    if not plan.refusal:
+        _print_plan(plan, asked.output)
+    if refusal := plan.refusal or ("" if given.dry_run else _unconfirmed(group, plan, given)):
+        if asked.output is Output.JSON:
+            _report(group, arguments, plan, Result("refused", refusal), asked.output)
+        raise Refused(refusal)
+    if given.dry_run:
+        _report(group, arguments, plan, Result("planned", "this was a dry run, so nothing was changed"), asked.output)
+        return
+    body = asdict(arguments) | {"token": plan.token, "accept_data_loss": plan.needs_acceptance, "who": who(), "why": given.reason}
+    with deferred_interrupts() as interrupted:
+        order = client.only(planner).post(f"/api/v1/groups/{group}/orders", body).parsed(OrderStatus)
+        note(f"submitted the {arguments.kind} order for {group} to {planner} (ID {order.identity})")
+        result = OrderWatch(client.preferring(planner), group, order, interrupted).follow()
+    _report(group, arguments, plan, result, asked.output, order.identity)
+    raise typer.Exit(result.exit_code)
+
+
+def _validate(configuration: Configuration, group: str, arguments: Arguments, given: Confirmation) -> None:
+    """The agent validates --assume-down, because a node that was removed from this file may still be a voter."""
+    refuse_unknown("group", group, configuration.groups)
+    if configuration.groups[group].is_led_elsewhere:
+        raise Refused(f"Redis Sentinel fails over {group}, so {arguments.kind} does not apply to it")
+    refuse_stranger(configuration, group, arguments.node, "" if arguments.kind == "reinit" else "--to ")
+    if "" in arguments.assume_down:
+        raise UsageError("--assume-down: expected node names separated by commas")
+    if arguments.node in arguments.assume_down:
+        raise UsageError(f"{arguments.node} cannot be both promoted and assumed down")
+    if len(given.reason) > MAX_REASON:
+        raise UsageError(f"--reason: expected at most {MAX_REASON} characters")
+
+
+def _plan(client: ApiClient, group: str, arguments: Arguments) -> tuple[str, PlanStatus]:
+    """The node that made the plan, and the plan."""
+    from agent.reporting.orders import PlanStatus  # noqa: PLC0415 - slow; only when a command runs
+
+    unknown_route = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
+    answer = client.post(f"/api/v1/groups/{group}/orders/plan", asdict(arguments), also=unknown_route, is_repeatable=True)
+    if answer.status not in unknown_route:
+        return answer.node, answer.parsed(PlanStatus)
+    if answer.sentence == "unknown group":
+        raise Refused(f"the agent on {answer.node} does not know the group {group}. Check its configuration, and restart it")
+    raise Refused(f"the agent on {answer.node} is too old for this command. Finish the upgrade first")
+
+
+def _print_plan(plan: PlanStatus, output: Output) -> None:
+    from agent.reporting.orders import loss_text  # noqa: PLC0415 - slow; only when a command runs
+
+    show = note if output is Output.JSON else say
+    show(f"Plan for {plan.command}:")
+    for number, step in enumerate(plan.steps, start=1):
+        show(f"  {number}. {step}")
+    show(f"{loss_text(plan.loss)}.")
+    for warning in plan.warnings:
+        show(f"Warning: {warning}")
+
+
+def _unconfirmed(group: str, plan: PlanStatus, given: Confirmation) -> str:
+    """Ask the operator unless the options confirm the plan. Returns the reason why it is not confirmed, if any."""
+    if given.yes and (given.accepts_loss or not plan.needs_acceptance):
+        return ""
+    if sys.stdin is None or not sys.stdin.isatty():
+        options = "--yes --accept-data-loss" if plan.needs_acceptance else "--yes"
+        return f"nothing was changed, because there is no terminal to confirm the plan. To confirm it, pass {options}"
+    is_confirmed = prompt(f'Type "{group}" to accept this and continue') == group if plan.needs_acceptance else agrees("Continue?")
+    return "" if is_confirmed else "cancelled; nothing was changed"
+
+
+def _report(group: str, arguments: Arguments, plan: PlanStatus, result: Result, output: Output, identity: str | None = None) -> None:
+    if output is Output.JSON:
+        subject = {"identity": identity, "group": group, "kind": arguments.kind, "node": arguments.node}
+        say_json(subject | {"outcome": result.outcome, "sentence": result.sentence, "notes": result.notes, "plan": plan})
+        return
+    say(f"{result.outcome}: {result.sentence}")
+    for line in result.notes:
+        say(line)

@@ -1,0 +1,189 @@
+"""Follows a submitted order until it has had its effect, and withdraws it if the operator interrupts the command."""
+
+from __future__ import annotations
+
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from agent.cli.api_client import ApiClient
+from agent.cli.main import CANNOT_TELL, INTERRUPTED, NO, OK
+from agent.cli.operator_commands import POLL_S, WAIT_S, is_streaming, who
+from agent.cli.options import NobodyAnswered, Refused, note
+from agent.decision.command import IntentOutcome
+from agent.decision.order import ABANDONED_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
+from agent.decision.view import RebuildProgress, RefusalCause, ServiceState
+from agent.reporting.group_status import UNHEARD
+from agent.reporting.orders import percent_of, progress_text
+from agent.reporting.status import GroupStatus, MemberStatus, OrderStatus
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.instant import has_passed
+
+OPEN_S = ORDER_TIMEOUT_S + 2 * ABANDONED_S
+"""The agents close a failover or a recovery before this."""
+SETTLE_S = 15.0
+"""How long the other members get to follow the new primary, or to be found diverged, before they are reported."""
+WITHDRAW_S = 20.0
+REPEAT_S = (2.0, 30.0)
+"""The interval between two lines about the same tenth of a copy: at a terminal, and in a log."""
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """How a command ended. `notes` name the members that still need attention."""
+
+    outcome: str
+    sentence: str
+    exit_code: int = NO
+    notes: tuple[str, ...] = ()
+
+
+@contextmanager
+def deferred_interrupts() -> Iterator[Callable[[], bool]]:
+    """Yield a test for Ctrl-C and SIGTERM. An exception could arrive during the submission, and leave an order whose ID is unknown."""
+    received: list[int] = []
+    before = {number: signal.signal(number, lambda got, _: received.append(got)) for number in (signal.SIGINT, signal.SIGTERM)}
+    try:
+        yield lambda: bool(received)
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+class OrderWatch:
+    """Polls one order and its group, and prints each change."""
+
+    def __init__(self, client: ApiClient, group: str, order: OrderStatus, interrupted: Callable[[], bool]) -> None:
+        self._client, self._group, self._order, self._interrupted = client, group, order, interrupted
+        self._path = f"/api/v1/groups/{group}/orders/{order.identity}"
+        self._see = f"See: quorate status {group}"
+        self._clock = SystemClock()
+        self._shown, self._repeat_at = "", self._clock.now()
+        self._status: GroupStatus | None = None
+
+    def follow(self) -> Result:
+        return self._follow_rebuild() if self._order.kind == OrderKind.REINIT else self._follow_promotion()
+
+    # -------------------------------------------------------------- failover and recover
+
+    def _follow_promotion(self) -> Result:
+        if not self._wait(self._is_closed, OPEN_S) and not self._withdraw():
+            return Result("unknown", f"the order could not be withdrawn, and may still take effect. {self._see}", CANNOT_TELL)
+        order = self._order
+        if order.outcome != IntentOutcome.DONE:
+            outcome = "cancelled" if order.sentence.startswith("cancelled by") else str(order.outcome)
+            sentence = f"{order.sentence}. The order changed no lease. {self._see}"
+            return Result(outcome, sentence, INTERRUPTED if self._interrupted() else NO)
+        is_decided = self._wait(self._is_promotion_over, WAIT_S)
+        if not is_decided and self._interrupted():
+            return Result("done", f"the order had already taken effect, and {order.sentence}. {self._see}", INTERRUPTED)
+        if not is_decided:
+            return Result("unknown", f"{order.sentence}, but accepts no writes after {WAIT_S:.0f} s. {self._see}", CANNOT_TELL)
+        self._wait(lambda status: all(map(_is_settled, status.members)) and not status.orders, SETTLE_S, is_quiet=True)
+        assert self._status is not None
+        status = self._status
+        if status.leader != order.node:
+            return Result("failed", f"{order.node} got the lease, but has lost it again. {self._see}")
+        return Result("done", f"{order.node} is the leader of {self._group} in epoch {status.epoch}", OK, tuple(_notes(status)))
+
+    def _withdraw(self) -> bool:
+        """Whether the order is known to be closed. A withdrawal can be repeated, and any agent can carry it out."""
+        note("withdrawing the order")
+        end = self._clock.now().after(WITHDRAW_S)
+        while self._order.outcome is None and not has_passed(end, self._clock.now()):
+            try:
+                self._order = self._client.post(f"{self._path}/withdraw", {"who": who()}, is_repeatable=True).parsed(OrderStatus)
+            except (NobodyAnswered, Refused) as error:
+                self._show(str(error))
+            time.sleep(POLL_S)
+        return self._order.outcome is not None
+
+    def _is_promotion_over(self, status: GroupStatus) -> bool:
+        """In strict synchronous mode, commits wait for a standby that the operator may have to rebuild first."""
+        order, writes = self._order, status.writes
+        if status.epoch is None or status.epoch < order.epoch or writes is None:
+            return False
+        if status.leader != order.node:
+            return bool(writes.taken) and status.epoch > order.epoch + (order.kind == OrderKind.FAILOVER)
+        return writes.node == order.node and (bool(writes.taken) or writes.cause == RefusalCause.NO_STANDBY)
+
+    # -------------------------------------------------------------- reinit
+
+    def _follow_rebuild(self) -> Result:
+        node = self._order.node
+        if self._wait(self._is_closed, None) and self._order.outcome != IntentOutcome.DONE:
+            return Result(str(self._order.outcome), f"{self._order.sentence}. {self._see}")
+        if self._order.outcome is not None and self._wait(lambda status: is_streaming(status, node), WAIT_S):
+            return Result("done", f"{node} was rebuilt and is streaming", OK)
+        if self._interrupted():
+            return Result("running", f"stopped watching; the rebuild of {node} continues. {self._see}", INTERRUPTED)
+        if self._order.outcome is None:
+            return Result("unknown", f"cannot read the order; the rebuild may still be running. {self._see}", CANNOT_TELL)
+        return Result("unknown", f"{node} was rebuilt, but is not streaming after {WAIT_S:.0f} s. {self._see}", CANNOT_TELL)
+
+    # -------------------------------------------------------------- polling
+
+    def _is_closed(self, _: GroupStatus) -> bool:
+        self._order = self._client.read(OrderStatus, self._path)
+        return self._order.outcome is not None
+
+    def _wait(self, condition: Callable[[GroupStatus], bool], timeout_s: float | None, *, is_quiet: bool = False) -> bool:
+        """False after an interrupt or the timeout. Without a timeout, it waits for as long as an agent answers."""
+        end = self._clock.now().after(timeout_s or WAIT_S)
+        while not self._interrupted() and not has_passed(end, self._clock.now()):
+            try:
+                self._status = self._client.read(GroupStatus, f"/api/v1/groups/{self._group}")
+                if condition(self._status):
+                    return True
+                if not is_quiet:
+                    self._show_progress(self._status)
+                if timeout_s is None:
+                    end = self._clock.now().after(WAIT_S)
+            except (NobodyAnswered, Refused) as error:
+                self._show(str(error))
+            time.sleep(POLL_S)
+        return False
+
+    def _show_progress(self, status: GroupStatus) -> None:
+        member = next((each for each in status.members if each.name == self._order.node), None)
+        if member is None or self._order.kind != OrderKind.REINIT:
+            self._show(status.sentence + (f" (last error on {member.name}: {member.last_error})" if member and member.last_error else ""))
+        elif member.rebuild is None:
+            self._show(f"{member.name}: {'waiting for the rebuild to finish' if self._order.outcome is None else member.problem}")
+        else:
+            self._show_rebuild(member.name, member.rebuild)
+
+    def _show_rebuild(self, node: str, progress: RebuildProgress) -> None:
+        stage = f"{progress.phase} {percent_of(progress) // 10}"
+        if stage != self._shown or has_passed(self._repeat_at, self._clock.now()):
+            note(f"  {node}: {progress_text(progress)}")
+            self._shown, self._repeat_at = stage, self._clock.now().after(REPEAT_S[not sys.stderr.isatty()])
+
+    def _show(self, line: str) -> None:
+        if line != self._shown:
+            note(f"  {line}")
+            self._shown = line
+
+
+def _is_settled(member: MemberStatus) -> bool:
+    return member.healthy or member.diverged is not None or member.problem in UNHEARD
+
+
+def _notes(status: GroupStatus) -> Iterator[str]:
+    """What the operator still has to do."""
+    if status.writes is not None and status.writes.taken is False:
+        yield f"{status.leader} accepts no writes yet: {status.writes.sentence}"
+    for member in status.members:
+        if member.diverged is not None:
+            rewind = member.diverged.may_rewind and status.engine == "postgres"
+            command = OrderRequest(OrderKind.REINIT, member.name, rewind=rewind).command_line(status.name)
+            yield f"{member.name} is kept read-only, because {member.diverged.sentence}. Save what you need from it, then run: {command}"
+        elif member.problem in UNHEARD:
+            absent = "is left out, and does not vote until its agent is back" if member.name in status.left_out else "is unreachable"
+            held = "" if status.engine == "service" or member.role == "witness" else " If it has extra writes, it is then kept read-only."
+            yield f"{member.name} {absent}. Start its agent when the host is available.{held}"
+        elif not member.healthy and member.state is not ServiceState.PRIMARY:
+            yield f"{member.name}: {member.problem}. See: quorate status {status.name}"

@@ -1,0 +1,79 @@
+"""Presents operators' orders, their plans and the command that fits a group's state, for the API and the status document. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from agent.decision.order import DataLoss, Order
+from agent.decision.order_advice import Advice
+from agent.decision.order_plan import OrderPlan
+from agent.decision.view import RebuildProgress
+from agent.reporting.status import OrderStatus, Step
+from agent.toolkit.words import size_text
+
+ONLY_TOO_EARLY = "Try again in"
+"""Marks a refusal that ends by itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class PlanStatus:
+    """What `failover`, `recover` or `reinit` would do. With a `refusal` it would do nothing."""
+
+    command: str
+    refusal: str
+    steps: tuple[str, ...]
+    warnings: tuple[str, ...]
+    loss: DataLoss | None
+    """None: nothing is lost."""
+    needs_acceptance: bool
+    """Data may be lost, or nodes are assumed down."""
+    token: str
+    """Confirms this plan, on the node that made it."""
+
+
+def plan_status(group: str, plan: OrderPlan) -> PlanStatus:
+    loss = None if plan.order is None else plan.order.loss
+    needs_acceptance = loss is not None or bool(plan.request.assume_down)
+    return PlanStatus(plan.request.command_line(group), plan.refusal, plan.steps, plan.warnings, loss, needs_acceptance, plan.token)
+
+
+def order_status(group: str, order: Order) -> OrderStatus:
+    request = order.request
+    return OrderStatus(
+        identity=order.identity,
+        kind=request.kind.value,
+        node=request.node,
+        command=request.command_line(group),
+        who=order.who,
+        why=order.why,
+        epoch=order.epoch,
+        loss=order.loss,
+        outcome=None if order.outcome is None else order.outcome.value,
+        sentence=order.sentence,
+    )
+
+
+def advised_step(group: str, advice: Advice) -> Step:
+    """A command that would be refused is replaced by the reason, unless waiting is enough."""
+    plan = plan_status(group, advice.plan)
+    if not plan.refusal:
+        return Step(advice.words, plan.command, loss_text(plan.loss), plan.loss)
+    if ONLY_TOO_EARLY in plan.refusal:
+        return Step(advice.words, plan.command, f"Not possible yet: {plan.refusal}")
+    return Step(f"{advice.words}. That is not possible now: {plan.refusal}")
+
+
+def loss_text(loss: DataLoss | None) -> str:
+    return "No data is lost" if loss is None else f"Data loss: {loss.sentence}"
+
+
+def progress_text(progress: RebuildProgress) -> str:
+    """For example `copying, 1.0 GiB of 4.0 GiB (25%)`."""
+    if not progress.total_bytes:
+        return f"{progress.phase}, {size_text(progress.done_bytes)}" if progress.done_bytes else progress.phase
+    return f"{progress.phase}, {size_text(progress.done_bytes)} of {size_text(progress.total_bytes)} ({percent_of(progress)}%)"
+
+
+def percent_of(progress: RebuildProgress) -> int:
+    """The total is an estimate, which a copy may exceed."""
+    return min(100, 100 * progress.done_bytes // progress.total_bytes) if progress.total_bytes else 0

@@ -1,0 +1,100 @@
+"""/api/v1/groups/GROUP/orders: plan, submit, read and withdraw an operator's `failover`, `recover` or `reinit`."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TypeVar
+
+from aiohttp import web
+from pydantic import BaseModel, ConfigDict, Field
+
+from agent.configuration.section import Name
+from agent.decision.order import OrderKind, OrderRequest
+from agent.reporting.status import OrderStatus
+from agent.toolkit.errors import CoordinationError, CoordinationRefused
+from agent.web.api import ASK_S, MAX_WHO, MAX_WHY, OperatorRequest, answer, body_as, one_line, who_asks
+from agent.web.source import StatusSource
+
+B = TypeVar("B", bound=BaseModel)
+
+MAX_ASSUMED_DOWN = 64
+
+
+class PlanBody(BaseModel):
+    """The arguments of the command. `node` is the member to promote or to rebuild."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    kind: OrderKind
+    node: Name
+    assume_down: tuple[Name, ...] = Field(default=(), max_length=MAX_ASSUMED_DOWN)
+    restored: bool = False
+    rewind: bool = False
+
+
+class OrderBody(PlanBody):
+    """The same arguments, with the token of the plan that the operator has confirmed."""
+
+    token: str = Field(max_length=64)
+    accept_data_loss: bool = False
+    who: str = Field(default="", max_length=MAX_WHO)
+    why: str = Field(default="", max_length=MAX_WHY)
+
+
+async def plan(source: StatusSource, request: web.Request) -> web.Response:
+    """Changes nothing. A refusal is part of the plan, so the status is 200."""
+    body = await _body(PlanBody, request)
+    return answer(source.plan_order(_group(source, request), _arguments(body)))
+
+
+async def submit(source: StatusSource, request: web.Request) -> web.Response:
+    """202: the order is stored, and the member that it names carries it out."""
+    body, group = await _body(OrderBody, request), _group(source, request)
+    who, why = who_asks(request, body.who), one_line(body.why)
+    try:
+        async with asyncio.timeout(ASK_S):
+            order = await source.submit_order(group, _arguments(body), body.token, who, why, accepts_loss=body.accept_data_loss)
+    except CoordinationRefused:
+        raise
+    except (CoordinationError, TimeoutError) as error:
+        doubt = f"The order may still have been recorded; check `quorate status {group}` before you retry"
+        raise web.HTTPServiceUnavailable(text=f"{str(error) or 'the coordinator timed out'}. {doubt}") from None
+    return answer(order, 202)
+
+
+async def read(source: StatusSource, request: web.Request) -> web.Response:
+    async with asyncio.timeout(ASK_S):
+        return _found(await source.order(_group(source, request), request.match_info["identity"]))
+
+
+async def withdraw(source: StatusSource, request: web.Request) -> web.Response:
+    """Returns the order as it is afterwards. Its outcome is `done` if it had already taken effect."""
+    who = who_asks(request, (await _body(OperatorRequest, request)).who)
+    async with asyncio.timeout(ASK_S):
+        return _found(await source.withdraw_order(_group(source, request), request.match_info["identity"], who))
+
+
+async def _body(kind: type[B], request: web.Request) -> B:
+    if request.content_type != "application/json":
+        raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
+    return body_as(kind, await request.read())
+
+
+def _group(source: StatusSource, request: web.Request) -> str:
+    name = request.match_info["group"]
+    if not source.has_group(name):
+        raise web.HTTPNotFound(text="unknown group")
+    return name
+
+
+def _arguments(body: PlanBody) -> OrderRequest:
+    for option, kind in (("assume_down", OrderKind.RECOVER), ("restored", OrderKind.RECOVER), ("rewind", OrderKind.REINIT)):
+        if getattr(body, option) and body.kind is not kind:
+            raise web.HTTPBadRequest(text=f"{option}: allowed only with the kind {kind.value}")
+    return OrderRequest(body.kind, body.node, body.assume_down, body.restored, body.rewind)
+
+
+def _found(order: OrderStatus | None) -> web.Response:
+    if order is None:
+        raise web.HTTPNotFound(text="unknown order, or a later one has replaced it")
+    return answer(order)

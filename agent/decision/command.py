@@ -155,11 +155,12 @@ class FenceService(Command, resource=Resource.SERVICE):
 class StopService(Command, resource=Resource.SERVICE):
     """Stop the service cleanly (it flushes to its standbys), by force when that takes too long.
 
-    `hurry`: at once, also where it could serve on while it writes what is dirty.
+    `hurry`: at once, also where it could serve on while it writes what is dirty. `saves`: write the data set even without persistence.
     """
 
     cause: str
     hurry: bool = False
+    saves: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -128,7 +128,8 @@ def fence_for_another(ctx: Context) -> tuple[Command, ...]:
 
 
 def stop(cause: str, *, hurry: bool = False) -> Callable[[Context], tuple[Command, ...]]:
-    return lambda ctx: (StopService(conditions.epoch(ctx), cause, hurry),)
+    """A restored coordinator shows an old epoch, which must not make the command obsolete."""
+    return lambda ctx: (StopService(max(conditions.epoch(ctx), ctx.view.highest_epoch), cause, hurry),)
 
 
 def promote(ctx: Context) -> tuple[Command, ...]:
@@ -136,9 +137,8 @@ def promote(ctx: Context) -> tuple[Command, ...]:
     assert ctx.tenure is not None
     reserved = safeguards.reserved_timeline(ctx)
     known = tuple(p for p in ctx.tenure.record.promotions if p.timeline != reserved)
-    position = ctx.view.service.position
-    if reserved is not None and position is not None and max([position.timeline, *(p.timeline for p in known)]) < reserved - 1:
-        known = (*known, Promotion(0, "", reserved - 1, position.timeline, RESERVED))  # a recovery skips numbers that no record has
+    if reserved is not None and ctx.tenure.record.overrides and all(p.timeline < reserved - 1 for p in known):
+        known = (*known, Promotion(0, "", reserved - 1, 0, RESERVED))  # a recovered record may lack the promotions before it
     return (PromoteService(ctx.tenure.epoch, first_sync_names(ctx), known),)
 
 
@@ -151,7 +151,14 @@ def start(ctx: Context) -> tuple[Command, ...]:
 
 
 def keep_diverged(ctx: Context) -> tuple[Command, ...]:
-    return (StopReceiving(conditions.epoch(ctx)),) if conditions.must_disconnect_diverged(ctx) else ()
+    """A server that was running before it was held may still have an upstream, and the WAL archive."""
+    service, last = ctx.view.service, ctx.view.outcomes.get(StartService.stored_as)
+    if ctx.state is not ServiceState.STANDBY:
+        return ()
+    if service.upstream is not None or service.receiving:
+        return (StopReceiving(conditions.epoch(ctx)),) if ctx.may_try(StopReceiving) else ()
+    is_isolated = last is not None and cast("StartService", last.command).isolated
+    return () if is_isolated else (StartService(conditions.epoch(ctx), isolated=True),)
 
 
 def follow(ctx: Context) -> tuple[Command, ...]:

@@ -166,7 +166,8 @@ def is_covered_restart(ctx: Context) -> bool:
 def _is_covered(ctx: Context) -> bool:
     fences = ctx.view.fences
     is_armed = fences.armed_deadline is not None and not has_passed(fences.armed_deadline, ctx.now)
-    return fences.watchdog_alive and (is_armed or fences.suspended)
+    is_superseded = fences.armed_epoch is not None and fences.armed_epoch < ctx.view.highest_epoch
+    return fences.watchdog_alive and (is_armed or fences.suspended) and not is_superseded
 
 
 def is_unformed_stray(ctx: Context) -> bool:
@@ -442,11 +443,6 @@ def must_rejoin(ctx: Context) -> bool:
     ready = ctx.state is ServiceState.STANDBY or cannot_start
     differs = _has_a_leader(ctx) and ready and ctx.rejoin in (Rejoin.REWIND, Rejoin.COPY)
     return differs and not paused(ctx) and ctx.may_try(RejoinService)
-
-
-def must_disconnect_diverged(ctx: Context) -> bool:
-    service = ctx.view.service
-    return ctx.state is ServiceState.STANDBY and (service.upstream is not None or service.receiving) and ctx.may_try(StopReceiving)
 
 
 def sync_names_differ(ctx: Context) -> bool:

@@ -204,7 +204,7 @@ class Context:
         if self.tenure is None or self.state not in (ServiceState.STANDBY, ServiceState.DOWN):
             return None
         record, candidates = self.tenure.record, () if self.record is None else self.prospects.order
-        override, position = self._own_override(record), self.view.service.position
+        override, position = self.own_override(record), self.view.service.position
         if override is not None and position is not None and self.state is ServiceState.STANDBY:
             if position < override.position:
                 return Loss("it has less data than when the operator chose it", may_pass=True)
@@ -213,7 +213,7 @@ class Context:
         by_crash = self.engine.loss(self.view.service, quorum.last_words(self.view, self.now), record)
         return by_crash or acknowledged.loss(self.view, record, candidates, self.engine, self.now)
 
-    def _own_override(self, record: LeaseRecord) -> Override | None:
+    def own_override(self, record: LeaseRecord) -> Override | None:
         """The override that chose this node, until a promotion is recorded."""
         if not record.overrides or not self.engine.has_data or (last := record.overrides[-1]).node != self.view.node:
             return None

@@ -81,6 +81,9 @@ def held(view: View, record: LeaseRecord) -> Divergence | None:
         return None
     if service.state is ServiceState.DOWN and overrides and keeps_failing_to_start(view):
         return Divergence("it does not start, so its data cannot be compared with the leader's")
+    start = view.outcomes.get(StartService.stored_as)
+    if service.state is ServiceState.STARTING and overrides and start is not None and not start.ok:
+        return Divergence("it does not finish recovery alone, so its data cannot be compared with the leader's", may_rewind=False)
     return _compared(view, leader)
 
 

@@ -191,13 +191,16 @@ def speaks_of(promise: Promise, epoch: int) -> bool:
 
 
 def is_freed_by(promise: Promise, record: LeaseRecord, node: str, receipts: Mapping[str, Receipt] = NO_RECEIPTS) -> bool:
-    """Whether what was read ends the promise early: a `vacated` of that very epoch, or the `fenced` receipt of its holder.
+    """Whether what was read ends the promise early: a `vacated` of that very epoch, its holder's `fenced` receipt, or a recovery.
 
     What an earlier, forgotten life may have promised to the holders of older epochs is void, for each of these was taken over with votes;
     to the holder of this one it is void when that is this node itself, or gave up.
     """
     if promise.epoch is None:
         return record.state is LeaseState.VACATED or record.holder == node
+    recovery = record.last_recovery
+    if recovery is not None and promise.epoch < recovery.epoch == record.epoch and promise.holder in record.voters:
+        return promise.holder not in recovery.assumed_down  # it has consented
     receipt = receipts.get(promise.holder)
     is_over = receipt is not None and record.epoch > promise.epoch and receipt.epoch >= promise.epoch
     return is_over or _is_given_up(record, promise.epoch)

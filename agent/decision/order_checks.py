@@ -82,10 +82,10 @@ def common_refusal(ctx: Context, node: str) -> str:
 
 def failover_refusal(ctx: Context, node: str) -> str:
     """A forced failover waives objections to one member. It never waives anything that prevents two primaries."""
-    return common_refusal(ctx, node) or _lease_is_not_free(ctx, node) or _is_not_needed(ctx) or _cannot_be_forced(ctx, node)
+    return common_refusal(ctx, node) or lease_is_not_free(ctx, node) or is_not_needed(ctx) or _cannot_be_forced(ctx, node)
 
 
-def _lease_is_not_free(ctx: Context, node: str) -> str:
+def lease_is_not_free(ctx: Context, node: str) -> str:
     record, name = ctx.record, ctx.group.name
     recover = f"Use `quorate recover {name} --to {node}`"
     if record is None or is_untrusted(ctx):
@@ -111,7 +111,7 @@ def eligible_soon(ctx: Context) -> tuple[str, ...]:
     return (*ctx.ranking.order, *(name for name, each in sorted(ctx.ranking.objections.items()) if each.kind is Kind.NOT_FINAL))
 
 
-def _is_not_needed(ctx: Context) -> str:
+def is_not_needed(ctx: Context) -> str:
     eligible = eligible_soon(ctx)
     return f"{eligible[0]} is eligible, and is promoted automatically" if eligible else ""
 

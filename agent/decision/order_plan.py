@@ -211,7 +211,7 @@ def _reinit(ctx: Context, request: OrderRequest, _wall_s: float) -> OrderPlan:
     own, needed = named.storage, 0 if leader.storage is None else leader.storage.data_bytes
     steps, warnings = [], []
     is_foreign = named.system_identifier != leader.system_identifier or (named.diverged is not None and not named.diverged.may_rewind)
-    rewinds = request.rewind and ctx.engine.survives_a_crash and not is_foreign
+    rewinds = request.rewind and ctx.engine.survives_a_crash and not is_foreign and named.state is not ServiceState.STARTING
     if rewinds:
         steps.append(f"Rewind {named.name} to the history of {leader.name}. If that fails, continue with a full copy.")
     elif request.rewind and ctx.engine.survives_a_crash:

@@ -47,7 +47,7 @@ def _with_override(ctx: Context, record: LeaseRecord, order: Order) -> LeaseReco
     return replace(record, overrides=(*record.overrides, override)[-KEPT_OVERRIDES:], cause=order.summary)
 
 
-def _has_less_than_planned(ctx: Context, order: Order) -> str:
+def has_less_than_planned(ctx: Context, order: Order) -> str:
     if order.position is None or (ctx.view.service.position or EMPTY) >= order.position:
         return ""
     return f"{ctx.view.node} has less data than the plan showed"
@@ -58,10 +58,10 @@ def _has_less_than_planned(ctx: Context, order: Order) -> str:
 
 def may_force(ctx: Context) -> bool:
     found = _own(ctx, OrderKind.FAILOVER)
-    return found is not None and ctx.may_try(TakeLease) and not _void(ctx, found) and not _failover_obstacle(ctx, found.order)
+    return found is not None and ctx.may_try(TakeLease) and not why_void(ctx, found) and not failover_obstacle(ctx, found.order)
 
 
-def _failover_obstacle(ctx: Context, order: Order) -> str:
+def failover_obstacle(ctx: Context, order: Order) -> str:
     if refusal := order_checks.failover_refusal(ctx, ctx.view.node) or next(iter(safeguards.forbids_takeover(ctx)), ""):
         return refusal
     assert ctx.record is not None
@@ -69,7 +69,7 @@ def _failover_obstacle(ctx: Context, order: Order) -> str:
         return "too many voters are unreachable"
     if ctx.engine.has_data and ctx.view.service.stopped_for_epoch != ctx.record.epoch:
         return f"{ctx.view.node} has not stopped replicating"
-    return _has_less_than_planned(ctx, order)
+    return has_less_than_planned(ctx, order)
 
 
 def force(ctx: Context) -> tuple[Command, ...]:
@@ -116,13 +116,14 @@ def prepare_service(ctx: Context) -> tuple[Command, ...]:
     """The next step towards a read-only service whose position is final. The commands carry the order's epoch, which is never stale."""
     order, service = _recovery(ctx), ctx.view.service
     if _must_stop(ctx):
-        return (StopService(order.epoch, "recovery", hurry=ctx.state is not ServiceState.PRIMARY),) if ctx.may_try(StopService) else ()
+        is_primary = ctx.state is ServiceState.PRIMARY
+        return (StopService(order.epoch, "recovery", hurry=not is_primary, saves=is_primary),) if ctx.may_try(StopService) else ()
     if not ctx.is_member or not _has_consented(ctx):
         return ()
     if ctx.state is ServiceState.DOWN and (_is_named(ctx) or ctx.view.node in order.awaited) and ctx.may_try(StartService):
         return (StartService(order.epoch, isolated=True, finish_recovery=_is_named(ctx) and order.copy_all),)
     is_open = ctx.state is ServiceState.STANDBY and ctx.engine.has_data and service.stopped_for_epoch != order.epoch
-    has_all = not _others_are_not_ready(ctx) if _is_named(ctx) else order_checks.running_primary(ctx) is None
+    has_all = not others_are_not_ready(ctx) if _is_named(ctx) else order_checks.running_primary(ctx) is None
     return (StopReceiving(order.epoch),) if is_open and has_all and ctx.may_try(StopReceiving) else ()
 
 
@@ -142,7 +143,7 @@ def consent(ctx: Context) -> tuple[Command, ...]:
 # ------------------------------------------------------------------ recover: the named member
 
 
-def _others_are_not_ready(ctx: Context) -> str:
+def others_are_not_ready(ctx: Context) -> str:
     order, nodes = _recovery(ctx), order_checks.reachable(ctx)
     for name in order.nodes:
         member = nodes.get(name)
@@ -158,7 +159,7 @@ def _others_are_not_ready(ctx: Context) -> str:
 def _recovery_obstacle(ctx: Context) -> str:
     """What the named member is still waiting for."""
     order, node = _recovery(ctx), ctx.view.node
-    if waiting := _others_are_not_ready(ctx):
+    if waiting := others_are_not_ready(ctx):
         return waiting
     if not _has_consented(ctx):
         return f"{node} has not stopped its service"
@@ -185,10 +186,10 @@ def _recovery_failure(ctx: Context, found: OpenOrder) -> str:
     start = ctx.view.outcomes.get(StartService.stored_as)
     if start is not None and start.failures >= FAILED_STARTS and observer_elapsed_s(found.seen, start.ended) > 0:
         return f"{ctx.view.node} does not start: {start.sentence}"
-    return "" if _recovery_obstacle(ctx) else _has_less_than_planned(ctx, order) or _would_lose(ctx, order)
+    return "" if _recovery_obstacle(ctx) else has_less_than_planned(ctx, order) or would_lose(ctx, order)
 
 
-def _would_lose(ctx: Context, order: Order) -> str:
+def would_lose(ctx: Context, order: Order) -> str:
     own = ctx.view.members[ctx.view.node]
     for name in order.awaited:
         if name != own.name and (extra := extra_bytes(ctx.view.members[name], own)):
@@ -199,7 +200,7 @@ def _would_lose(ctx: Context, order: Order) -> str:
 def may_recover(ctx: Context) -> bool:
     if ctx.recovery is None or not _is_named(ctx) or ctx.is_busy(Resource.LEASE) or not ctx.may_try(RecoverGroup):
         return False
-    return not (_void(ctx, ctx.recovery) or _recovery_obstacle(ctx) or _recovery_failure(ctx, ctx.recovery))
+    return not (why_void(ctx, ctx.recovery) or _recovery_obstacle(ctx) or _recovery_failure(ctx, ctx.recovery))
 
 
 def recover(ctx: Context) -> tuple[Command, ...]:
@@ -258,7 +259,7 @@ def rebuild(ctx: Context) -> tuple[Command, ...]:
     found = _own(ctx, OrderKind.REINIT)
     assert found is not None
     mode = _next_mode(ctx, found.order)
-    if mode is None or ctx.record is None or _void(ctx, found) or order_checks.reinit_refusal(ctx, ctx.view.node):
+    if mode is None or ctx.record is None or why_void(ctx, found) or order_checks.reinit_refusal(ctx, ctx.view.node):
         return ()
     return (RejoinService(ctx.record.epoch, ctx.record.holder, mode, found.order.identity),)
 
@@ -269,7 +270,7 @@ def _judge_rebuild(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] 
     last = _last_attempt(ctx, found.order)
     if last is not None and _next_mode(ctx, found.order) is None:
         return IntentOutcome.DONE if last.ok else IntentOutcome.REFUSED, last.sentence
-    if refusal := _void(ctx, found) or order_checks.reinit_refusal(ctx, ctx.view.node):
+    if refusal := why_void(ctx, found) or order_checks.reinit_refusal(ctx, ctx.view.node):
         return IntentOutcome.REFUSED, refusal
     is_late = last is None and observer_elapsed_s(found.seen, ctx.now) >= ORDER_TIMEOUT_S
     return (IntentOutcome.EXPIRED, f"{ctx.view.node} is busy with another change to its service") if is_late else None
@@ -278,7 +279,7 @@ def _judge_rebuild(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] 
 # ------------------------------------------------------------------ closing an order
 
 
-def _void(ctx: Context, found: OpenOrder) -> str:
+def why_void(ctx: Context, found: OpenOrder) -> str:
     """Why the named member must no longer act on what the operator confirmed. An order found after a gap may be hours old."""
     order, record, since = found.order, ctx.record, ctx.view.coordination.since
     if order.request.kind is OrderKind.REINIT:
@@ -294,11 +295,11 @@ def _judge_promotion(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str
     if ctx.in_flight(TakeLease) or ctx.in_flight(RecoverGroup):
         return None
     is_failover = found.order.request.kind is OrderKind.FAILOVER
-    if failure := _void(ctx, found) or ("" if is_failover else _recovery_failure(ctx, found)):
+    if failure := why_void(ctx, found) or ("" if is_failover else _recovery_failure(ctx, found)):
         return IntentOutcome.REFUSED, failure
     if observer_elapsed_s(found.seen, ctx.now) < (FAILOVER_TIMEOUT_S if is_failover else ORDER_TIMEOUT_S):
         return None
-    obstacle = _failover_obstacle(ctx, found.order) if is_failover else _recovery_obstacle(ctx)
+    obstacle = failover_obstacle(ctx, found.order) if is_failover else _recovery_obstacle(ctx)
     return IntentOutcome.EXPIRED, obstacle or "the coordinator did not accept the new lease"
 
 

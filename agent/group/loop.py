@@ -277,6 +277,8 @@ class GroupLoop:
             self._readings += 1
             await self._after_reading(before)
         was_unsure = self.view is None or self.view.coordination.lags or self.view.coordination.went_back
+        if self.view is not None and self.view.coordination.went_back != knowledge.went_back:
+            self._publish_now.set()
         if knowledge.is_news or was_unsure or knowledge.own_affairs != own:
             self.wake()
 

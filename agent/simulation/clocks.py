@@ -11,6 +11,9 @@ from dataclasses import dataclass
 
 from agent.toolkit.instant import NANOSECONDS, Instant
 
+UNIX_TIME_S = 1.8e9
+"""The wall time at which a run begins."""
+
 
 @dataclass(slots=True)
 class HostClocks:
@@ -71,7 +74,7 @@ class SimulatedClock:
         return self._clocks.instant(self._now_s())
 
     def wall_s(self) -> float:
-        return self._now_s() + self._clocks.wall_offset_s
+        return UNIX_TIME_S + self._now_s() + self._clocks.wall_offset_s
 
     def nonce(self) -> str:
         return f"{self._count():016x}"

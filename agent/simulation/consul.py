@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.decision.transaction import Transaction
-from agent.simulation.store import Store
+from agent.simulation.store import Image, Store
 from agent.toolkit.errors import CoordinationError
 
 if TYPE_CHECKING:
@@ -99,6 +99,7 @@ class Consul:
     def __init__(self, world: World, servers: tuple[str, ...]) -> None:
         self._world = world
         self.store = Store()
+        self.identity = "first"
         self.servers = servers
         self.down: set[str] = set()
         """Servers whose process is dead though their host is not."""
@@ -331,6 +332,16 @@ class Consul:
         elif self.leader is not None:
             self._commit(lambda: self.close_session(session))
 
+    def wipe(self) -> None:
+        """A new, empty cluster takes its place."""
+        before = self.store.snapshot()
+        self.store.restore(Image(1, {}, frozenset()))
+        self.identity = f"store {self._world.next_number()}"
+        self.past.clear()
+        self._world.images.clear()
+        self._sessions.clear()
+        self._changed(Commit(before, self.store.snapshot(), self._world.now_s, "restore"))
+
     def restore(self) -> bool:
         """Bring an old image back, if there is one: what came after it never was."""
         if not self._world.images:
@@ -364,7 +375,7 @@ class SimulatedCoordinator:
         return "a simulated Consul"
 
     async def identity(self) -> str:
-        return cast("str", await self._ask(lambda: "one", 1.0, is_write=False))
+        return cast("str", await self._ask(lambda: self._consul.identity, 1.0, is_write=False))
 
     async def open_session(self, name: str) -> str:
         session = cast("str", await self._ask(lambda: self._consul.open_session(name), 2.0, is_write=True))

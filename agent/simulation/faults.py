@@ -1,6 +1,6 @@
 """The faults that a run can inject, and how each is healed. The table at the end lists them.
 
-A fault that only a person can mend says so (`needs_person`); the run then asks for safety alone.
+A fault after which the group needs an operator says so (`needs_person`). The run must then heal by the commands that `status` prints.
 """
 
 from __future__ import annotations
@@ -166,7 +166,7 @@ def power_off(world: World, host: Host, fault: FaultEvent) -> None:
 # ------------------------------------------------------------------ the network
 
 
-def _cut(world: World, pairs: list[tuple[str, str]], fault: FaultEvent) -> None:
+def cut(world: World, pairs: list[tuple[str, str]], fault: FaultEvent) -> None:
     fresh = [pair for pair in pairs if pair not in world.network.cuts]
     for source, target in fresh:
         world.network.cut(source, target)
@@ -181,17 +181,17 @@ def _cut(world: World, pairs: list[tuple[str, str]], fault: FaultEvent) -> None:
 
 def isolate(world: World, host: Host, fault: FaultEvent) -> None:
     others = [name for name in world.hosts if name != host.name]
-    _cut(world, [(host.name, other) for other in others] + [(other, host.name) for other in others], fault)
+    cut(world, [(host.name, other) for other in others] + [(other, host.name) for other in others], fault)
 
 
 def deafen(world: World, host: Host, fault: FaultEvent) -> None:
     """It sends, and hears nobody."""
-    _cut(world, [(other, host.name) for other in world.hosts if other != host.name], fault)
+    cut(world, [(other, host.name) for other in world.hosts if other != host.name], fault)
 
 
 def mute(world: World, host: Host, fault: FaultEvent) -> None:
     """It hears, and nobody hears it."""
-    _cut(world, [(host.name, other) for other in world.hosts if other != host.name], fault)
+    cut(world, [(host.name, other) for other in world.hosts if other != host.name], fault)
 
 
 def cut_pair(world: World, host: Host, fault: FaultEvent) -> None:
@@ -199,13 +199,13 @@ def cut_pair(world: World, host: Host, fault: FaultEvent) -> None:
     others = [name for name in world.plan.spec.voters if name != host.name]
     other = others[int(fault.pick * len(others))]
     pairs = [(host.name, other), (other, host.name)]
-    _cut(world, pairs if fault.pick < 0.5 else pairs[:1], fault)
+    cut(world, pairs if fault.pick < 0.5 else pairs[:1], fault)
 
 
 def cut_from_consul(world: World, host: Host, fault: FaultEvent) -> None:
     """The other hosts are reached, Consul is not."""
     servers = [name for name in world.consul.servers if name != host.name]
-    _cut(world, [(host.name, name) for name in servers] + [(name, host.name) for name in servers], fault)
+    cut(world, [(host.name, name) for name in servers] + [(name, host.name) for name in servers], fault)
 
 
 def storm(world: World, _: Host, fault: FaultEvent) -> None:
@@ -379,7 +379,7 @@ def heal(world: World) -> None:
     world.consul.down.clear()
     world.consul.is_slow = world.consul.is_stale = False
     for host in world.hosts.values():
-        host.is_out_of_reach = host.is_stubborn = False
+        host.is_out_of_reach = host.is_stubborn = host.is_lost = False
         host.disk.is_full = host.disk.is_slow = host.database.is_full = host.database.is_frozen = False
         if not host.is_up:
             host.power_on()

@@ -31,6 +31,8 @@ class Host:
         self.clocks = clocks
         self.spec = spec
         self.is_up = True
+        self.is_lost = False
+        """It cannot be powered on."""
         self.is_frozen = False
         """The whole host stands still: nothing of it runs, its kernel's timers included; its clocks go on."""
         self.boot = 0
@@ -195,7 +197,7 @@ class Host:
 
     def power_on(self) -> None:
         """Another boot: clocks and kernel begin anew; the disk is as it was."""
-        if self.is_up:
+        if self.is_up or self.is_lost:
             return
         self.boot += 1
         self.is_up = True

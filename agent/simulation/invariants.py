@@ -11,8 +11,9 @@ from agent.coordination.intents import StoredIntent
 from agent.coordination.values import VoteValue, decode, decode_lease
 from agent.decision.command import IntentOutcome
 from agent.decision.group import Durability
-from agent.decision.lease import LeaseRecord, LeaseState, lease_key, member_key
+from agent.decision.lease import LeaseRecord, LeaseState, lease_key, member_key, order_key
 from agent.decision.view import IntentKind, ServiceState
+from agent.simulation.losses import Losses
 from agent.simulation.plan import GROUP
 from agent.toolkit.instant import has_passed
 
@@ -28,6 +29,7 @@ SENTENCES: Mapping[str, str] = {
     "no-acknowledged-loss": "a promoted member has every acknowledged write in sync, and all but max_lag and the latest in async; "
     "strict mode acknowledges no commit without a standby; "
     "a primary that restarts empty never wipes the other members",
+    "no-silent-loss": "an override gives up only the writes that its plan showed, and a member that has them keeps them until reinit",
     "one-history": "a standby streams only from a history that continues its own",
     "single-vip": "the VIP is assigned only if no reachable host answers for it, and expires with the lease, rounded up",
     "quorate-action": "a lease that was not released is taken over only with the votes of a quorum",
@@ -38,6 +40,7 @@ SENTENCES: Mapping[str, str] = {
 }
 """Each with what it says."""
 NAMES = tuple(SENTENCES)
+_ORDER = order_key(GROUP, "leader")
 VIP_SLACK_S = 1.3
 """Rounding up to whole seconds, and the kernel's own slack."""
 
@@ -68,6 +71,7 @@ class Invariants:
         self._height: tuple[int, float] = (0, 0)
         self._timelines: dict[int, tuple[str, int]] = {}
         """Who took each, in which epoch."""
+        self._holders: dict[int, str] = {}
         self._beats: dict[str, float] = {}
         """When each voter's heartbeat moved last."""
         self._paused_holder = ""
@@ -78,6 +82,11 @@ class Invariants:
         """The leader, and its boot, while a pause is in force."""
         self.found: Broken | None = None
         """What broke first."""
+        self.losses = Losses(world)
+        self.has_overrides = False
+        self.tolerates_split_brain = False
+        self.wrongly_assumed_down: Host | None = None
+        """What this primary acknowledges may be lost."""
         self.promotions = 0
         self.takeovers = 0
 
@@ -96,7 +105,7 @@ class Invariants:
     def look(self) -> None:
         """Two that serve clients. Called when anybody may have begun to."""
         serving = [host.name for host in self._world.members if host.serves_clients]
-        if len(serving) > 1:
+        if len(serving) > 1 and not self.tolerates_split_brain:
             self.broken("single-writer", f"{' and '.join(serving)} accept writes at the same time")
         if (paused := self._paused_leader()) is not None and paused.database.serves and not paused.lets_clients_in:
             self.broken("pause-disarms", f"the port of {paused.name} was closed during a pause")
@@ -107,7 +116,9 @@ class Invariants:
         self.look()
         if self._world.parts.has_data:
             self._is_on_its_own_timeline(host, _epoch_of(asker))
-        self._nobody_else_believes(host)
+        if not self.tolerates_split_brain:
+            self._nobody_else_believes(host)
+        self.losses.given_up.difference_update(host.database.log)
         self._has_everything(host)
         self._is_elected(host, asker)
 
@@ -155,14 +166,15 @@ class Invariants:
     def acknowledged(self, database: Database, writes: list[int]) -> None:
         """Clients were told."""
         if database.state is ServiceState.PRIMARY:
-            self._safe.update(writes)
+            (self.losses.given_up if database.host is self.wrongly_assumed_down else self._safe).update(writes)
             is_adopted = not self.promotions and database.effective_lsn is None  # it runs as the operator started it
             if database.host.spec.is_strict and not database.sync_names and not is_adopted:
                 self.broken("no-acknowledged-loss", f"{database.host.name} acknowledged a commit without a standby in strict mode")
 
     def replaced(self, host: Host, source: Host, *, is_by_nothing: bool) -> None:
         """A member threw its data away for a whole copy. `is_by_nothing`: of what began on an empty server, later than its own."""
-        if is_by_nothing:
+        self.losses.overwritten(host, source.database)
+        if is_by_nothing and host.name not in self.losses.may_discard:
             self.broken("no-acknowledged-loss", f"{host.name} threw its data away for that of {source.name}, which came back empty")
 
     def has_complete_candidate(self) -> bool:
@@ -185,7 +197,10 @@ class Invariants:
         if kind is IntentKind.PAUSE:
             self._pending_pause = key
         elif kind is IntentKind.RESUME:
-            self._pending_pause, self._disarmed = "", None
+            self.ends_pause()
+
+    def ends_pause(self) -> None:
+        self._pending_pause, self._disarmed = "", None
 
     def fenced(self, host: Host, cause: str) -> None:
         """The agent or the watchdog is about to kill the service."""
@@ -240,10 +255,20 @@ class Invariants:
             wrote = f"epoch {record.epoch}, sequence {record.sequence}"
             self.broken("epoch-monotonic", f"{record.holder} wrote {wrote} after {self._height}")
         self._height = height
-        if previous is not None and record.epoch > previous.epoch:
+        self._new_epoch(commit, previous, record)
+
+    def _new_epoch(self, commit: Commit, previous: LeaseRecord | None, record: LeaseRecord) -> None:
+        override = next((each for each in record.overrides if each.epoch == record.epoch), None)
+        if override is not None:
+            self.has_overrides = True
+            self._timelines = {number: by for number, by in self._timelines.items() if by[0] not in override.assumed_down}
+            self._safe -= self.losses.overridden(commit, override, self._safe)
+        is_new, self._holders[record.epoch] = self._holders.get(record.epoch) != record.holder, record.holder
+        is_written_again = not is_new and commit.before.entries.get(_ORDER) is not commit.after.entries.get(_ORDER)
+        if previous is not None and record.epoch > previous.epoch and not is_written_again:
             self.takeovers += 1
             self._world.say(record.holder, "lease.taken", f"epoch {record.epoch}: {record.cause}")
-            if previous.holder != record.holder and previous.state is LeaseState.HELD:
+            if previous.holder != record.holder and previous.state is LeaseState.HELD and not (override and override.is_recovery):
                 self._has_votes(commit, previous, record)
 
     def _remembered_epoch(self) -> int:

@@ -135,7 +135,7 @@ class LeaderAdapter(SimulatedService):
     def _seen_as(state: ServiceState) -> ServiceView:
         return ServiceView(state, position=NOWHERE, sealed=True)
 
-    async def start(self, guard: Guard) -> None:  # noqa: ARG002 - it only stands by
+    async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:  # noqa: ARG002 - it only stands by
         self._is_ready = True
 
     async def stop(self, guard: Guard) -> Position | None:
@@ -210,7 +210,8 @@ class EverywhereAdapter(LeaderAdapter):
             return self._seen_as(ServiceState.PRIMARY)
         return self._seen_as(ServiceState.STANDBY if self._is_ready else ServiceState.DOWN)
 
-    async def start(self, guard: Guard) -> None:
+    async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
+        del finish_recovery
         if not self._service.is_running:
             await guard.step("start")
             await self._pause(0.1, 0.5)

@@ -75,7 +75,7 @@ class Plan:
 
 RARE = ("restore_snapshot", "delete_key")
 RARE_SHARE = 0.15
-"""What often ends with a person is drawn in few runs, so that most of them have to heal by themselves.
+"""What often needs an operator is drawn in few runs, so that most of them have to heal by themselves.
 
 A restored Consul is known by what the nodes remember. Where their state folders are lost or restored as well, nothing is left that could
 know it: that pair is promised by nobody, and is not drawn."""

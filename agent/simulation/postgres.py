@@ -72,6 +72,8 @@ class Database:
     is_busy: bool = False
     """It is frozen because it is working."""
     has_pending_restore: bool = False
+    archive: Database | None = None
+    """The server whose later timeline an ordinary start would find in the WAL archive, and follow."""
     is_delayed: bool = False
     """It has a recovery_min_apply_delay."""
     is_full: bool = False

@@ -261,8 +261,8 @@ class SimulatedRedisAdapter(SimulatedService):
             replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
         )
 
-    async def start(self, guard: Guard) -> None:
-        await super().start(guard)
+    async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
+        await super().start_isolated(guard, finish_recovery=finish_recovery)
         if not self._database.is_running:
             self._fault = "it does not start: its append-only file is damaged"
             raise ActionError(self._fault)

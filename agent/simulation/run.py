@@ -19,6 +19,7 @@ import structlog
 from agent.decision.lease import RATE_ERROR
 from agent.simulation import faults
 from agent.simulation import plan as plans
+from agent.simulation.disasters import with_disaster
 from agent.simulation.engines import EngineName, turned
 from agent.simulation.plan import Plan
 from agent.simulation.world import Ending, World
@@ -61,7 +62,7 @@ def _say_nothing(_: object) -> None:
 
 def draw(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Plan:
     """The plan of a seed, out of all faults there are. `drift`: how wrong the rates of clocks may be, as a share."""
-    return turned(plans.draw(seed, faults.KINDS, drift), engine)
+    return turned(with_disaster(plans.draw(seed, faults.KINDS, drift)), engine)
 
 
 def perform(world: World, *, heals: bool = True) -> Ending:

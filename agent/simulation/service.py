@@ -111,6 +111,14 @@ class SimulatedService:
 
     async def start(self, guard: Guard) -> None:
         database = self._database
+        archive = None if database.is_running else database.archive
+        await self.start_isolated(guard, finish_recovery=False)
+        if archive is not None and database.is_running and database.timeline < archive.timeline:
+            self._world.invariants.losses.overwritten(self._host, archive)
+            database.copy_of(archive)
+
+    async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:  # noqa: ARG002 - recovery always finishes here
+        database = self._database
         if database.is_running:
             return
         await guard.step("seal")
@@ -191,6 +199,7 @@ class SimulatedService:
         source = self._source(leader)
         self._may_fail("the rewind")
         if source.timeline != database.timeline:  # of one number it says that none is required, and leaves all as it is
+            self._world.invariants.losses.overwritten(self._host, source)
             database.copy_of(source)
         database.initialised = True
         await guard.step("settings")
@@ -205,6 +214,7 @@ class SimulatedService:
         source = self._source(leader)
         self._may_fail("the copy")
         await guard.step("swap")
+        self._world.invariants.losses.overwritten(self._host, source)
         database.initialised = False
         await self._pause(0.01, 0.05)
         database.copy_of(source)

@@ -20,7 +20,7 @@ from agent.simulation.consul import Fate, Request
 from agent.simulation.host import Host
 from agent.simulation.plan import GROUP, FaultEvent, Plan
 from agent.simulation.store import Image
-from agent.simulation.world import World
+from agent.simulation.world import STRIKES, World
 
 LOOK_S = 0.005
 """How often a schedule looks whether what it waits for has come."""
@@ -129,7 +129,7 @@ class Stage:
         return arrive
 
     def restore(self, image: Image) -> None:
-        """Consul comes back as it was then: what that leaves, only a person can mend."""
+        """Consul comes back as it was then: the group then needs an operator."""
         self.world.images = [image]
         self.world.needs_person = True
         self.world.consul.restore()
@@ -158,7 +158,7 @@ class Stage:
     def strike(self, kind: str, host: Host, length_s: float = 0.0) -> None:
         """One fault of the table, now."""
         self.world.say(host.name, f"FAULT {kind}", "as the schedule has it")
-        faults.TABLE[kind](self.world, host, FaultEvent(self.world.now_s, kind, host.name, length_s, self.rng.random()))
+        STRIKES[kind](self.world, host, FaultEvent(self.world.now_s, kind, host.name, length_s, self.rng.random()))
 
     def ask(self, kind: IntentKind, node: str | None = None) -> None:
         """An operator wants something of this epoch."""

@@ -13,8 +13,9 @@ from random import Random
 
 from agent.decision.decide import Decision
 from agent.decision.lease import lease_key
+from agent.decision.order import OrderKind
 from agent.decision.view import ServiceState
-from agent.simulation import faults
+from agent.simulation import disasters, faults
 from agent.simulation.clocks import HostClocks
 from agent.simulation.consul import Consul
 from agent.simulation.engines import parts_of
@@ -22,6 +23,7 @@ from agent.simulation.host import Host
 from agent.simulation.invariants import Broken, Invariants
 from agent.simulation.life import AgentProcess
 from agent.simulation.network import Network
+from agent.simulation.operator import Operator
 from agent.simulation.plan import CALM_S, GROUP, FaultEvent, Plan
 from agent.simulation.store import Image
 
@@ -30,6 +32,7 @@ STEP_S = 0.1
 HEALED_WITHIN_S = 90.0
 IMAGE_EVERY_S = 5.0
 MOST_EVENTS = 2_000_000
+STRIKES = {**faults.TABLE, **disasters.TABLE}
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +82,7 @@ class World:
         self.armed_step: tuple[str, int] | None = None
         """At which host, after how many steps of its commands, its agent is killed."""
         self.needs_person = False
-        """Something was done that only a person can mend."""
+        """The rules cannot continue by themselves, so the operator may use `failover` and `recover`."""
         self.has_restored_disk = False
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._events = 0
@@ -87,6 +90,7 @@ class World:
         self.parts = parts_of(plan)
         self.network = Network(self, weather=plan.weather)
         self.invariants = Invariants(self)
+        self.operator = Operator(self)
         self.hosts: dict[str, Host] = {}
         for number, name in enumerate(plan.hosts, start=1):
             boot_rate, raw_rate = plan.rates[name]
@@ -163,18 +167,24 @@ class World:
             faults.heal(self)
             began_s = self.now_s
             if not self.needs_person:
-                self.run_until(began_s + HEALED_WITHIN_S, self.is_well)
-            if self.is_well():
-                healed_s = self.now_s - began_s
-                leader = self.primary()
-                assert leader is not None
-                self.invariants.final_check(leader)
-            elif not self.needs_person and not self._is_lost():
-                sentence = f"no primary that all follow {HEALED_WITHIN_S:.0f} s after all healed: {self.state()}"
+                self._wait_until_well((OrderKind.REINIT,) if self.invariants.has_overrides else ())
+            if not self.is_well() and (self.needs_person or self._is_lost()):
+                self._wait_until_well(tuple(OrderKind))
+            if not self.is_well():
+                sentence = f"no primary that all follow {self.now_s - began_s:.0f} s after all healed: {self.state()}"
                 self.invariants.broken("progress-after-heal", sentence)
+            healed_s, leader = self.now_s - began_s, self.primary()
+            assert leader is not None
+            self.invariants.final_check(leader)
         except Broken as broken:
             return self._ending(broken, None)
         return self._ending(None, healed_s)
+
+    def _wait_until_well(self, allowed: tuple[OrderKind, ...]) -> None:
+        """An operator who could always override would hide rules that fail to make progress."""
+        if allowed:
+            self.operator.attend(HEALED_WITHIN_S, kinds=allowed)
+        self.run_until(self.now_s + HEALED_WITHIN_S, self.is_well)
 
     def begin(self) -> None:
         """Agents start; what the plan lists is set on its times."""
@@ -188,7 +198,7 @@ class World:
     def _strike(self, fault: FaultEvent) -> None:
         host = self.choose(fault.target, fault.pick)
         self.say(host.name, f"FAULT {fault.kind}", f"for {fault.length_s:.2f} s")
-        faults.TABLE[fault.kind](self, host, fault)
+        STRIKES[fault.kind](self, host, fault)
 
     def _ending(self, broken: Broken | None, healed_s: float | None) -> Ending:
         return Ending(
@@ -228,9 +238,17 @@ class World:
         leader = self.primary()
         if leader is None or not leader.serves_clients or leader.life is None or leader.life.knowledge.tenure is None:
             return False
+        if self.needs_person and not self._is_coordinated(leader.life):
+            return False
         if self.plan.has_vip and not leader.address.stands:
             return False
         return all(host is leader or host.database.stands_by(leader.name) for host in self.members)
+
+    def _is_coordinated(self, leader: AgentProcess) -> bool:
+        """The lease is in Consul and every node accepts it: a primary may also outlive Consul's data in failsafe mode."""
+        record, tenure = Invariants.record_in(self.consul.store.snapshot()), leader.knowledge.tenure
+        is_current = record is not None and tenure is not None and record.nonce == tenure.record.nonce
+        return is_current and all(host.life is not None and not host.life.knowledge.went_back for host in self.voters)
 
     def situation_of(self, host: str) -> str:
         """What its agent last called its own; empty: it has not decided yet."""

@@ -414,7 +414,8 @@ class Builder:
             "awaits": (),
             "hurry": False,
             "older_than_s": 0.0,
-            "hands_over": said.get("hands_over", False),
+            "order": said.get("order", ""),
+            **{flag: said.get(flag, False) for flag in ("hands_over", "saves", "isolated", "finish_recovery", "keeps_lease")},
         }
         chosen = {f.name: plain[f.name] for f in fields(kind)}
         if "record" in said and "record" in chosen:

@@ -127,7 +127,7 @@ async def take_lease(tools: ExecutorContext, command: TakeLease) -> str:
     record = _named(tools, command.record)
     knowledge = tools.knowledge
     _refuse_when_promised(tools, command)
-    closing = _closing(tools, command.order, record)
+    closing = order_closing(tools, command.order, record)
     knowledge.undecided_takeover_index = command.over.index  # no await since the look at the promise, and before the disk: failsafe.py
     try:
         await tools.remembered.note_takeover(record, command.over.index)
@@ -146,7 +146,7 @@ async def recover_group(tools: ExecutorContext, command: RecoverGroup) -> str:
     """Replace the lease and close the order in one transaction."""
     wanted = _above_all_seen(tools, command.record)
     await tools.remembered.note_record(wanted)
-    closing = _closing(tools, command.order, wanted)
+    closing = order_closing(tools, command.order, wanted)
     if command.keeps_lease:
         _refuse_without_time(tools, command)
     attempt = _remember(tools, wanted) if command.keeps_lease else Attempt(_named(tools, wanted), tools.clock.now())
@@ -157,7 +157,7 @@ async def recover_group(tools: ExecutorContext, command: RecoverGroup) -> str:
     return f"wrote the lease of epoch {record.epoch} again" if command.keeps_lease else f"began epoch {record.epoch}: {record.cause}"
 
 
-def _closing(tools: ExecutorContext, order: str, record: LeaseRecord) -> Transaction:
+def order_closing(tools: ExecutorContext, order: str, record: LeaseRecord) -> Transaction:
     if not order:
         return ()
     return (tools.knowledge.closing(order, IntentOutcome.DONE, f"{record.holder} holds the lease of epoch {record.epoch}"),)

@@ -25,7 +25,7 @@ from agent.decision.command import (
     StopService,
 )
 from agent.decision.lease import Position
-from agent.engines.contract import ServesReads, SupportsCheckpoint, SupportsIsolatedStart
+from agent.engines.contract import ServesReads, SupportsCheckpoint, SupportsIsolatedStart, SupportsSavingStop
 from agent.group.disk.journal import JournalOutcome
 from agent.group.tools import ExecutorContext, disk_errors
 from agent.toolkit.errors import QuorateError
@@ -83,7 +83,8 @@ async def stop(tools: ExecutorContext, command: StopService) -> str:
         service = tools.the_service()
         if isinstance(service, SupportsCheckpoint) and not command.hurry:
             await service.flush()
-        position = await service.stop(tools.open_guard(command, entry))
+        stop_it = service.save_and_stop if command.saves and isinstance(service, SupportsSavingStop) else service.stop
+        position = await stop_it(tools.open_guard(command, entry))
         await tools.release_watchdog()
     if position is None:
         return "stopped the service by force"

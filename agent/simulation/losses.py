@@ -1,0 +1,62 @@
+"""The invariant `no-silent-loss`: an override gives up only what an operator confirmed, and those writes stay until `reinit`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.coordination.values import decode
+from agent.decision.lease import Override, order_key
+from agent.decision.order import Order, OrderKind
+from agent.simulation.plan import GROUP
+
+if TYPE_CHECKING:
+    from agent.simulation.consul import Commit
+    from agent.simulation.host import Host
+    from agent.simulation.postgres import Database
+    from agent.simulation.world import World
+
+NAME = "no-silent-loss"
+
+
+class Losses:
+    """The acknowledged writes that operators have given up."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.given_up: set[int] = set()
+        self.may_discard: set[str] = set()
+        """The members for which a `reinit` was confirmed."""
+        self._seen: set[Override] = set()
+
+    def confirmed(self, order: Order) -> None:
+        """An operator has confirmed a plan."""
+        if order.request.kind is OrderKind.REINIT:
+            self.may_discard.add(order.request.node)
+        elif order.request.kind is OrderKind.RECOVER:
+            self._world.invariants.ends_pause()
+
+    def overridden(self, commit: Commit, override: Override, acknowledged: set[int]) -> set[int]:
+        """A record with this override was committed. Returns the writes that it gives up."""
+        if override in self._seen:
+            return set()
+        self._seen.add(override)
+        world, entry = self._world, commit.before.entries.get(order_key(GROUP, "leader"))
+        order, chosen = None if entry is None else decode(Order, entry.value), world.hosts[override.node].database
+        if order is None or order.outcome is not None or order.request.node != override.node:
+            world.invariants.broken(NAME, f"{override.node} took epoch {override.epoch} without an open order")
+        assert order is not None
+        if order.position is not None and override.position < order.position:
+            world.invariants.broken(NAME, f"{override.node} took epoch {override.epoch} with less data than the plan showed")
+        missing = acknowledged.difference(chosen.log)
+        for host in world.members if order.loss is None and not chosen.forgets else ():
+            if host.database.initialised and not missing.isdisjoint(host.database.log):
+                world.invariants.broken(NAME, f"the plan showed no loss, but {override.node} lacks writes that {host.name} has")
+        self.given_up |= missing
+        self.may_discard.clear()
+        return missing
+
+    def overwritten(self, host: Host, source: Database) -> None:
+        """The data of `host` is about to be replaced by that of `source`. What a restarted Redis has is known only as a lower bound."""
+        lost = self.given_up.intersection(host.database.log).difference(source.log)
+        if lost and host.name not in self.may_discard and not getattr(host.database, "is_reloaded", False):
+            self._world.invariants.broken(NAME, f"{host.name} discarded {len(lost)} writes that the operator had not given up there")

@@ -34,7 +34,7 @@ class Scene(abc.ABC):
     def __init__(self, stack: ExitStack) -> None:
         self.stack = stack
         self.ports = self.backends()
-        self._epochs = count(1)
+        self._epochs = count(9_999_000_000)  # a recovery sets the epoch to a Unix time
 
     def backends(self) -> Mapping[str, int]:
         """The nodes' service: it says which one answers."""

@@ -24,7 +24,8 @@ KEEPERS: Keepers = {
     for name, keeper in import_module(f"tests.unit.actions.dns.test_{provider}").KEEPERS.items()
 }
 FAST = "cloudflare"
-FIRST, SECOND, THIRD = (Leader("pg-main", epoch, f"pg{epoch - 6}", f"192.0.2.{epoch + 4}", 5432) for epoch in (7, 8, 9))
+FIRST, SECOND, THIRD = (Leader("pg-main", 9_999_999_996 + n, f"pg{n}", f"192.0.2.{n + 10}", 5432) for n in (1, 2, 3))
+"""A recovery sets the epoch to a Unix time, so it may have ten digits."""
 
 
 @pytest.fixture(params=[pytest.param(name, marks=() if name == FAST else pytest.mark.slow) for name in KEEPERS])
@@ -61,10 +62,10 @@ async def test_it_turns_and_says_so(keeper: Keeper, signpost: LeaderEndpoint) ->
     assert (before.here, before.epoch) == (False, None)
     assert "missing" in before.sentence or "points to nothing" in before.sentence
     await signpost.update(FIRST, GUARD)
-    assert (await arrives(signpost, FIRST)).epoch == 7
+    assert (await arrives(signpost, FIRST)).epoch == FIRST.epoch
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg1"])
     other = await signpost.read_state(SECOND)
-    assert (other.here, other.epoch) == (False, 7)
+    assert (other.here, other.epoch) == (False, FIRST.epoch)
 
 
 async def test_to_repeat_it_writes_nothing(signpost: LeaderEndpoint) -> None:
@@ -99,9 +100,9 @@ async def test_what_is_half_done_is_seen_and_mended(keeper: Keeper, signpost: Le
 
 async def test_an_old_leader_gives_way(keeper: Keeper, signpost: LeaderEndpoint) -> None:
     await signpost.update(SECOND, GUARD)
-    with pytest.raises(Overtaken, match="epoch 8"):
+    with pytest.raises(Overtaken, match=f"epoch {SECOND.epoch}"):
         await signpost.update(FIRST, GUARD)
-    assert (await arrives(signpost, SECOND)).epoch == 8
+    assert (await arrives(signpost, SECOND)).epoch == SECOND.epoch
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg2"])
 
 
@@ -110,8 +111,8 @@ async def test_of_two_at_the_same_moment_the_newer_wins(keeper: Keeper, signpost
     if not keeper.compares:
         does_not_apply("it changes without comparing; the next look of the newer leader turns it back")
     await signpost.update(FIRST, GUARD)
-    meanwhile = Guard(lambda: keeper.by_hand("192.0.2.13", "9 pg3"), no_step)
-    with pytest.raises(Overtaken, match="epoch 9"):
+    meanwhile = Guard(lambda: keeper.by_hand("192.0.2.13", f"{THIRD.epoch} pg3"), no_step)
+    with pytest.raises(Overtaken, match=f"epoch {THIRD.epoch}"):
         await signpost.update(SECOND, meanwhile)
     await signpost.update(THIRD, GUARD)
     await arrives(signpost, THIRD)

@@ -185,8 +185,9 @@ async def require_primary(instance: RedisInstance, node: str, upstream: Address)
             async with connected(upstream) as session:
                 if (await session.info())["role"] != "master":
                     raise ActionError(f"{node} is not a primary, so the data of this member is kept")
-            async with connected(replace(upstream, login=instance.replication)) as session:
-                await session.do("PING")
+            if instance.replication.password is not None:  # else the replica uses the login in its own configuration file
+                async with connected(replace(upstream, login=instance.replication)):
+                    return
     except TimeoutError:
         raise ActionTimeout(f"{upstream} did not respond within {instance.query_timeout_s:g} s") from None
 

@@ -14,7 +14,7 @@ import pytest
 from actions.base import ActionError
 from actions.instance import Login
 from actions.redis import lifecycle as redis_lifecycle
-from actions.redis.files import ASIDE, read_history
+from actions.redis.files import ASIDE, UNLOADABLE, read_history
 from actions.redis.instance import LOOPBACK, Address
 from actions.redis.lifecycle import Start, Stop
 from actions.redis.process import find_server
@@ -363,8 +363,9 @@ async def test_a_replica_keeps_its_data_if_it_could_not_copy_the_leader(one: Red
     await replica.close()
 
 
-async def test_a_copy_reports_its_progress(one: RedisMember, two: RedisMember) -> None:
+async def test_a_copy_reports_its_progress_and_keeps_the_old_data_until_it_is_complete(one: RedisMember, two: RedisMember) -> None:
     leader, replica = await replicating(one, two)
+    (two.instance.data_dir / "dump.rdb").unlink(missing_ok=True)
     await one.ask("EVAL", "for i = 1, 200 do redis.call('SET', i, string.rep('x', 9999)) end", 0)
     await one.ask("CONFIG", "SET", "rdb-key-save-delay", 5000, "rdbcompression", "no")
     copy = asyncio.ensure_future(replica.rejoin("n1", RejoinMode.COPY, two.guard))
@@ -374,7 +375,9 @@ async def test_a_copy_reports_its_progress(one: RedisMember, two: RedisMember) -
         return rebuild is not None and rebuild.phase == "copying" and rebuild.done_bytes > 0
 
     await eventually_async(is_copying)
+    assert (two.instance.data_dir / UNLOADABLE / "dump.rdb").is_file()
     await copy
+    assert not (two.instance.data_dir / UNLOADABLE).exists()
     await leader.close()
     await replica.close()
 

@@ -184,8 +184,8 @@ class RedisAdapter:
             return False
         await require_primary(self._instance, leader.node, address)
         try:
-            await Stop(self._instance).apply(guard)
-        except ActionError:  # it does not respond
+            await Stop(self._instance, must_save=True).apply(guard)
+        except ActionError:  # it does not respond, or cannot save
             await self.fence(guard)
         return True
 

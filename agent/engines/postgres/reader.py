@@ -227,7 +227,7 @@ class PostgresReader:
 
     def _control_version(self) -> tuple[int, int] | None:
         """Changes when the data of a stopped server is replaced or deleted; None if there is no data that could be started."""
-        with contextlib.suppress(FileNotFoundError):
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError):
             status = (self._data_dir / "global" / "pg_control").stat()
             return None if rewind_is_unfinished(self._data_dir) else (status.st_ino, status.st_ctime_ns)
         return None

@@ -73,7 +73,9 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_action_postgres_replication.py::test_one_that_replays_late_on_purpose",
         "integration/test_postgres_manual_recovery.py::test_a_diverged_primary_keeps_its_rows_until_it_is_rewound[15",
         "integration/test_postgres_manual_recovery.py::test_a_member_is_rebuilt_from_any_state",
+        "integration/test_postgres_manual_recovery.py::test_a_restore_stays_at_its_target*-on]",
         "integration/test_postgres_manual_recovery.py::test_a_standby_that_waits_for_wal",
+        "integration/test_postgres_manual_recovery.py::test_an_isolated_standby",
     ),
     "the slower cases with faulty check plugins": (
         "integration/test_check_worker.py::test_only_the_faulty_check_is_blamed[segfault",

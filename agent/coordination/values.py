@@ -74,6 +74,7 @@ class MemberValue:
     replay_lag_bytes: int | None = None
     inventory: Inventory | None = None
     is_shutting_down: bool = False
+    max_lag_bytes: int | None = None
     recollection: Recollection | None = None
     consent: str = ""
     diverged: Divergence | None = None

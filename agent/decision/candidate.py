@@ -86,10 +86,21 @@ def _ranked(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberV
     for name in group.members:
         if not final[name]:
             final[name] = _lost_data(members[name], record) or _too_far_behind(_position(members[name]).lsn, best.lsn, group, record)
+    eligible = [members[name] for name in group.members if not final[name]]
+    final |= {member.name: waits_for_a_reload(member, eligible, best.lsn, record) for member in eligible}
     gave_up = record.holder if record.state is LeaseState.VACATED else None
     in_vain = {n: _tried_in_vain(members[n], record) if gave_up and engine.has_data else 0 for n in group.members if not final[n]}
     order = sorted(in_vain, key=lambda n: (in_vain[n], n == gave_up, _sort_key(n, members[n], group.members[n])))
     return Ranking(tuple(order), {n: reason for n, reason in final.items() if reason is not None})
+
+
+def waits_for_a_reload(member: MemberView, eligible: list[MemberView], best_lsn: int, record: LeaseRecord) -> Objection | None:
+    """In `async`: whether this member, or one with more WAL, holds back only because its own configuration still has a lower max_lag."""
+    for other in eligible if record.sync_set is None else ():
+        holds_back = other.max_lag_bytes is not None and best_lsn - _position(other).lsn > other.max_lag_bytes
+        if holds_back and (other is member or _position(other) > _position(member)):
+            return Objection(Kind.LAG, f"{other.name} would be promoted, but still has a lower max_lag. Reload the configuration there")
+    return None
 
 
 def _tried_in_vain(member: MemberView, record: LeaseRecord) -> int:

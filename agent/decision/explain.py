@@ -118,7 +118,7 @@ def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Ite
         (ctx.is_blind, Reason(Blocker.BLIND, f"{ctx.view.node} cannot reach the coordinator")),
         (
             ctx.is_restored,
-            Reason(Blocker.WENT_BACK, "the coordinator's data went back in time, as after a restore; manual intervention is required"),
+            Reason(Blocker.WENT_BACK, "the coordinator's data went back in time, as after a restore"),
         ),
         (record.paused, Reason(Blocker.PAUSED, PAUSED)),
         (not heirs, Reason(Blocker.NO_HEIR, _nobody(ranking))),

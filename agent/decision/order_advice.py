@@ -39,7 +39,8 @@ def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
         return None
     silent = tuple(name for name in order_checks.known_nodes(ctx) if name not in reachable(ctx))
     recover = OrderRequest(OrderKind.RECOVER, best, silent)
-    if_lost = f"If {', '.join(silent)} cannot be brought back, make sure that it is powered off, then promote {best}"
+    hosts = "those hosts are" if len(silent) > 1 else "that host is"
+    if_lost = f"If {', '.join(silent)} cannot be brought back, make sure that {hosts} powered off, then promote {best}"
     if record is None or order_checks.is_untrusted(ctx):
         return (
             if_lost if silent else f"If the coordinator is the intended one, form the group in it again with {best} as the leader",
@@ -50,7 +51,8 @@ def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
             words = f"To make the restored data on {restored} the group's data"
             return words, OrderRequest(OrderKind.RECOVER, restored, silent, restored=True)
         return (if_lost, recover) if record.holder in silent else None
-    if not _is_stuck(ctx, record):
+    fails_to_start = ctx.view.members[best].state is ServiceState.DOWN and bool(ctx.view.members[best].last_error)
+    if fails_to_start or not _is_stuck(ctx, record):
         return None
     if not order_checks.failover_refusal(ctx, best):
         return f"If no eligible member can be brought back, promote {best} and accept the loss", OrderRequest(OrderKind.FAILOVER, best)

@@ -7,7 +7,7 @@ is not carried out.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from agent.decision import order_checks
@@ -82,12 +82,17 @@ def _promotion_warnings(ctx: Context, named: MemberView) -> Iterator[str]:
         if member.recollection is None and name in ctx.group.members:
             yield f"{name} last ran an older agent, which cannot rejoin after this command. Upgrade it when its host is back."
     if named.state is ServiceState.STANDBY and running_primary(ctx) is None:
-        for name, member in reachable(ctx).items():
+        for member in _others(ctx, reachable(ctx), named):
             if member.state is ServiceState.STANDBY and extra_bytes(member, named) > extra_bytes(named, member):
-                yield f"{name} has {size_text(extra_bytes(member, named))} that {named.name} lacks. Consider --to {name}."
+                yield f"{member.name} has {size_text(extra_bytes(member, named))} that {named.name} lacks. Consider --to {member.name}."
 
 
 # ------------------------------------------------------------------ the loss
+
+
+def _others(ctx: Context, nodes: Mapping[str, MemberView], named: MemberView) -> list[MemberView]:
+    """The members whose data counts. What a held member has was given up before, and stays there."""
+    return [member for name, member in nodes.items() if name != named.name and name in ctx.group.members and member.diverged is None]
 
 
 def _missing_bytes(ctx: Context, named: MemberView) -> int:
@@ -95,7 +100,7 @@ def _missing_bytes(ctx: Context, named: MemberView) -> int:
     epoch = order_checks.highest_epoch(ctx)
     recorded = [each.wrote_to for each in order_checks.recollections(ctx) if each.epoch == epoch]
     recorded += [member.leader_wrote_to for member in reachable(ctx).values()]
-    members = (member for name, member in ctx.view.members.items() if name != named.name and name in ctx.group.members)
+    members = _others(ctx, ctx.view.members, named)
     return max([0, *(extra_bytes(member, named) for member in members), *(_behind(named, at) for at in recorded if at is not None)])
 
 
@@ -129,8 +134,7 @@ def has_the_newest_data(ctx: Context, member: MemberView) -> bool:
 
 def _loses_nothing(ctx: Context, named: MemberView) -> bool:
     """A prediction. The named member verifies it with the final positions."""
-    others = [member for name, member in reachable(ctx).items() if name != named.name and name in ctx.group.members]
-    primary = running_primary(ctx)
+    others, primary = _others(ctx, reachable(ctx), named), running_primary(ctx)
     source = primary if primary is not None and named.receiving and named.upstream == primary.name else named
     if has_the_newest_data(ctx, source):
         return all(is_on_the_timeline_of(member, source) or not extra_bytes(member, source) for member in others)
@@ -153,7 +157,7 @@ def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
     is_stuck = named.state is ServiceState.STARTING and ctx.engine.survives_a_crash and not has_the_newest_data(ctx, named)
     copy_all = ctx.engine.has_data and (request.restored or is_stuck or (named.diverged is not None and not named.diverged.may_rewind))
     is_lossless = not ctx.engine.has_data or (is_plain and not copy_all and _loses_nothing(ctx, named))
-    running = tuple(name for name, member in reachable(ctx).items() if member.state in RUNNING and name in ctx.group.members)
+    running = tuple(member.name for member in _others(ctx, reachable(ctx), named) if member.state in RUNNING)
     order = Order(
         request,
         max(int(wall_s), epoch + EPOCH_MARGIN) if request.assume_down else epoch + 1,  # of two independent recoveries, the later wins
@@ -163,7 +167,7 @@ def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
         awaited=running if is_lossless and ctx.engine.has_data else (),
         copy_all=copy_all,
     )
-    warnings = (*_assumption(request), *_promotion_warnings(ctx, named))
+    warnings = (*_assumption(request), *(() if request.restored else _promotion_warnings(ctx, named)), *_backup_warning(ctx, order))
     return OrderPlan(request, order, steps=tuple(_recovery_steps(ctx, order)), warnings=warnings)
 
 
@@ -187,9 +191,16 @@ def _recovery_steps(ctx: Context, order: Order) -> Iterator[str]:
     if order.awaited:
         yield f"Verify that {node} has everything that the other running members have, and give up if it does not."
     ends_pause = ", which ends the pause" if ctx.record is not None and ctx.record.paused else ""
-    yield f"Give {node} a new lease, with {', '.join(order.nodes)} as the voters{ends_pause}."
+    yield f"Give {node} a new lease{ends_pause}."
+    if down := ", ".join(order.request.assume_down):
+        yield f"Continue without {down}. A node votes again as soon as it is back."
     yield f"Promote {node}."
     yield from _afterwards(ctx, order)
+
+
+def _backup_warning(ctx: Context, order: Order) -> Iterator[str]:
+    if order.copy_all and ctx.engine.survives_a_crash:
+        yield "Take a new base backup afterwards. A restore from an earlier backup may not reach the new timeline."
 
 
 def _assumption(request: OrderRequest) -> Iterator[str]:
@@ -213,7 +224,7 @@ def _reinit(ctx: Context, request: OrderRequest, _wall_s: float) -> OrderPlan:
     is_foreign = named.system_identifier != leader.system_identifier or (named.diverged is not None and not named.diverged.may_rewind)
     rewinds = request.rewind and ctx.engine.survives_a_crash and not is_foreign and named.state is not ServiceState.STARTING
     if rewinds:
-        steps.append(f"Rewind {named.name} to the history of {leader.name}. If that fails, continue with a full copy.")
+        steps.append(f"Rewind {named.name} to the history of {leader.name}. If that succeeds, skip the copy.")
     elif request.rewind and ctx.engine.survives_a_crash:
         warnings.append(f"The data on {named.name} cannot be rewound, so it gets a full copy.")
     copy = f"all data{f' ({size_text(needed)})' if needed else ''} from {leader.name}"

@@ -192,7 +192,7 @@ def _recovery_failure(ctx: Context, found: OpenOrder) -> str:
 def would_lose(ctx: Context, order: Order) -> str:
     own = ctx.view.members[ctx.view.node]
     for name in order.awaited:
-        if name != own.name and (extra := extra_bytes(ctx.view.members[name], own)):
+        if (extra := extra_bytes(ctx.view.members[name], own)) > 0:
             return f"{name} has {size_text(extra)} that {own.name} lacks, and the plan showed no loss"
     return ""
 

@@ -76,7 +76,7 @@ TABLE: tuple[Rule, ...] = (
     ),
     _lease(
         "lease-frozen",
-        "The coordinator's data went back in time or was replaced. Do not renew or take the lease; wait for an operator.",
+        "The coordinator's data went back in time or was replaced. Do not renew or take the lease until `quorate recover` is run.",
         lambda c: c.view.coordination.went_back,
         command_builders.nothing,
     ),

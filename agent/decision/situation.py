@@ -17,10 +17,10 @@ class Situation(StrEnum):
         return situation
 
     BLIND = "blind", "this node cannot reach the coordinator"
-    WENT_BACK = "went_back", "the coordinator's data went back in time or was replaced; manual intervention is required"
+    WENT_BACK = "went_back", "the coordinator's data went back in time or was replaced; `quorate status` names the command that recovers it"
     UNREADABLE = "unreadable", "the lease key contains a value that this version cannot read"
     UNFORMED = "unformed", "the group is not bootstrapped yet, and waits for every member to confirm that it is read-only"
-    KEY_LOST = "key_lost", "the lease key was deleted from the coordinator"
+    KEY_LOST = "key_lost", "the lease key is missing, because it was deleted or the coordinator has lost its data"
     STRAY_PRIMARY = "stray_primary", "the local service accepts writes without a lease"
     LATE = "late", "this node's lease has expired, but its service may still accept writes"
     LEADING = "leading", "this node holds the lease and is the primary"

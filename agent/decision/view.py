@@ -395,6 +395,7 @@ class MemberView:
     inventory: Inventory | None = None
     """These three are as in ServiceView."""
     is_shutting_down: bool = False
+    max_lag_bytes: int | None = None
     recollection: Recollection | None = None
     consent: str = ""
     """The recovery order for which this node stays read-only and without a lease, as long as it is open."""

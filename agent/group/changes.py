@@ -77,6 +77,7 @@ def _standing(member: MemberView) -> tuple[object, ...]:
         member.is_reloaded,
         member.is_double,
         member.is_shutting_down,
+        member.max_lag_bytes,
         member.consent,
         member.diverged,
         member.paused_epoch,

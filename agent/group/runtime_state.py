@@ -357,6 +357,7 @@ class GroupRuntimeState:
             strangers=self._strangers(now),
             is_double=bool(namesakes),
             is_shutting_down=bool(shutdown),
+            max_lag_bytes=self.group.max_lag_bytes,
             recollection=self._recollection(),
             consent=self._valid_consent(),
             diverged=self.diverged,

@@ -74,7 +74,30 @@ def pause_on_a_full_disk(stage: Stage) -> Moves:
     stage.ask(IntentKind.RESUME)
 
 
+def raise_max_lag_host_by_host(stage: Stage) -> Moves:
+    """Both standbys exceed max_lag when the leader dies. The one with less WAL gets the higher limit first."""
+    yield from stage.led()
+    holder, ahead, behind = stage.cast()
+    for host in (behind, ahead):
+        stage.world.network.cut(holder.name, host.name)
+        yield 3.0
+    holder.power_off()
+    yield 8.0
+    for host in (behind, ahead):
+        configure(stage.world, host.name, replace(host.spec, max_lag_bytes=1000))
+        yield 3.0
+    if not ahead.database.serves:
+        stage.world.invariants.broken("no-acknowledged-loss", "the member with the most WAL was not promoted")
+
+
 SCHEDULES: tuple[Directed, ...] = (
+    Directed(
+        "max-lag-on-the-way",
+        "max_lag is raised host by host during an outage.",
+        "C5",
+        raise_max_lag_host_by_host,
+        usual(durability=Durability.ASYNC, max_lag_bytes=5),
+    ),
     Directed("pause-then-lost", "A pause is asked of a leader that is lost.", "late", pause_a_leader_that_is_lost, usual(50.0)),
     Directed("pause-on-a-full-disk", "A leader's own disk is full.", "late", pause_on_a_full_disk, usual(60.0, failsafe=False)),
     Directed(

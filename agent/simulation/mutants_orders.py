@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any
 
-from agent.decision import divergence, order_checks, order_plan, order_rules
+from agent.decision import candidate, divergence, order_checks, order_plan, order_rules
 from agent.decision.context import Context
 from agent.decision.lease import LeaseRecord
 from agent.decision.order import Divergence, OpenOrder, Order
@@ -78,6 +78,13 @@ def _mutant(name: str, sentence: str, invariant: str, bend: Bend, schedule: str)
 
 
 MUTANTS: tuple[Mutant, ...] = (
+    _mutant(
+        "first-reload-wins",
+        "The first member that gets a higher max_lag is promoted, although another has more WAL.",
+        "no-acknowledged-loss",
+        returns(candidate.waits_for_a_reload, None),
+        "max-lag-on-the-way",
+    ),
     _mutant(
         "diverged-is-rewound",
         "A member with writes that an override gave up is rewound.",

@@ -15,6 +15,7 @@ from agent.decision.order import OrderKind, OrderRequest
 from agent.decision.order_advice import advice
 from agent.decision.order_plan import OrderPlan, plan
 from agent.simulation.plan import GROUP
+from agent.simulation.redis import Server
 from agent.toolkit.errors import CoordinationError
 
 if TYPE_CHECKING:
@@ -43,11 +44,19 @@ class Operator:
             world.after(world.rng.uniform(*LOOKS_EVERY_S), look)
             host = world.rng.choice(world.voters)
             request = self.advised(host)
+            if OrderKind.RECOVER in kinds:
+                self._repair_if_none_starts()
             if request is not None and request.kind in kinds and not any(world.hosts[name].is_up for name in request.assume_down):
                 cancel_after_s = world.rng.uniform(0.0, CANCELS_WITHIN_S) if world.rng.random() < cancel_share else None
                 self.type(host, request, think_s=world.rng.uniform(*THINKS_S), cancel_after_s=cancel_after_s)
 
         look()
+
+    def _repair_if_none_starts(self) -> None:
+        """`status` says to fix the server's error: no command helps if every member's file is damaged."""
+        servers = [host.database for host in self._world.members if isinstance(host.database, Server)]
+        if servers and all(server.is_unloadable for server in servers):
+            servers[0].is_unloadable = False
 
     @staticmethod
     def advised(host: Host) -> OrderRequest | None:

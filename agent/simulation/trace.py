@@ -38,7 +38,8 @@ class Word:
 WORDS: Mapping[str, Word] = {
     "FAULT": Word("a fault is injected on the host for this long (agent/simulation/faults.py)", Tone.FAULT),
     "GATE": Word("a directed schedule delays or drops this request to Consul, or its response", Tone.FAULT),
-    "HEALED": Word("all faults have ended; a primary must now come back automatically", Tone.GOOD),
+    "OPERATOR": Word("an operator runs a command on this host, or finds its plan stale (agent/simulation/operator.py)", Tone.FAULT),
+    "HEALED": Word("all faults have ended; a primary must now come back", Tone.GOOD),
     "is": Word("the agent's state changed (agent/decision/situation.py)"),
     "done": Word("a command succeeded (renewals are omitted)", Tone.GOOD),
     "FAILED": Word("a command failed", Tone.BAD),

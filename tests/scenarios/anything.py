@@ -77,6 +77,7 @@ LEASE = st.one_of(
         final_position=st.sampled_from([None, [3, 5000], [3, 7000]]),
         wrote_to=st.sampled_from([None, [3, 5000], [3, 7000]]),
         debts=st.sampled_from(DEBTS),
+        overrides=st.sampled_from([[{}], [{"node": "pg2", "copy_all": True}]]),
         forced_epochs=st.sampled_from([[], [6], [4, 5, 6]]),
         shared=st.sampled_from(["", "other terms"]),
         locked_by=st.sampled_from(["none", "s-other"]),
@@ -129,6 +130,7 @@ MEMBER = st.one_of(
         ),
         shared=st.sampled_from([[], ["other terms"]]),
         promised_epoch=st.sampled_from(EPOCHS),
+        consent=st.just("o"),
     ),
 )
 FENCES = some(
@@ -142,6 +144,16 @@ INTENT = st.fixed_dictionaries(
     {"kind": st.sampled_from(["switchover", "pause", "resume"])},
     optional={"to": st.sampled_from(NODES), "epoch": st.sampled_from(EPOCHS), "seen": AGO, "index": st.integers(1, 9)},
 )
+ORDER = st.fixed_dictionaries(
+    {"kind": st.sampled_from(["failover", "recover", "reinit"])},
+    optional={
+        "node": st.sampled_from(NODES),
+        "seen": AGO,
+        "keeps_primary": st.booleans(),
+        "copy_all": st.booleans(),
+        "awaited": st.just(NODES),
+    },
+)
 
 WORDS: dict[str, st.SearchStrategy[Any]] = {
     "node": st.sampled_from([*NODES, "edge1"]),
@@ -154,6 +166,7 @@ WORDS: dict[str, st.SearchStrategy[Any]] = {
     "votes": st.dictionaries(st.sampled_from([*NODES, "edge1"]), VOTE, max_size=3),
     "words": st.dictionaries(st.sampled_from(NODES), some(position=PLACES), max_size=3),
     "intents": st.lists(INTENT, max_size=3),
+    "orders": st.lists(ORDER, max_size=1),
     "observation": st.one_of(st.just("none"), some(writable=st.sampled_from([True, False, "unknown"]), asked=AGO, since=AGO)),
     "in_flight": st.lists(st.sampled_from(COMMANDS), max_size=2),
     "outcomes": st.dictionaries(st.sampled_from(COMMANDS), OUTCOME, max_size=3),

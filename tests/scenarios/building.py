@@ -28,6 +28,7 @@ from agent.decision.lease import (
     encode_record,
 )
 from agent.decision.memory import Memory
+from agent.decision.order import Divergence, Recollection
 from agent.decision.quorum import votes_needed
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
@@ -47,12 +48,13 @@ from agent.decision.view import (
     PrimarySighting,
     ServiceState,
     ServiceView,
+    Storage,
     View,
     VoteView,
 )
 from agent.engines.rules import ENGINES
 from agent.toolkit.instant import Instant
-from tests.scenarios.pieces import changed, forced, instant, own_member, receipts, replica, routes, signposts, word_views
+from tests.scenarios.pieces import changed, forced, instant, orders, override, own_member, receipts, replica, routes, signposts, word_views
 from tests.scenarios.words import Words, resolve
 
 KINDS: Mapping[str, type[Command]] = {kind.stored_as: kind for kind in Command.__subclasses__() if hasattr(kind, "stored_as")}
@@ -163,6 +165,7 @@ class Builder:
             shared=words.take("shared", self.group.shared),
             system_identifier=words.take("system_identifier", SYSTEM),
             cause=words.take("cause", "the last failover"),
+            overrides=tuple(override(said) for said in words.take("overrides", [])),
             acknowledged=Acknowledged(*words.take("acknowledged")) if words.has("acknowledged") else None,
         )
 
@@ -348,9 +351,19 @@ class Builder:
             is_double=words.take("is_double", default=False),
             is_shutting_down=words.take("is_shutting_down", default=False),
             replay_lag_bytes=words.take("replay_lag_bytes"),
+            recollection=None if words.take("is_old", default=False) else self._recollection(name, words),
+            consent=words.take("consent", ""),
+            diverged=Divergence("it has more") if words.take("diverged", default=False) else None,
+            storage=Storage(*words.take("storage")) if words.has("storage") else None,
+            last_write_wall_s=words.take("last_write_wall_s"),
         )
         words.close()
         return member
+
+    def _recollection(self, name: str, words: Words) -> Recollection:
+        epoch, is_holder = words.take("knows_epoch", self.record.epoch), name == self.record.holder
+        leads = words.take("leads", is_holder and not self.record.paused)
+        return Recollection(epoch, HERE[0], self.group.voters, self.record.wrote_to, was_primary=is_holder, leads=leads)
 
     def _votes(self, raw: Mapping[str, Any]) -> dict[str, VoteView]:
         votes = {}
@@ -479,6 +492,8 @@ class Builder:
             members=self._members(take("members", {}), service, words),
             votes=self._votes(take("votes", {})),
             words=words,
+            orders=orders(take("orders", []), self._when),
+            joined_epoch=take("joined_epoch", 1),
             intents=self._intents(take("intents", [])),
             in_flight=self._in_flight(take("in_flight", [])),
             outcomes=self._outcomes(take("outcomes", {})),

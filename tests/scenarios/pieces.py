@@ -6,7 +6,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from agent.decision.lease import Debt, LeaseRecord, LeaseState, Position, Receipt
+from agent.decision.command import RejoinMode
+from agent.decision.lease import Debt, LeaseRecord, LeaseState, Override, Position, Receipt
+from agent.decision.order import DataLoss, OpenOrder, Order, OrderKind, OrderRequest
 from agent.decision.view import Branch, EndpointView, FormationConsent, MemberView, ReceiptView, Replica, ServiceView, VipView
 from agent.toolkit.instant import Instant
 from tests.scenarios.words import Words
@@ -100,7 +102,17 @@ def own_member(node: str, service: ServiceView, at_s: float, said: MemberView | 
     own = MemberView(node, moved=instant(at_s), incarnation=f"boot-{node}", **{name: getattr(service, name) for name in same})
     if said is None:
         return own
-    published = ("problem", "paused_epoch", "witnessed", "shared", "promised_epoch")
+    published = (
+        "problem",
+        "paused_epoch",
+        "witnessed",
+        "shared",
+        "promised_epoch",
+        "recollection",
+        "consent",
+        "storage",
+        "last_write_wall_s",
+    )
     return replace(own, **{name: getattr(said, name) for name in published})
 
 
@@ -113,5 +125,40 @@ def routes(raw: list[Any], moment: Callable[[Any], Instant | None]) -> tuple[Vip
         asked = moment(words.take("asked"))
         name, rival = words.take("name", "vip 192.0.2.100"), words.take("rival", "")
         made.append(VipView(name, None if present == "unknown" else present, rival, asked))
+        words.close()
+    return tuple(made)
+
+
+def override(said: Mapping[str, Any]) -> Override:
+    """By default, the forced failover that made pg1 the leader."""
+    words = Words("overrides", said)
+    at, copy_all = Position(*words.take("position", [2, 3000])), words.take("copy_all", default=False)
+    made = Override(words.take("epoch", 7), words.take("node", "pg1"), words.take("timeline", 3), at, copy_all=copy_all)
+    words.close()
+    return made
+
+
+def orders(raw: list[Mapping[str, Any]], when: Callable[[float | None, float], Instant]) -> tuple[OpenOrder, ...]:
+    """Each has the identity `o`. A recovery begins epoch 8 with all three members, and promises no loss unless `loses` is set."""
+    made = []
+    for said in raw:
+        words = Words("orders", said)
+        kind, down = OrderKind(words.take("kind")), tuple(words.take("assume_down", []))
+        keeps, position = words.take("keeps_primary", default=False), words.take("position")
+        order = Order(
+            OrderRequest(kind, words.take("node", "pg2"), down),
+            epoch=8 if kind is OrderKind.RECOVER and not keeps else 7,
+            loss=DataLoss("Writes are lost") if words.take("loses", default=False) else None,
+            position=None if position is None else Position(*position),
+            nonce="n40",
+            nodes=tuple(name for name in ("pg1", "pg2", "pg3") if name not in down),
+            awaited=tuple(words.take("awaited", [])),
+            keeps_primary=keeps,
+            copy_all=words.take("copy_all", default=False),
+            modes=(RejoinMode.REWIND, RejoinMode.COPY),
+            identity="o",
+            who="ada",
+        )
+        made.append(OpenOrder(order, 850, when(words.take("seen"), 0.1)))
         words.close()
     return tuple(made)

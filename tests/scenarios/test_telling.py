@@ -19,7 +19,7 @@ from tests.scenarios.reading import Step, load_all, play
 
 SERVED = {
     *(Situation.BLIND, Situation.WITNESSING, Situation.UNFENCED, Situation.FAILSAFE, Situation.LEADING, Situation.STRAY_PRIMARY),
-    *(Situation.KEY_LOST, Situation.UNREADABLE),
+    *(Situation.KEY_LOST, Situation.UNREADABLE, Situation.DIVERGED),
 }
 """Where somebody takes writes, or nobody can tell."""
 LEASE_IS_OVER = {Situation.VACANT, Situation.EXPIRED}
@@ -62,7 +62,9 @@ def test_the_status_names_the_cause_and_what_to_do(without_writes: Moments) -> N
         assert verdict.level is Level.BAD, name
         assert verdict.why, name
         assert verdict.step.words, name
-        if decision.outlook.blocking and status.sync_wait is None:
+        if decision.context.view.orders:
+            assert decision.context.view.orders[0].order.request.command_line("pg-main") in verdict.step.words, name
+        elif decision.outlook.blocking and status.sync_wait is None:
             assert verdict.step.command.startswith(("quorate ", "systemctl ")), name
             assert decision.outlook.blocking[0] in verdict.why, name
         else:

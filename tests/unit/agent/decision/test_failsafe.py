@@ -167,7 +167,7 @@ def test_a_renewal_that_commits_keeps_the_promises_of_its_epoch_and_the_later_da
 def test_a_question_carries_the_longest_wait_of_what_may_be_in_force() -> None:
     longer = sent(replace(RECORD, sequence=41, nonce="x", terms=Terms(6.0, 0.3)))
     question = rules.question_of(with_attempt(TENURE, longer), "n2")
-    assert question == Question("pg", 7, "n2", "pg1", Terms(6.0, 0.3).takeover_wait_s)
+    assert question == Question("pg", 7, "n2", "pg1", Terms(6.0, 0.3).takeover_wait_s, knows_conditions=True)
     shortened = replace(TENURE, record=replace(RECORD, prior_wait_s=60.0))
     assert rules.question_of(shortened, "n2").wait_s == 60.0
 

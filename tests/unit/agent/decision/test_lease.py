@@ -125,7 +125,7 @@ def damaged(**changes: Any) -> bytes:
         b"{}",
         b'{"protocol": 1}',
         b"[" * 100_000,
-        damaged(protocol=3),
+        damaged(protocol=4),
         damaged(protocol=0),
         damaged(protocol=True),
         damaged(forced_epochs=["7"]),

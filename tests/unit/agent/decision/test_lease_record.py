@@ -13,6 +13,8 @@ from agent.decision.lease import (
     Debt,
     LeaseRecord,
     LeaseState,
+    Override,
+    Position,
     Receipt,
     Terms,
     UnreadableRecord,
@@ -47,7 +49,7 @@ def test_the_debt_of_the_first_form_ends_by_time_alone() -> None:
     assert not RECEIPT.proves(read.debts[0])
 
 
-@pytest.mark.parametrize("protocol", [0, 3, 99, True, "2", None, 2.0])
+@pytest.mark.parametrize("protocol", [0, 4, 99, True, "2", None, 2.0])
 def test_a_form_that_nobody_knows_is_no_vacancy(protocol: object) -> None:
     """A newer agent wrote it, perhaps: it counts as a change, and never as a vacancy."""
     raw = json.loads(encode_record(replace(RECORD, state=LeaseState.VACATED))) | {"protocol": protocol}
@@ -90,3 +92,10 @@ def test_two_lives_on_one_boot() -> None:
 def test_the_longest_wait_of_a_record() -> None:
     assert RECORD.longest_wait_s == pytest.approx(5.611, abs=0.001)
     assert replace(RECORD, prior_wait_s=9.0).longest_wait_s == 9.0
+
+
+def test_only_a_record_with_overrides_is_unreadable_to_older_agents() -> None:
+    record = replace(RECORD, overrides=(Override(3, "a", 4, Position(2, 900), is_recovery=True, copy_all=True, assumed_down=("d",)),))
+    assert decode_record(encode_record(record)) == record
+    assert [json.loads(encode_record(each))["protocol"] for each in (RECORD, record)] == [2, 3]
+    assert record.left_out == ("d",)

@@ -25,8 +25,9 @@ def test_a_busy_row_goes_before_all_that_is_not_a_fence(concern: Resource) -> No
     assert all("fence" in name or name in ("adopt-unformed", "routes-drop") for name in rows[:busy])
 
 
-def test_a_frozen_lease_goes_before_everything() -> None:
-    assert [rule.name for rule in TABLE if rule.concern is Resource.LEASE][:2] == ["lease-frozen", "lease-busy"]
+def test_only_a_recovery_goes_before_a_frozen_lease() -> None:
+    first = [rule.name for rule in TABLE if rule.concern is Resource.LEASE][:4]
+    assert first == ["recover", "recovery-holds-lease", "lease-frozen", "lease-busy"]
 
 
 def test_every_row_holds_somewhere_in_the_scenarios() -> None:

@@ -38,5 +38,5 @@ def test_the_agents_clock_reads_its_hosts() -> None:
     clocks = HostClocks(base_s=7.0, wall_offset_s=3600.0)
     clock = SimulatedClock(clocks, lambda: 2.0, lambda: 255, lambda: 0.5)
     assert clock.now() == clocks.instant(2.0)
-    assert clock.wall_s() == 3602.0
+    assert clock.wall_s() == 1_800_003_602.0
     assert (clock.nonce(), clock.fraction()) == ("00000000000000ff", 0.5)

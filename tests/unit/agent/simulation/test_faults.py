@@ -14,7 +14,8 @@ def test_each_alone_strikes_breaks_nothing_and_heals(kind: str) -> None:
     ending = run.run_traced(plan_of(fault(kind), fault(kind, "other", CALM_S + 3), faults_s=8.0))[1]
     assert ending.broken is None, f"{ending.broken}: {ending.sentence}"
     assert [line.what for line in ending.trace].count(f"FAULT {kind}") == 2
-    assert ending.healed_s is not None or (ending.needs_person and kind in NEEDS_PERSON)
+    assert ending.healed_s is not None
+    assert not ending.needs_person or kind in NEEDS_PERSON
 
 
 def test_the_table_is_by_name_and_says_what_each_does() -> None:

@@ -1,0 +1,151 @@
+"""Plans, refusals and advice for `failover`, `recover` and `reinit`. The simulator tests how orders are carried out."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from agent.decision.command import RejoinMode
+from agent.decision.context import Context
+from agent.decision.divergence import extra_bytes
+from agent.decision.lease import Position
+from agent.decision.memory import Memory
+from agent.decision.order import OrderKind, OrderRequest
+from agent.decision.order_advice import advice
+from agent.decision.order_plan import plan
+from agent.decision.transaction import Entry
+from agent.decision.view import Branch, MemberView, ServiceState
+from agent.engines.rules import ENGINES
+from tests.scenarios.building import scene
+from tests.scenarios.pieces import START
+
+WALL_S = 1_800_000_000.0
+FAILOVER, RECOVER = OrderRequest(OrderKind.FAILOVER, "pg2"), OrderRequest(OrderKind.RECOVER, "pg2")
+REINIT, WITHOUT_PG1 = OrderRequest(OrderKind.REINIT, "pg2", rewind=True), replace(RECOVER, assume_down=("pg1",))
+STOPPED = {"upstream": "none", "stopped_for_epoch": 7}
+
+
+def dead_leader(ago_s: int = 70, *, lease: dict[str, Any] | None = None, pg3: dict[str, Any] | None = None, **more: Any) -> dict[str, Any]:
+    """It died with an empty sync set, 4,000 bytes ahead of pg2."""
+    return {
+        "group": {"durability": "sync"},
+        "lease": {"moved": f"{ago_s}s ago", "sync_set": [], "wrote_to": [3, 9000], **(lease or {})},
+        "observation": {"writable": False},
+        "votes": {"pg2": "down", "pg3": "down"},
+        "service": STOPPED,
+        "members": {"pg1": {"heard": f"{ago_s}s ago"}, "pg2": {"last_write_wall_s": WALL_S - ago_s - 4}, "pg3": STOPPED | (pg3 or {})},
+    } | more
+
+
+def context(given: dict[str, Any]) -> Context:
+    made = scene(given)
+    return Context(made.view, Memory(), ENGINES[made.view.group.engine], made.now)
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ({}, None),
+        (dead_leader(lease={"sync_set": ["pg3"]}), None),
+        (dead_leader(3, votes={}), None),
+        (dead_leader(), FAILOVER),
+        (dead_leader(pg3={"position": [3, 6000]}), replace(FAILOVER, node="pg3")),
+        (dead_leader(pg3={"position": [3, 6000], "diverged": True}), FAILOVER),
+        (dead_leader(lease={"paused": True}), WITHOUT_PG1),
+        (dead_leader(pg3={"heard": "70s ago"}), replace(RECOVER, assume_down=("pg1", "pg3"))),
+        (dead_leader(orders=[{"kind": "failover"}]), None),
+        ({"lease": {"paused": True}}, None),
+        ({"lease": {"key": "unreadable"}}, replace(RECOVER, node="pg1")),
+        ({"members": {"pg3": {"diverged": True, "upstream": "none"}}}, replace(REINIT, node="pg3")),
+        ({"members": {"pg3": {"system_identifier": "1", "upstream": "none"}}}, replace(REINIT, node="pg3", rewind=False)),
+    ],
+)
+def test_the_advice_is_a_command_that_is_accepted(given: dict[str, Any], expected: OrderRequest | None) -> None:
+    found = advice(context(given), WALL_S)
+    assert (found and found.plan.request, (found and found.plan.refusal) or "") == (expected, "")
+
+
+@pytest.mark.parametrize(
+    ("given", "request_", "names"),
+    [
+        (dead_leader(), replace(FAILOVER, node="pg9"), "pg9"),
+        ({}, FAILOVER, "quorate switchover pg-main --to pg2"),
+        ({}, RECOVER, "quorate switchover pg-main --to pg2"),
+        (dead_leader(lease={"sync_set": ["pg3"]}), FAILOVER, "pg3"),
+        (dead_leader(lease={"paused": True}), FAILOVER, "quorate resume pg-main"),
+        (dead_leader(votes={"pg2": "down"}), FAILOVER, "1 of the 2"),
+        (dead_leader(pg3={"witnessed": [["pg1", 7, 0.1]]}), FAILOVER, "pg1"),
+        (dead_leader(service=STOPPED | {"position": [2, 3500]}), FAILOVER, "quorate recover pg-main --to pg2"),
+        *((dead_leader(pg3={"is_old": True}), request, "pg3") for request in (FAILOVER, WITHOUT_PG1, REINIT)),
+        (dead_leader(), RECOVER, "--assume-down pg1`"),
+        (dead_leader(50), WITHOUT_PG1, "10 s"),
+        (dead_leader(reads_since="20s ago"), WITHOUT_PG1, "40 s"),
+        (dead_leader(), replace(RECOVER, assume_down=("pg1", "pg3")), "pg3"),
+        (dead_leader(), replace(RECOVER, assume_down=("pg1", "pg9")), "pg9"),
+        (dead_leader(pg3={"upstream": "pg1"}), WITHOUT_PG1, "pg3"),
+        (dead_leader(), REINIT, "no primary"),
+        ({}, replace(REINIT, node="pg1"), "pg1"),
+    ],
+)
+def test_a_refusal_names_the_obstacle(given: dict[str, Any], request_: OrderRequest, names: str) -> None:
+    planned = plan(context(given), request_, WALL_S)
+    assert planned.order is None
+    assert names in planned.refusal
+
+
+def test_a_lease_of_a_newer_version_is_never_replaced() -> None:
+    ctx = context({"lease": {"key": "unreadable"}})
+    newer = replace(ctx.view, lease=replace(ctx.view.lease, entry=Entry(b'{"protocol": 4}', 9)))
+    assert plan(ctx, RECOVER, WALL_S).order is not None
+    assert plan(Context(newer, Memory(), ctx.engine, ctx.now), RECOVER, WALL_S).order is None
+
+
+def test_the_loss_is_given_in_bytes_and_in_time() -> None:
+    order = plan(context(dead_leader()), FAILOVER, WALL_S).order
+    assert order is not None
+    assert order.loss is not None
+    assert (order.loss.lost_bytes, order.loss.since_wall_s, order.loss.lost_s) == (4000, WALL_S - 74, 5.0)
+
+
+def test_a_plan_is_stale_when_its_facts_change_and_not_when_time_passes() -> None:
+    ctx = context(dead_leader())
+    token = plan(ctx, WITHOUT_PG1, WALL_S).token
+    assert plan(Context(ctx.view, Memory(), ctx.engine, ctx.now.after(1)), WITHOUT_PG1, WALL_S + 1).token == token
+    for changed in (dead_leader(65), dead_leader(lease={"wrote_to": [3, 9500]}), dead_leader(pg3={"knows_epoch": 8})):
+        assert plan(context(changed), WITHOUT_PG1, WALL_S).token not in ("", token)
+
+
+@pytest.mark.parametrize(
+    ("service", "node", "keeps", "loses"),
+    [({}, "pg1", True, False), ({}, "pg2", False, False), ({"upstream": "none", "position": [3, 4000]}, "pg2", False, True)],
+)
+def test_a_recovery_beside_a_running_primary(service: dict[str, Any], node: str, keeps: bool, loses: bool) -> None:
+    order = plan(context({"lease": {"key": "absent"}, "service": service}), replace(RECOVER, node=node), WALL_S).order
+    assert order is not None
+    assert (order.keeps_primary, order.epoch, order.loss is not None) == (keeps, 7 if keeps else 8, loses)
+
+
+@pytest.mark.parametrize(("free_bytes", "last", "loses"), [(900, RejoinMode.COPY, False), (899, RejoinMode.REPLACE, True)])
+def test_data_is_deleted_first_only_for_lack_of_room_and_as_a_loss(free_bytes: int, last: RejoinMode, loses: bool) -> None:
+    order = plan(context({"members": {"pg1": {"storage": [900, 0]}, "pg2": {"storage": [900, free_bytes]}}}), REINIT, WALL_S).order
+    assert order is not None
+    assert (order.modes, order.loss is not None) == ((RejoinMode.REWIND, last), loses)
+
+
+@pytest.mark.parametrize(
+    ("position", "history", "extra"),
+    [
+        ((3, 4000), [(1, 1000), (2, 3000)], 0),
+        ((3, 5200), [(1, 1000), (2, 3000)], 200),
+        ((2, 3000), [(1, 1000)], 0),
+        ((2, 3500), [(1, 1000)], 500),
+        ((3, 2900), [(1, 1000), (2, 2500)], 400),
+        ((4, 6000), [(1, 1000), (2, 3000), (3, 4500)], 1500),
+        ((0, 70), [], 70),
+    ],
+)
+def test_extra_bytes_count_from_the_fork(position: tuple[int, int], history: list[tuple[int, int]], extra: int) -> None:
+    base = MemberView("a", START, "", ServiceState.PRIMARY, Position(3, 5000), (Branch(1, 1000), Branch(2, 3000)))
+    assert extra_bytes(replace(base, position=Position(*position), history=tuple(Branch(*each) for each in history)), base) == extra

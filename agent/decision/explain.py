@@ -123,7 +123,7 @@ def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Ite
         (record.paused, Reason(Blocker.PAUSED, PAUSED)),
         (not heirs, Reason(Blocker.NO_HEIR, _nobody(ranking))),
         (len(voters) < record.votes_needed, Reason(Blocker.TOO_FEW_VOTERS, few)),
-        (bool(ctx.vetoes), Reason(Blocker.VETO, f"risk of split brain: {seen}")),
+        (bool(ctx.vetoes) and not ctx.is_restored, Reason(Blocker.VETO, f"risk of split brain: {seen}")),
     )
     yield from (reason for holds, reason in rows if holds)
     if record.debts:

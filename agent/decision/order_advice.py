@@ -80,7 +80,8 @@ def _best_member(ctx: Context) -> str | None:
         works = member.state in (ServiceState.PRIMARY, ServiceState.STANDBY) or not member.last_error
         is_newest, candidacy = has_the_newest_data(ctx, member), ctx.group.members[member.name]
         position, is_standby = member.position or EMPTY, member.state is ServiceState.STANDBY
-        return works, member.diverged is None, is_newest, position, is_standby, candidacy.may_lead, candidacy.priority
+        is_sync = ctx.record is not None and member.name in (ctx.record.sync_set or ())
+        return works, member.diverged is None, is_newest, position, is_standby, is_sync, candidacy.may_lead, candidacy.priority
 
     members = (member for name, member in reachable(ctx).items() if name in ctx.group.members and not member.pending_restore)
     best = max((m for m in members if m.recollection is None or not m.recollection.is_empty), key=merit, default=None)

@@ -11,17 +11,20 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from agent.decision import order_checks
+from agent.decision.acknowledged import missing_bytes
 from agent.decision.command import RejoinMode
 from agent.decision.context import Context
 from agent.decision.divergence import extra_bytes, is_on_the_timeline_of
 from agent.decision.lease import LeaseState, Position
 from agent.decision.order import DataLoss, Order, OrderKind, OrderRequest
 from agent.decision.order_checks import reachable, running_primary
-from agent.decision.view import MemberView, ServiceState
+from agent.decision.view import MemberView, ServiceState, Storage
 from agent.toolkit.words import size_text
 
 EPOCH_MARGIN = 1000
 """Nodes that are assumed down may have begun epochs that nobody else knows."""
+MAX_CLOCK_SKEW_S = 3600.0
+"""A commit time that is further in the future is not shown."""
 RUNNING = (ServiceState.STANDBY, ServiceState.PRIMARY)
 
 
@@ -109,15 +112,22 @@ def _behind(named: MemberView, position: Position) -> int:
     return position.lsn - (left_at or (0 if named.position is None else named.position.lsn))
 
 
-def _loss(ctx: Context, named: MemberView, wall_s: float) -> DataLoss:
-    lost_bytes, since = None if named.position is None else _missing_bytes(ctx, named), named.last_write_wall_s
-    size = f"{named.name} lacks at least {size_text(lost_bytes)}" if lost_bytes else f"It is unknown how much {named.name} lacks"
-    if since is None or not 0 < since < wall_s + 3600:
-        return DataLoss(f"{size}. The time of its last write is unknown; any later write is lost", lost_bytes or None)
-    last_renewal_s = 0.0 if order_checks.is_untrusted(ctx) or running_primary(ctx) else ctx.lease_silence_s
+def _loss(ctx: Context, named: MemberView, wall_s: float, *, restored: bool = False) -> DataLoss:
+    """Each sentence begins with the member's name."""
+    record, since = ctx.record, named.last_write_wall_s
+    is_trusted = not order_checks.is_untrusted(ctx)
+    if is_trusted and not restored and record is not None and named.name in (record.sync_set or ()) and not missing_bytes(named, record):
+        return DataLoss(f"{named.name} is the synchronous standby, and has every write that was acknowledged while it was one")
+    lost_bytes = None if named.position is None else _missing_bytes(ctx, named) or None
+    size = f"{named.name} lacks at least {size_text(lost_bytes)}" if lost_bytes else f"{named.name} may lack writes that no node has seen"
+    if restored:
+        return DataLoss(f"{size}. Everything after the restore point is lost", lost_bytes)
+    if since is None or not 0 < since < wall_s + MAX_CLOCK_SKEW_S:
+        return DataLoss(f"{size}. The time of its last write is unknown", lost_bytes)
+    last_renewal_s = ctx.lease_silence_s if is_trusted and running_primary(ctx) is None else 0.0
     lost_s = round(max(0.0, wall_s - last_renewal_s - since) + ctx.group.renew_s, 1)
-    sentence = f"{size}. Writes after {_time_of_day(since)} are lost (up to {lost_s:.0f} s of them)"
-    return DataLoss(sentence, lost_bytes or None, since, lost_s)
+    sentence = f"{size}. Any writes after {_time_of_day(since)} are lost (up to {lost_s:.0f} s of them)"
+    return DataLoss(sentence, lost_bytes, since, lost_s)
 
 
 def _time_of_day(wall_s: float) -> str:
@@ -161,7 +171,7 @@ def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
     order = Order(
         request,
         max(int(wall_s), epoch + EPOCH_MARGIN) if request.assume_down else epoch + 1,  # of two independent recoveries, the later wins
-        None if is_lossless else _loss(ctx, named, wall_s),
+        None if is_lossless else _loss(ctx, named, wall_s, restored=request.restored),
         named.position,
         nodes=nodes,
         awaited=running if is_lossless and ctx.engine.has_data else (),
@@ -219,21 +229,22 @@ def _reinit(ctx: Context, request: OrderRequest, _wall_s: float) -> OrderPlan:
         return OrderPlan(request, refusal=refusal)
     assert ctx.record is not None
     named, leader = ctx.view.members[request.node], ctx.view.members[ctx.record.holder]
-    own, needed = named.storage, 0 if leader.storage is None else leader.storage.data_bytes
-    steps, warnings = [], []
+    source, free_bytes = leader.storage or Storage(0, 0), None if named.storage is None else named.storage.free_bytes
     is_foreign = named.system_identifier != leader.system_identifier or (named.diverged is not None and not named.diverged.may_rewind)
-    rewinds = request.rewind and ctx.engine.survives_a_crash and not is_foreign and named.state is not ServiceState.STARTING
-    if rewinds:
-        steps.append(f"Rewind {named.name} to the history of {leader.name}. If that succeeds, skip the copy.")
-    elif request.rewind and ctx.engine.survives_a_crash:
-        warnings.append(f"The data on {named.name} cannot be rewound, so it gets a full copy.")
-    copy = f"all data{f' ({size_text(needed)})' if needed else ''} from {leader.name}"
-    lacks_room = own is not None and needed > own.free_bytes
-    if own is not None and lacks_room:
-        steps.append(f"Delete the data on {named.name} first, because only {size_text(own.free_bytes)} is free there. Then copy {copy}.")
-        warnings.append(f"{named.name} has no data until the copy is complete.")
+    may_rewind = request.rewind and ctx.engine.survives_a_crash
+    rewinds = may_rewind and not is_foreign and named.state is not ServiceState.STARTING
+    steps = [f"Rewind {named.name} to the history of {leader.name}."] if rewinds else []
+    warnings = [f"The data on {named.name} cannot be rewound, so it gets a full copy."] if may_rewind and not rewinds else []
+    copy = f"copy all data{f' ({size_text(source.data_bytes)})' if source.data_bytes else ''} from {leader.name}"
+    needed_bytes = source.data_bytes + source.reserve_bytes
+    lacks_room = free_bytes is not None and needed_bytes > free_bytes
+    if lacks_room:
+        copy = f"delete the data on {named.name}, and then {copy}"
+        room = f"A second copy needs {size_text(needed_bytes)}, and only {size_text(free_bytes or 0)} is free"
+        warnings.append(f"{room}. {named.name} has no data until the copy is complete.")
     else:
-        steps.append(f"Copy {copy} to {named.name}, and then remove its old data.")
+        copy = f"{copy} to {named.name}, and then remove its old data"
+    steps.append(f"Only if that fails, {copy}." if rewinds else f"{copy[0].upper()}{copy[1:]}.")
     if named.name in (ctx.record.sync_set or ()):
         warnings.append(f"{named.name} is the synchronous standby. Commits wait until it is replaced.")
     modes = (*(RejoinMode.REWIND,) * rewinds, RejoinMode.REPLACE if lacks_room else RejoinMode.COPY)
@@ -243,10 +254,10 @@ def _reinit(ctx: Context, request: OrderRequest, _wall_s: float) -> OrderPlan:
 
 def _discarded(named: MemberView, leader: MemberView, *, is_deleted_first: bool) -> DataLoss | None:
     if named.diverged is not None:
-        sentence = f"The data on {named.name} is discarded, although {named.diverged.sentence}"
+        sentence = f"{named.name} loses its present data, although {named.diverged.sentence}"
         return DataLoss(sentence, named.diverged.extra_bytes)
     if named.recollection is not None and named.recollection.is_empty:
         return None
     if not (named.receiving and named.upstream == leader.name):
-        return DataLoss(f"The data on {named.name} is discarded. It is not streaming, so it may have writes that {leader.name} lacks")
-    return DataLoss(f"The data on {named.name} is deleted before its replacement is complete", 0) if is_deleted_first else None
+        return DataLoss(f"{named.name} loses its present data. It is not streaming, so it may have writes that {leader.name} lacks")
+    return DataLoss(f"{named.name} loses its present data before the replacement is complete", 0) if is_deleted_first else None

@@ -109,6 +109,8 @@ class Storage:
     may_grow: ClassVar[bool] = True
     data_bytes: int
     free_bytes: int
+    reserve_bytes: int = 0
+    """What a copy needs in addition to `data_bytes`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -231,7 +231,8 @@ class Context:
         """Whether the local data may be the only copy of some writes, so that a start must not apply anybody else's."""
         if self.record is None or not self.engine.has_data:
             return False
-        was_primary = any(timeline == getattr(self.view.service.position, "timeline", 0) for _, timeline in self.view.service.own_timelines)
+        service = self.view.service
+        was_primary = service.position is not None and any(timeline == service.position.timeline for _, timeline in service.own_timelines)
         return bool(divergence.pending(self.view, self.record)) or (
             self.group.holds_diverged and (was_primary or self.diverged is not None)
         )

@@ -66,9 +66,14 @@ def _failover(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
     assert ctx.record is not None
     named = ctx.view.members[request.node]
     loss = _loss(ctx, named, wall_s) if ctx.engine.has_data else None
-    order = Order(request, ctx.record.epoch, loss, named.position, nonce=ctx.record.nonce)
+    order = Order(request, ctx.record.epoch, loss, _replayed(named), nonce=ctx.record.nonce)
     steps = (f"Promote {named.name}, although it is not eligible: {ctx.ranking.rejected[named.name]}.", *_afterwards(ctx, order))
     return OrderPlan(request, order, steps=steps, warnings=tuple(_promotion_warnings(ctx, named)))
+
+
+def _replayed(member: MemberView) -> Position | None:
+    """The final position can be below the received one, which may end inside a record."""
+    return None if member.position is None else replace(member.position, lsn=member.position.lsn - (member.replay_lag_bytes or 0))
 
 
 def _afterwards(ctx: Context, order: Order) -> Iterator[str]:
@@ -172,7 +177,7 @@ def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
         request,
         max(int(wall_s), epoch + EPOCH_MARGIN) if request.assume_down else epoch + 1,  # of two independent recoveries, the later wins
         None if is_lossless else _loss(ctx, named, wall_s, restored=request.restored),
-        named.position,
+        _replayed(named),
         nodes=nodes,
         awaited=running if is_lossless and ctx.engine.has_data else (),
         copy_all=copy_all,

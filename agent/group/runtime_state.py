@@ -148,6 +148,7 @@ class GroupRuntimeState:
 
         `floor` is `committed_index` when the question was asked: an answer below it means that the store lost writes.
         """
+        floor = min(floor, self.committed_index)  # a recovery has reset it since the question was asked
         if floor <= snapshot.index < self.committed_index:
             return False
         before, answered = self.reading, self.sightings.answered

@@ -56,7 +56,7 @@ class Operator:
         """`status` says to fix the server's error: no command helps if every member's file is damaged."""
         servers = [host.database for host in self._world.members if isinstance(host.database, Server)]
         if servers and all(server.is_unloadable for server in servers):
-            servers[0].is_unloadable = False
+            servers[0].is_unloadable, self._world.needs_person = False, True
 
     @staticmethod
     def advised(host: Host) -> OrderRequest | None:

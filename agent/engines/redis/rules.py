@@ -97,7 +97,7 @@ class RedisEngine:
             return None
         back = f"Redis restarted {'empty' if mine == NOTHING else 'from its saved data'}"
         return Loss(
-            f"{back}, and {', '.join(doubts)} may have more data (to continue without a member's data, remove it from the configuration)",
+            f"{back}, and {', '.join(doubts)} may have more data (to continue without it, use `quorate recover`)",
             may_pass=True,
         )
 

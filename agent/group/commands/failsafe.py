@@ -29,6 +29,7 @@ async def ask_promises(tools: ExecutorContext, command: AskPromises) -> str:
         raise CoordinationRefused(f"this node no longer holds a valid lease for epoch {command.epoch}")
     question = failsafe.question_of(tenure, tools.clock.nonce(), command.wrote_to, command.awaits)
     if tools.knowledge.went_back and not failsafe.voters_asked(tenure) and not is_unanimous(tools, (), []):
+        tools.knowledge.tenure = replace(tenure, asked=asked)  # the next round waits for its time
         raise CoordinationRefused("the coordinator's data went back in time, and not every node is a voter")
     tools.knowledge.tenure = failsafe.with_round(tenure, asked)
     _refuse_when_forgotten(tools, tenure)

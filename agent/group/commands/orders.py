@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from agent.decision.command import ConsentToRecovery, FinishOrder, Resource
 from agent.decision.high_water_mark import HighWaterMark
 from agent.group.commands.votes import commit
 from agent.group.tools import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused
+from agent.toolkit.files import StorageError
 
 
 async def consent_to_recovery(tools: ExecutorContext, command: ConsentToRecovery) -> str:
@@ -37,7 +40,8 @@ async def adopt_recovered_store(tools: ExecutorContext) -> None:
     if record is None or recovery is None or recovery.epoch <= tools.remembered.state.recovered_epoch:
         return
     if knowledge.store is not None and HighWaterMark(record.epoch, record.sequence) >= knowledge.high:
-        await _adopt_store(tools, recovery.epoch, recovered_epoch=recovery.epoch)
+        with contextlib.suppress(StorageError):  # the next reading tries again
+            await _adopt_store(tools, recovery.epoch, recovered_epoch=recovery.epoch)
 
 
 async def _adopt_store(tools: ExecutorContext, below_epoch: int, *, recovered_epoch: int) -> None:

@@ -149,3 +149,11 @@ def test_data_is_deleted_first_only_for_lack_of_room_and_as_a_loss(free_bytes: i
 def test_extra_bytes_count_from_the_fork(position: tuple[int, int], history: list[tuple[int, int]], extra: int) -> None:
     base = MemberView("a", START, "", ServiceState.PRIMARY, Position(3, 5000), (Branch(1, 1000), Branch(2, 3000)))
     assert extra_bytes(replace(base, position=Position(*position), history=tuple(Branch(*each) for each in history)), base) == extra
+
+
+def test_half_of_a_record_is_not_required_of_the_named_member() -> None:
+    given = dead_leader(lease={"paused": True})
+    given["members"]["pg3"]["replay_lag_bytes"] = 300
+    order = plan(context(given), replace(WITHOUT_PG1, node="pg3"), WALL_S).order
+    assert order is not None
+    assert order.position == Position(3, 4700)

@@ -67,7 +67,7 @@ ANEW = {"stopped_for_epoch": None, "history": [], "since": -9}
 EMPTY = {**ANEW, "position": [0, 0]}
 RELOADED = {**ANEW, "is_reloaded": True}
 MORE = "Redis restarted without data that pg3 still has"
-EMPTY_DOUBT = "Redis restarted empty, and pg3 may have more data (to continue without a member's data, remove it from the configuration)"
+EMPTY_DOUBT = "Redis restarted empty, and pg3 may have more data (to continue without it, use `quorate recover`)"
 DOUBT = EMPTY_DOUBT.replace("empty", "from its saved data")
 
 

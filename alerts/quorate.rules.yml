@@ -97,7 +97,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: manual intervention is required (state {{ $labels.situation }})"
-          description: "The coordinator's data went back in time (went_back), or the lease key was deleted (key_lost) or cannot be read (unreadable). quorate does not resolve this automatically."
+          description: "The coordinator's data went back in time (went_back), or the lease key was deleted (key_lost) or cannot be read (unreadable). Run `quorate status` for the recovery command."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateneedsaperson
       - alert: QuorateWritableWithoutLease
         expr: max by (group, situation, instance) (quorate_group_situation{situation=~"stray_primary|late"}) == 1
@@ -126,7 +126,7 @@ groups:
       - alert: QuorateStuck
         expr: |
           max by (group, situation, instance) (quorate_group_situation{
-            situation=~"blind|unformed|promoting|crashed|hung|unfenced|stepping_down|rejoining|silent|called_unusable|vacant|expired"}) == 1
+            situation=~"blind|unformed|promoting|crashed|hung|unfenced|stepping_down|rejoining|recovering|silent|called_unusable|vacant|expired"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -249,13 +249,21 @@ groups:
   - name: quorate-members
     rules:
       - alert: QuorateMemberUnhealthy
-        expr: max by (group, member) (quorate_group_member_healthy) == 0
+        expr: max by (group, member) (quorate_group_member_healthy) == 0 unless max by (group, member) (quorate_group_member_diverged) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }}: member {{ $labels.member }} is unhealthy"
           description: "The member's agent is unreachable, its service is down, or it is not streaming from the primary. Run `quorate status` for the reason."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratememberunhealthy
+      - alert: QuorateMemberDiverged
+        expr: max by (group, member) (quorate_group_member_diverged) == 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }}: member {{ $labels.member }} has diverged, and is kept read-only"
+          description: "It may have the only copy of some writes. Save them, then run the `quorate reinit` command that `quorate status` prints."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratememberdiverged
       - alert: QuorateArchiveGap
         expr: max by (group) (quorate_archive_gap) == 1
         labels: {severity: critical}

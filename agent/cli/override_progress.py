@@ -19,6 +19,7 @@ from agent.decision.view import RebuildProgress, RefusalCause, ServiceState
 from agent.reporting.group_status import UNHEARD
 from agent.reporting.orders import percent_of, progress_text
 from agent.reporting.status import GroupStatus, MemberStatus, OrderStatus
+from agent.reporting.verdict import error_line
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import has_passed
 
@@ -29,6 +30,13 @@ SETTLE_S = 15.0
 WITHDRAW_S = 20.0
 REPEAT_S = (2.0, 30.0)
 """The interval between two lines about the same tenth of a copy: at a terminal, and in a log."""
+STAGES = {
+    (False, False): "waiting for {node} to take the lease",
+    (False, True): "{node} holds the lease, and is being promoted",
+    (True, False): "waiting for the rebuild on {node}",
+    (True, True): "waiting for {node} to stream",
+}
+"""By whether the order is a rebuild, and whether it is closed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +71,8 @@ class OrderWatch:
         self._clock = SystemClock()
         self._shown, self._repeat_at = "", self._clock.now()
         self._status: GroupStatus | None = None
+        self._old_error: str | None = None
+        """The member's last error from before the order, which says nothing about it."""
 
     def follow(self) -> Result:
         return self._follow_rebuild() if self._order.kind == OrderKind.REINIT else self._follow_promotion()
@@ -74,9 +84,9 @@ class OrderWatch:
             return Result("unknown", f"the order could not be withdrawn, and may still take effect. {self._see}", CANNOT_TELL)
         order = self._order
         if order.outcome != IntentOutcome.DONE:
-            outcome = "cancelled" if order.sentence.startswith("cancelled by") else str(order.outcome)
-            sentence = f"{order.sentence}. The order changed no lease. {self._see}"
-            return Result(outcome, sentence, INTERRUPTED if self._interrupted() else NO)
+            is_cancelled = order.sentence.startswith("cancelled by")
+            sentence = f"{'the order was ' * is_cancelled}{order.sentence}. It changed no lease. {self._see}"
+            return Result("cancelled" if is_cancelled else str(order.outcome), sentence, INTERRUPTED if self._interrupted() else NO)
         is_decided = self._wait(self._is_promotion_over, WAIT_S)
         if not is_decided and self._interrupted():
             return Result("done", f"the order had already taken effect, and {order.sentence}. {self._see}", INTERRUPTED)
@@ -87,7 +97,8 @@ class OrderWatch:
         status = self._status
         if status.leader != order.node:
             return Result("failed", f"{order.node} got the lease, but has lost it again. {self._see}")
-        return Result("done", f"{order.node} is the leader of {self._group} in epoch {status.epoch}", OK, tuple(_notes(status)))
+        verb = "remains" if order.keeps_primary else "is"
+        return Result("done", f"{order.node} {verb} the leader of {self._group} in epoch {status.epoch}", OK, tuple(_notes(status)))
 
     def _withdraw(self) -> bool:
         """Whether the order is known to be closed. A withdrawal can be repeated, and any agent can carry it out."""
@@ -149,12 +160,15 @@ class OrderWatch:
 
     def _show_progress(self, status: GroupStatus) -> None:
         member = next((each for each in status.members if each.name == self._order.node), None)
-        if member is None or self._order.kind != OrderKind.REINIT:
-            self._show(status.sentence + (f" (last error on {member.name}: {member.last_error})" if member and member.last_error else ""))
-        elif member.rebuild is None:
-            self._show(f"{member.name}: {'waiting for the rebuild to finish' if self._order.outcome is None else member.problem}")
-        else:
+        if member is None:
+            return
+        if member.rebuild is not None:
             self._show_rebuild(member.name, member.rebuild)
+            return
+        if self._old_error is None:
+            self._old_error = member.last_error
+        stage = STAGES[self._order.kind == OrderKind.REINIT, self._order.outcome is not None].format(node=member.name)
+        self._show(stage if member.last_error in ("", self._old_error) else f"{stage}; {error_line(member.name, member.last_error)}")
 
     def _show_rebuild(self, node: str, progress: RebuildProgress) -> None:
         stage = f"{progress.phase} {percent_of(progress) // 10}"
@@ -182,7 +196,7 @@ def _notes(status: GroupStatus) -> Iterator[str]:
             command = OrderRequest(OrderKind.REINIT, member.name, rewind=rewind).command_line(status.name)
             yield f"{member.name} is kept read-only, because {member.diverged.sentence}. Save what you need from it, then run: {command}"
         elif member.problem in UNHEARD:
-            absent = "is left out, and does not vote until its agent is back" if member.name in status.left_out else "is unreachable"
+            absent = "is left out as a voter" if member.name in status.left_out else "is unreachable"
             held = "" if status.engine == "service" or member.role == "witness" else " If it has extra writes, it is then kept read-only."
             yield f"{member.name} {absent}. Start its agent when the host is available.{held}"
         elif not member.healthy and member.state is not ServiceState.PRIMARY:

@@ -10,10 +10,10 @@ from rich.table import Table
 from rich.text import Text
 
 from agent.coordination.history import LED_ANEW, PAUSES, WITHOUT_DOWNTIME, HistoryEntry, HistoryReason
-from agent.decision.explain import NO_CANDIDATE, PAUSED
+from agent.decision.explain import NO_CANDIDATE, PAUSED, Blocker
 from agent.decision.group import FenceLayer
 from agent.decision.view import ServiceState, VipState
-from agent.reporting.group_status import UNHEARD
+from agent.reporting.group_status import DIVERGED, UNHEARD
 from agent.reporting.orders import progress_text
 from agent.reporting.status import (
     CheckStatus,
@@ -132,6 +132,8 @@ def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> It
     for member in group.members:
         if member.last_error and (line := error_line(member.name, member.last_error)) not in said:
             yield Text(f"  {line}", "red")
+        if member.problem.startswith(DIVERGED) and (line := f"{member.name}: {member.problem}") not in said:
+            yield Text(f"  {line}", "red")
         if member.rebuild is not None:
             yield Text(f"  {member.name} is being rebuilt: {progress_text(member.rebuild)}")
         for stranger in member.strangers:
@@ -170,7 +172,7 @@ def _problems(group: GroupStatus, said: str) -> Iterator[str]:
     if group.paused and (group.verdict is None or (group.verdict.level is not Level.FAIR and PAUSED not in said)):
         yield f"{PAUSED}, so automatic failover is off"
     summarised = "".join(reason for reason in group.blocking if reason.startswith(NO_CANDIDATE))
-    for reason in group.blocking:
+    for reason in group.blocking[:1] if Blocker.WENT_BACK in group.blockers else group.blocking:  # the others rest on outdated data
         member, _, why = reason.partition(": ")
         if reason not in said and f"{member} ({why})" not in summarised and not (group.paused and reason == PAUSED):
             yield f"failover is blocked; {reason}"
@@ -249,7 +251,9 @@ def _members(group: GroupStatus, columns: int) -> Table:
     shown = _fitting(more, columns - names - 4 - max(map(len, roles), default=0) - READABLE)
     table = Table("  Member", "Role", "Health", *shown, box=None, pad_edge=False)
     for place, member in enumerate(rows):
-        health = Text("healthy", "green") if member.healthy else Text(member.problem, "red")
+        health = (
+            Text("healthy", "green") if member.healthy else Text(DIVERGED if member.problem.startswith(DIVERGED) else member.problem, "red")
+        )
         role = Text(roles[place], "bold" if member.role is Role.LEADER else "")
         table.add_row(f"  {member.name}", role, health, *(more[title][place] or NONE for title in shown))
     return table

@@ -193,7 +193,8 @@ class GroupReporter:
             self._closing[type(command)] = order
             if not isinstance(command, FinishOrder):
                 reason = HistoryReason.FAILOVER if isinstance(command, TakeLease) else HistoryReason.RECOVERED
-                began = now if view.lease.sight is None else view.lease.sight.since
+                writes, sight = self.watch.writes, view.lease.sight
+                began = writes.since if writes is not None and not writes.taken else now if sight is None else sight.since
                 self._attempt = Succession(self._holder, reason, began, order.summary, order)
 
     def _look_at_writes(self, view: View, wait: SyncWait | None, now: Instant) -> Writes:

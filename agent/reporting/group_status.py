@@ -87,7 +87,8 @@ def leadership(view: View, now: Instant) -> tuple[str | None, int | None]:
     record = view.lease.record
     if record is None or view.coordination.went_back:
         for name, member in view.members.items():
-            if member.recollection is not None and member.recollection.leads and is_fresh(member, view.group.renew_s, now):
+            is_primary = member.state is ServiceState.PRIMARY and is_fresh(member, view.group.renew_s, now)
+            if is_primary and member.recollection is not None and member.recollection.leads:
                 return name, member.recollection.epoch
     if record is None:
         return None, None
@@ -152,6 +153,7 @@ def _role(view: View, name: str, leader: str | None) -> Role:
 
 
 UNHEARD = ("agent has never been seen", "agent is unreachable")
+DIVERGED = "diverged, kept read-only"
 
 
 def _problem(view: View, seen: MemberView | None, role: Role, leader: str | None, now: Instant) -> str:
@@ -162,7 +164,7 @@ def _problem(view: View, seen: MemberView | None, role: Role, leader: str | None
     if seen.rebuild is not None:
         return "being rebuilt"
     if seen.diverged is not None:
-        return f"diverged, kept read-only: {seen.diverged.sentence}"
+        return f"{DIVERGED}: {seen.diverged.sentence}"
     if seen.problem or role is Role.WITNESS:
         return seen.problem
     if view.lease.record is not None and role is Role.STANDBY and (differs := terms_differ(view.lease.record, seen)):

@@ -261,6 +261,12 @@ TABLE: tuple[Shown | Counted, ...] = (
     ),
     _of_groups(
         "member",
+        "quorate_group_member_diverged",
+        "1 if the member is kept read-only because it may have writes that the primary lacks.",
+        lambda g: ((member.name, member.diverged is not None) for member in g.members),
+    ),
+    _of_groups(
+        "member",
         "quorate_archive_gap",
         "1 if the primary found a gap in the WAL archive that only a new base backup closes.",
         lambda g: ((member.name, member.has_archive_gap) for member in g.members if member.name == g.leader),

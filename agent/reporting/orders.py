@@ -50,6 +50,7 @@ def order_status(group: str, order: Order) -> OrderStatus:
         loss=order.loss,
         outcome=None if order.outcome is None else order.outcome.value,
         sentence=order.sentence,
+        keeps_primary=order.keeps_primary,
     )
 
 

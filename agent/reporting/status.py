@@ -341,6 +341,8 @@ class OrderStatus:
     loss: DataLoss | None = None
     outcome: str | None = None
     sentence: str = ""
+    keeps_primary: bool = False
+    """A recovery that only writes the running primary's lease again."""
 
 
 @dataclass(frozen=True, slots=True)

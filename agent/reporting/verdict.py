@@ -88,7 +88,8 @@ def _with_advice(verdict: Verdict, group: GroupStatus, asked: str, advice: Advic
     if fix is not None and failing is not None and failing.name == group.leader and not group.paused and not request.assume_down:
         return replace(verdict, step=fix, alternative=step)
     if unreachable := [member.name for member in group.members if member.problem in UNHEARD]:
-        step = replace(step, words=f"First try to start the agent on {', '.join(unreachable)} ({START_AGENTS.command}). {step.words}")
+        first = f"First try to bring back {', '.join(unreachable)} (check the host, then: {START_AGENTS.command})"
+        step = replace(step, words=f"{first}. {step.words}")
     return replace(verdict, step=step)
 
 

@@ -403,3 +403,17 @@ tests:
         eval_time: 1m
         exp_samples:
           - {labels: '{alertname="QuorateArchiveGap", group="pg-main"}', value: 1}
+
+  - name: a diverged member has its own alert
+    interval: 15s
+    input_series:
+      - {series: 'quorate_group_member_healthy{group="pg-main", member="pg1", instance="pg2"}', values: "0x12"}
+      - {series: 'quorate_group_member_diverged{group="pg-main", member="pg1", instance="pg2"}', values: "1x12"}
+      - {series: 'quorate_group_member_healthy{group="pg-main", member="pg3", instance="pg2"}', values: "0x12"}
+      - {series: 'quorate_group_member_diverged{group="pg-main", member="pg3", instance="pg2"}', values: "0x12"}
+    promql_expr_test:
+      - expr: count by (alertname, member) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="QuorateMemberDiverged", member="pg1"}', value: 1}
+          - {labels: '{alertname="QuorateMemberUnhealthy", member="pg3"}', value: 1}

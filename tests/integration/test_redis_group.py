@@ -21,6 +21,8 @@ from tests.servers.redis_group import RedisGroup, running_redis_group
 
 pytestmark = pytest.mark.slow
 
+CONFIRMED = ("--yes", "--accept-data-loss")
+
 
 async def command(group: RedisGroup, *words: str) -> str:
     """What a person types."""
@@ -224,7 +226,7 @@ async def test_after_a_power_cut_whose_append_only_file_loads_leads(tmp_path: Pa
         assert "one" in group.said(first, "GET", "a")
 
 
-async def test_a_replica_with_an_append_only_file_leads_a_group_of_another_name(tmp_path: Path) -> None:
+async def test_a_replica_with_an_append_only_file_is_recovered_alone(tmp_path: Path) -> None:
     """What `explain` tells people to do when only it came back after a power cut, and nothing says how old its data is."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes", "appendfsync": "always"}) as group:
         await group.whole()
@@ -236,8 +238,31 @@ async def test_a_replica_with_an_append_only_file_leads_a_group_of_another_name(
         group.start_agent(left)
         await says(group, "explain", UNDATED)
         assert group.masters() == ()
-        group.end_agent(left)
-        group.rename("cache2", (left,))
-        group.start_agent(left)
+        down = ",".join(sorted(name for name in group.ports if name != left))
+        await says(group, "status", f"quorate recover cache --to {left} --assume-down {down}")
+
+        async def recovered() -> bool:
+            return "done:" in await command(group, "recover", "cache", "--to", left, "--assume-down", down, *CONFIRMED)
+
+        await eventually_async(recovered, 180, "the others have been silent for long enough")
         assert await group.leader() == left
         assert "one" in group.said(left, "GET", "a")
+
+
+async def test_a_restored_backup_replaces_the_data_of_every_member(tmp_path: Path) -> None:
+    async with running_redis_group(require_part("Redis"), tmp_path) as group:
+        leader = await group.whole()
+        await replicated(group, "a", "one")
+        await group.ask(leader, "SAVE")
+        dump = group.data_dir(leader) / "dump.rdb"
+        backup = dump.read_bytes()
+        await replicated(group, "a", "two")
+        await command(group, "pause", "cache", "--yes")
+        group.kill(leader)
+        dump.write_bytes(backup)
+        assert "done:" in await command(group, "recover", "cache", "--to", leader, "--restored", *CONFIRMED), group.logs()
+        assert "one" in group.said(leader, "GET", "a")
+        for name in (name for name in group.ports if name != leader):
+            assert "two" in group.said(name, "GET", "a")
+            assert "done:" in await command(group, "reinit", "cache", name, *CONFIRMED), group.logs()
+            assert "one" in group.said(name, "GET", "a")

@@ -126,14 +126,6 @@ class RedisGroup:
         if program.pid is not None:
             os.kill(program.pid, number)
 
-    def rename(self, group: str, members: tuple[str, ...]) -> None:
-        """Write the file anew: the group under another name, with these members alone."""
-        configuration = yaml.safe_load(self._file.read_text(encoding="utf-8"))
-        (section,) = configuration["groups"].values()
-        section["members"] = {name: section["members"][name] for name in members}
-        configuration["groups"] = {group: section}
-        self._file.write_text(yaml.safe_dump(configuration, sort_keys=False), encoding="utf-8")
-
     def _keep(self, program: str, *words: str) -> None:
         log = self.folder / f"{program.replace(' ', '.')}.log"
         self.supervisor.start(Program(program, [sys.executable, "-m", "agent", *words], log))

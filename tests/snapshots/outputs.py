@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from rich.console import Console, RenderableType
 
@@ -22,8 +23,10 @@ from agent.decision.durability import SyncWait
 from agent.decision.group import Candidacy
 from agent.decision.lease import LeaseState
 from agent.decision.memory import Memory
+from agent.decision.order import Divergence, Recollection
+from agent.decision.order_advice import advice
 from agent.decision.safeguards import CRASHED, KILLED
-from agent.decision.view import FenceView, Replica, ServiceState, ServiceView, View
+from agent.decision.view import FenceView, LeaseView, Observation, RebuildProgress, Replica, ServiceState, ServiceView, View, VoteView
 from agent.engines.rules import decide
 from agent.notifications.notices import Stage, message_of, text_of, title_of
 from agent.notifications.troubles import standings_of
@@ -31,7 +34,7 @@ from agent.reporting.explanation import build_explanation
 from agent.reporting.group_status import build_group_status, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.state_report import state_report
-from agent.reporting.status import StatusDocument
+from agent.reporting.status import GroupStatus, StatusDocument
 from tests.unit.agent.reporting import samples
 from tests.unit.agent.reporting.samples import NOW, WALL_S
 
@@ -95,6 +98,54 @@ def without_coordinator() -> View:
     return replace(view, coordination=replace(view.coordination, answered=NOW.after(-75.0)))
 
 
+def with_member(view: View, name: str, **changes: Any) -> View:
+    return replace(view, members={**view.members, name: replace(view.members[name], **changes)})
+
+
+def current(view: View) -> View:
+    """With agents that understand orders, and have listened for long. The standbys of a paused group do not stream."""
+    assert view.lease.record is not None
+    is_paused = view.lease.record.paused
+    for name, member in view.members.items():
+        known = Recollection(3, 2, view.lease.record.voters, was_primary=name == "pg1", leads=name == "pg1" and not is_paused)
+        view = with_member(view, name, recollection=known, receiving=member.receiving and not is_paused, last_write_wall_s=WALL_S - 80)
+    assert view.lease.sight is not None
+    sight = replace(view.lease.sight, since=NOW.after(-75.0)) if is_paused else view.lease.sight
+    return replace(view, coordination=replace(view.coordination, since=NOW.after(-90.0)), lease=replace(view.lease, sight=sight))
+
+
+def lost_primary(sync_set: tuple[str, ...]) -> View:
+    """The lease has expired, and every other voter sees the primary down."""
+    view = unreachable(as_standby(current(healthy())), "pg1")
+    assert view.lease.record is not None
+    assert view.lease.sight is not None
+    lease = replace(
+        view.lease, record=replace(view.lease.record, sync_set=sync_set), sight=replace(view.lease.sight, since=NOW.after(-75.0))
+    )
+    for name in ("pg2", "pg3"):
+        view = with_member(view, name, receiving=False, upstream=None, stopped_for_epoch=3)
+    votes = {name: VoteView(name, 8, 3, down=True) for name in ("pg2", "pg3", "edge1")}
+    look = Observation("pg1", 3, writable=False, since=NOW.after(-75.0), asked=NOW, sentence="PostgreSQL refuses connections")
+    return replace(view, lease=lease, votes=votes, observation=look)
+
+
+def emptied_coordinator() -> View:
+    """The primary continues in failsafe mode."""
+    view = as_standby(current(healthy()))
+    return replace(view, lease=LeaseView(exists=False), highest_epoch=3, coordination=replace(view.coordination, went_back=True))
+
+
+def diverged() -> View:
+    view = with_member(current(healthy()), "pg3", diverged=Divergence("it has 3.1 MiB of writes that pg1 lacks", None, 3_250_000))
+    return with_member(
+        with_member(view, "pg3", upstream=None, receiving=False), "pg2", rebuild=RebuildProgress("copying", 1 << 30, 4 << 30)
+    )
+
+
+def status_of(view: View) -> GroupStatus:
+    return _document(view, decide(MEMORY, view, NOW)).groups[0]
+
+
 def incidents() -> dict[str, View]:
     return {
         "healthy": healthy(),
@@ -104,6 +155,9 @@ def incidents() -> dict[str, View]:
         "no_quorum": unreachable(healthy(), "pg3"),
         "sync_standby_unreachable": stalled(),
         "coordinator_unreachable": without_coordinator(),
+        "no_candidate": lost_primary(sync_set=()),
+        "coordinator_emptied": emptied_coordinator(),
+        "diverged_and_rebuilding": diverged(),
     }
 
 
@@ -117,7 +171,7 @@ def _document(view: View, decision: Decision) -> StatusDocument:
     watch.look(view, decision.sync_wait, NOW, WALL_S)
     base = samples.document()
     coordination = replace(base.coordination, description="Consul at 192.0.2.10:8500", up=not decision.context.is_blind)
-    groups = (watch.judge(group, view, outlook.heirs, NOW),)
+    groups = (watch.judge(group, view, outlook.heirs, NOW, advice(decision.context, WALL_S)),)
     return replace(base, node=view.node, coordination=coordination, groups=groups, gates=(), ha=None)
 
 

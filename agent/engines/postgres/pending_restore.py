@@ -30,8 +30,8 @@ class PendingRestore:
             return ""
         target = await self._read_target()
         return target and (
-            f"a point-in-time restore is not finished ({target}). To finish it on the leader, start Postgres by hand while the group is"
-            f" paused, wait until it is the primary, then resume. To abandon it, delete {RECOVERY_SIGNAL}"
+            f"a point-in-time restore is not finished ({target}). To finish it, start Postgres while the group is paused, stop it once it"
+            f" has reached the target, and run `quorate recover` with --restored. To abandon it, delete {RECOVERY_SIGNAL}"
         )
 
     def _is_the_operators(self, postmaster: int | None) -> bool:

@@ -26,8 +26,7 @@ NOTHING = Position(0, 0)
 """Of a server without a key and without a history: it is empty."""
 UNDATED = (
     "the position of its data is unknown (Redis keeps no replication ID with appendonly, and no recorded position matches). "
-    "Start the last primary's host. If that is permanently lost, keep only this member in the configuration, rename the group, "
-    "and delete the old group's marker from any DNS record or proxy (alerts/README.md, QuorateSignpostElsewhere)"
+    "Start the last primary's host. If that is permanently lost, `quorate status` prints the `failover` or `recover` command"
 )
 
 

@@ -6,16 +6,22 @@ from types import SimpleNamespace
 import pytest
 import structlog
 
+from agent.coordination import orders
 from agent.coordination.intents import StoredIntent
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode
-from agent.decision.lease import intent_key
+from agent.decision.command import IntentOutcome
+from agent.decision.lease import Position, intent_key, order_key
+from agent.decision.memory import Memory
+from agent.decision.order import OrderKind, OrderRequest
 from agent.decision.situation import Situation
-from agent.decision.view import IntentKind
+from agent.decision.view import IntentKind, View
+from agent.engines.rules import decide
 from agent.groups import Groups
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationRefused
-from tests.unit.agent.reporting.samples import leading_view
+from tests.snapshots.outputs import diverged, lost_primary, with_member
+from tests.unit.agent.reporting.samples import NOW, leading_view
 from tests.unit.agent.stage import ShiftedClock
 
 
@@ -81,5 +87,50 @@ async def test_only_the_leader_is_asked_to_leave_and_the_groups_rules_decide(tmp
         assert (intent.kind.value, intent.why) == ("switchover", "an alert about pg1")
         with pytest.raises(CoordinationRefused, match="lease of group other"):
             await groups(store).switch_over("other", "pg1")
+    finally:
+        await store.close()
+
+
+FAILOVER = OrderRequest(OrderKind.FAILOVER, "pg2")
+
+
+def seeing(store: object, view: View) -> Groups:
+    loop = SimpleNamespace(decision=decide(Memory(), view, NOW))
+    return Groups(ShiftedClock(), store, EventLog(ShiftedClock(), structlog.get_logger()), {"pg-main": loop}, {})  # type: ignore[arg-type, dict-item]
+
+
+def test_a_sentinel_group_takes_no_orders() -> None:
+    with pytest.raises(CoordinationRefused, match="Sentinel fails over cache"):
+        groups(None, cache=Followed()).plan("cache", FAILOVER)
+
+
+async def test_an_order_is_stored_only_as_it_was_confirmed_and_only_once(tmp_path: Path) -> None:
+    store, view = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock()), lost_primary(sync_set=())
+    try:
+        token = seeing(store, view).plan("pg-main", FAILOVER).token
+        larger_loss = with_member(view, "pg1", position=Position(2, 0x9000000))
+        for now, accepts, cause in ((larger_loss, True, "changed"), (lost_primary(("pg2",)), True, "eligible"), (view, False, "accept")):
+            with pytest.raises(CoordinationRefused, match=cause):
+                await seeing(store, now).submit_order("pg-main", FAILOVER, token, "anna", "", accepts_loss=accepts)
+        assert not (await store.read(order_key("pg-main", ""), 5)).entries
+        order = await seeing(store, view).submit_order("pg-main", FAILOVER, token, "anna", "fire", accepts_loss=True)
+        assert (await orders.read(store, "pg-main", order.identity), order.who, order.why) == (order, "anna", "fire")
+        with pytest.raises(CoordinationRefused, match="anna"):
+            await seeing(store, view).submit_order("pg-main", FAILOVER, token, "ben", "", accepts_loss=True)
+        withdrawn = await seeing(store, view).withdraw_order("pg-main", order.identity, "anna")
+        assert withdrawn is not None
+        assert (withdrawn.outcome, withdrawn.sentence) == (IntentOutcome.REFUSED, "cancelled by anna")
+    finally:
+        await store.close()
+
+
+async def test_a_rebuild_is_not_withdrawn(tmp_path: Path) -> None:
+    store, request = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock()), OrderRequest(OrderKind.REINIT, "pg3")
+    try:
+        node = seeing(store, diverged())
+        order = await node.submit_order("pg-main", request, node.plan("pg-main", request).token, "anna", "", accepts_loss=True)
+        with pytest.raises(CoordinationRefused):
+            await node.withdraw_order("pg-main", order.identity, "anna")
+        assert await orders.read(store, "pg-main", order.identity) == order
     finally:
         await store.close()

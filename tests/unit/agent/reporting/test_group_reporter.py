@@ -15,9 +15,11 @@ from agent.decision.command import (
     FenceService,
     Finished,
     FinishIntent,
+    FinishOrder,
     FormGroup,
     IntentOutcome,
     PromoteService,
+    RecoverGroup,
     RejoinMode,
     RejoinService,
     RenewLease,
@@ -31,6 +33,7 @@ from agent.decision.command import (
 from agent.decision.event_kind import EventKind
 from agent.decision.lease import Acknowledged, CountedVote, Debt, LeaseRecord, LeaseState, encode_record
 from agent.decision.memory import Memory
+from agent.decision.order import DataLoss, OpenOrder, Order, OrderKind, OrderRequest
 from agent.decision.safeguards import KILLED
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
@@ -67,6 +70,7 @@ class Told:
         self.metrics.keep([], ["pg-main"])
         self.chronicle = GroupReporter(self.audit, self.metrics, self.clock, stage.wires)
         self.is_writable = True
+        self.orders: tuple[OpenOrder, ...] = ()
 
     def turn(self, held: LeaseRecord | None = OVER, *commands: Command, situation: Situation = Situation.VACANT) -> None:
         """A turn of pg2 that sees this lease."""
@@ -81,7 +85,7 @@ class Told:
 
     def view(self, held: LeaseRecord | None) -> View:
         seen = leading_view()
-        seen = replace(seen, node="pg2", tenure=None)
+        seen = replace(seen, node="pg2", tenure=None, orders=self.orders)
         if not self.is_writable:
             members = {name: replace(member, state=ServiceState.STANDBY) for name, member in seen.members.items()}
             seen = replace(seen, service=replace(seen.service, state=ServiceState.STANDBY), members=members)
@@ -495,3 +499,34 @@ async def test_a_switchover_is_history_with_who_and_why(told: Told) -> None:
     told.leads(promotes())
     (entry,) = await told.history()
     assert entry.sentence == "they vote, requested by anna: kernel update"
+
+
+RECOVERED = replace(OVER, holder="pg2", epoch=4)
+
+
+@pytest.mark.parametrize(
+    ("kind", "command", "loss", "expected"),
+    [
+        (OrderKind.FAILOVER, replace(takes(), order="o1"), DataLoss("some", 512), (4, "pg2", "pg1", HistoryReason.FAILOVER, 512)),
+        (OrderKind.FAILOVER, replace(takes(), order="o1"), DataLoss("unknown"), (4, "pg2", "pg1", HistoryReason.FAILOVER, None)),
+        (OrderKind.RECOVER, RecoverGroup(4, RECOVERED, None, "o1", keeps_lease=False), None, (4, "pg2", "pg1", HistoryReason.RECOVERED, 0)),
+        (OrderKind.RECOVER, RecoverGroup(3, OVER, None, "o1", keeps_lease=True), None, (3, "pg2", "pg2", HistoryReason.LEASE_REWRITTEN, 0)),
+        (OrderKind.REINIT, FinishOrder(3, "o1", IntentOutcome.DONE, ""), DataLoss("some", 64), (3, "pg1", "pg1", HistoryReason.REINIT, 64)),
+        (OrderKind.REINIT, FinishOrder(3, "o1", IntentOutcome.REFUSED, ""), None, None),
+    ],
+)
+async def test_an_order_is_recorded_with_who_why_and_the_loss(
+    told: Told, kind: OrderKind, command: Command, loss: DataLoss | None, expected: tuple[object, ...] | None
+) -> None:
+    order = Order(OrderRequest(kind, "pg2"), 3, loss, identity="o1", who="anna", why="fire")
+    told.turn()
+    told.orders = (OpenOrder(order, 9, told.clock.now()),)
+    told.turn(None if kind is OrderKind.RECOVER else OVER, command)
+    told.orders = ()
+    told.end(command)
+    told.leads(promotes())
+    entries = await told.history()
+    assert [(e.epoch, e.leader, e.previous_leader, e.reason, e.lost_bytes) for e in entries] == [expected] * (expected is not None)
+    assert all(entry.sentence.endswith(order.summary) for entry in entries)
+    notified = [sentence for event, _, sentence in told.events if event is EventKind.LEADER_CHANGED]
+    assert [order.summary in sentence for sentence in notified] == [True] * (expected is not None and expected[0] == 4)

@@ -38,3 +38,9 @@ def test_each_contradiction_is_said(entries: tuple[HistoryEntry, ...], sentence:
 
 def test_unknown_timelines_contradict_nothing() -> None:
     assert contradictions((FORMED, replace(CRASHED, timeline=None), BACK)) == ()
+
+
+def test_a_recovery_may_skip_epochs_and_orders_within_an_epoch_are_ignored() -> None:
+    recovered = replace(BACK, epoch=1_800_000_000, reason=HistoryReason.RECOVERED, previous_leader=None)
+    within = (replace(recovered, reason=reason) for reason in (HistoryReason.LEASE_REWRITTEN, HistoryReason.REINIT))
+    assert contradictions((FORMED, recovered, *within)) == ()

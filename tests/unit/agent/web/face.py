@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import aiohttp
 import structlog
@@ -17,14 +17,16 @@ from agent.decision.alert_calls import MatchedAlerts
 from agent.decision.alert_message import AlertMessage
 from agent.decision.command import IntentOutcome
 from agent.decision.memory import Memory
+from agent.decision.order import OrderRequest
 from agent.decision.view import IntentKind
 from agent.engines.rules import decide
 from agent.monitoring.check_report import CheckReport, RunStatus
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.metrics import CheckKey, Metrics
+from agent.reporting.orders import PlanStatus
 from agent.reporting.serving import ServesAs
-from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, StatusDocument
+from agent.reporting.status import GateStatus, GroupStatus, HaStatus, OrderStatus, RemediationStatus, StatusDocument
 from agent.toolkit.errors import QuorateError
 from agent.web.access import Access
 from agent.web.server import make_app, serve
@@ -37,6 +39,7 @@ ASKS = RemediationStatus("r1", "shop-hangs", "edge1", "ShopDown", "asks", "a per
 RUNS = (RunStatus("healthy", 0.002), RunStatus("unhealthy", 1.0))
 FORMED = HistoryEntry(1, "pg1", None, HistoryReason.FORMED, 10.0, 11.0, 1.0, 2, None, "the group was formed")
 CRASHED = HistoryEntry(2, "pg2", "pg1", HistoryReason.CRASHED, 50.0, 50.4, 0.4, 3, 0, "pg1 crashed")
+PLAN = PlanStatus("quorate failover", "", ("Promote it.",), (), None, needs_acceptance=False, token="t1")
 
 
 @dataclass
@@ -57,6 +60,12 @@ class Face:
     runs: tuple[RemediationStatus, ...] = (ASKS,)
     heard: list[str] = field(default_factory=list)
     events: EventLog = field(default_factory=lambda: EventLog(StillClock(), structlog.get_logger()))
+    plan: PlanStatus = PLAN
+    submitted: list[tuple[OrderRequest, str, bool]] = field(default_factory=list)
+    """Each order's request and token, and whether it accepts a loss."""
+    stored: OrderStatus | None = None
+    on_submit: Callable[[], None] | None = None
+    withdrawn_as: tuple[str, str] | None = None
 
     def status(self) -> StatusDocument:
         return self.document
@@ -105,6 +114,31 @@ class Face:
         outcome, sentence = self.ends_as or (None, "")
         self.intents[f"{group}/{identity}"] = StoredIntent(kind, node, 3, who, why, 0.0, outcome, sentence)
         return identity
+
+    def has_group(self, name: str) -> bool:
+        return self.group(name) is not None
+
+    def plan_order(self, group: str, request: OrderRequest) -> PlanStatus:
+        return replace(self.plan, command=request.command_line(group))
+
+    async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> OrderStatus:
+        await self._trouble()
+        self.submitted.append((request, token, accepts_loss))
+        order = OrderStatus("o1", request.kind, request.node, request.command_line(group), who, why, 3)
+        self.stored = order if self.ends_as is None else replace(order, outcome=self.ends_as[0], sentence=self.ends_as[1])
+        if self.on_submit is not None:
+            self.on_submit()
+        return order
+
+    async def order(self, group: str, identity: str) -> OrderStatus | None:
+        await self._trouble()
+        return self.stored if (group, identity) == ("pg-main", "o1") else None
+
+    async def withdraw_order(self, group: str, identity: str, who: str) -> OrderStatus | None:
+        self.heard.append(f"{who} withdraws {identity}")
+        if self.stored is not None and self.withdrawn_as is not None:
+            self.stored = replace(self.stored, outcome=self.withdrawn_as[0], sentence=self.withdrawn_as[1])
+        return await self.order(group, identity)
 
     async def hear_alerts(self, message: AlertMessage) -> MatchedAlerts:
         await self._trouble()

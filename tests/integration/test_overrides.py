@@ -1,0 +1,108 @@
+"""`failover`, `recover` and `reinit` as an operator uses them: the real command line, with the command that `status` names."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import signal
+import sys
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.reporting.status import GroupStatus
+from tests.polling import PATIENCE_S, eventually_async
+from tests.servers.group import ClusterOptions, TestGroup, running_group
+
+CONFIRMED = ("--yes", "--accept-data-loss")
+
+
+@pytest.fixture
+async def group(postgres_bin: Path) -> AsyncIterator[TestGroup]:
+    async with running_group(ClusterOptions(bin_dir=postgres_bin)) as started:
+        yield started
+        assert started.sampler.overlap_s() <= 0, started.logs()
+
+
+async def quorate(group: TestGroup, *words: str) -> tuple[int, Any]:
+    """Run a command without a terminal. Returns its exit code and its JSON output."""
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, "-m", "agent", *words, "--config", str(group.cluster.config_file), "--output", "json",
+        stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE,
+    )  # fmt: skip
+    async with asyncio.timeout(3 * PATIENCE_S):
+        output, _ = await process.communicate()
+    assert process.returncode is not None
+    return process.returncode, json.loads(output or "null")
+
+
+async def status_when(group: TestGroup, node: str, condition: Callable[[GroupStatus], object]) -> GroupStatus:
+    async def matching() -> GroupStatus | None:
+        status = await group.status(node)
+        return status if status is not None and condition(status) else None
+
+    try:
+        found = await eventually_async(matching, PATIENCE_S)
+    except AssertionError:
+        raise AssertionError(f"{await group.status(node)}\n{group.logs()}") from None
+    assert isinstance(found, GroupStatus)
+    return found
+
+
+async def advised(group: TestGroup, node: str, kind: str) -> list[str]:
+    """The arguments of the command of this kind, once the node's status names it."""
+    status = await status_when(group, node, lambda seen: seen.verdict and seen.verdict.step.command.startswith(f"quorate {kind} "))
+    assert status.verdict is not None
+    return status.verdict.step.command.split()[1:]
+
+
+async def history(group: TestGroup, node: str, reason: str) -> dict[str, Any]:
+    async def entry() -> dict[str, Any] | None:
+        code, found = await quorate(group, "history", "main", "--verify", "--node", node)
+        assert code == 0, found
+        return next((each for each in found["history"]["main"] if each["reason"] == reason), None)
+
+    found = await eventually_async(entry, PATIENCE_S)
+    assert isinstance(found, dict)
+    return found
+
+
+async def power_off(group: TestGroup, node: str) -> None:
+    await group.cluster.supervisor.stop(f"agent {node}", signal.SIGKILL)
+    group.cluster.kill_service(node)
+
+
+async def test_a_forced_failover_keeps_the_lost_rows_until_reinit(group: TestGroup) -> None:
+    old, servers = group.leader, group.cluster.servers
+    code, result = await quorate(group, "failover", "main", "--to", group.others[0], *CONFIRMED)
+    assert (code, result["outcome"], f"quorate switchover main --to {group.others[0]}" in result["sentence"]) == (1, "refused", True)
+    for name in group.others:
+        await power_off(group, name)
+    await asyncio.to_thread(servers[old].psql, "CREATE TABLE extra AS SELECT generate_series(1, 1000) AS n")
+    await power_off(group, old)
+    for name in group.others:
+        group.cluster.start_agent(name)
+
+    command = await advised(group, group.others[0], "failover")
+    new = command[-1]
+    for options, expected in ((("--dry-run",), (0, "planned")), ((), (1, "refused")), (("--yes",), (1, "refused"))):
+        code, result = await quorate(group, *command, *options)
+        assert (code, result["outcome"], result["identity"]) == (*expected, None)
+    both = await asyncio.gather(*(quorate(group, *command, *CONFIRMED, "--reason", "disk fire", "--node", name) for name in group.others))
+    assert sorted(code for code, _ in both) == [0, 1], both
+    assert await asyncio.to_thread(servers[new].psql, "SELECT pg_is_in_recovery()") == "f"
+    entry, loss = await history(group, new, "failover"), min(both, key=lambda each: each[0])[1]["plan"]["loss"]
+    assert (entry["leader"], entry["previous_leader"], "disk fire" in entry["sentence"]) == (new, old, True)
+    assert (entry["lost_bytes"] or 0) >= (loss["lost_bytes"] or 0)
+
+    group.cluster.start_agent(old)
+    command = await advised(group, new, "reinit")
+    assert command == ["reinit", "main", old, "--rewind"]
+    await status_when(group, old, lambda seen: any(m.name == old and m.state == "standby" for m in seen.members))
+    assert await asyncio.to_thread(servers[old].psql, "SELECT count(*) FROM extra") == "1000"
+    code, result = await quorate(group, *command, *CONFIRMED)
+    assert (code, result["outcome"]) == (0, "done"), group.logs()
+    assert await asyncio.to_thread(servers[old].psql, "SELECT to_regclass('extra') IS NULL") == "t"
+    assert (await history(group, new, "reinit"))["lost_bytes"] == result["plan"]["loss"]["lost_bytes"] > 0

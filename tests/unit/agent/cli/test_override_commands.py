@@ -1,0 +1,169 @@
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiohttp import web
+
+from agent.cli import override_progress
+from agent.decision.order import DataLoss, Divergence, OrderKind, OrderRequest
+from agent.decision.view import RebuildProgress
+from agent.reporting.status import GroupStatus, WritesStatus
+from agent.toolkit.errors import CoordinationError
+from agent.web import orders
+from tests.unit.agent.cli.conftest import Run
+from tests.unit.agent.cli.test_operator_commands import Terminal
+from tests.unit.agent.web.face import Face
+
+FAILOVER = ("failover", "pg-main", "--to", "pg1")
+REINIT = ("reinit", "pg-main", "pg2")
+BOTH = ("--yes", "--accept-data-loss")
+
+
+def ended(quorate: Run, config: Path, *words: str) -> tuple[int, dict[str, Any]]:
+    ran = quorate(*words, "--config", config, "--output", "json")
+    return ran.code, json.loads(ran.out)
+
+
+def change(face: Face, **changes: Any) -> GroupStatus:
+    group = replace(face.document.groups[0], **changes)
+    face.document = replace(face.document, groups=(group,))
+    return group
+
+
+def change_pg2(face: Face, **changes: Any) -> None:
+    change(face, members=tuple(replace(each, **changes) if each.name == "pg2" else each for each in face.document.groups[0].members))
+
+
+@pytest.mark.parametrize(
+    ("is_lossy", "typed", "options", "outcome"),
+    [
+        (False, None, (), "refused"),
+        (False, None, ("--yes",), "done"),
+        (False, "y\n", (), "done"),
+        (False, "\n", (), "refused"),
+        (True, None, ("--yes",), "refused"),
+        (True, None, ("--accept-data-loss",), "refused"),
+        (True, None, BOTH, "done"),
+        (True, None, ("--dry-run", *BOTH), "planned"),
+        (True, "y\n", ("--yes",), "refused"),
+        (True, "pg-main\n", (), "done"),
+        (True, "", BOTH, "done"),
+    ],
+)
+def test_only_a_confirmed_plan_is_submitted(
+    quorate: Run,
+    config: Path,
+    face: Face,
+    monkeypatch: pytest.MonkeyPatch,
+    is_lossy: bool,
+    typed: str | None,
+    options: tuple[str, ...],
+    outcome: str,
+) -> None:
+    if is_lossy:
+        face.plan = replace(face.plan, loss=DataLoss("pg1 lacks 1 KiB", 1024), needs_acceptance=True)
+    if typed is not None:
+        monkeypatch.setattr(sys, "stdin", Terminal(typed))
+    code, result = ended(quorate, config, *FAILOVER, *options)
+    assert (code, result["outcome"]) == (int(outcome == "refused"), outcome)
+    assert face.submitted == [(OrderRequest(OrderKind.FAILOVER, "pg1"), face.plan.token, is_lossy)] * (outcome == "done")
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ("failover", "pg-main", "--to", "pg9"),
+        ("reinit", "pg-mian", "pg2"),
+        ("recover", "pg-main", "--to", "pg1", "--assume-down", "pg2,"),
+        ("recover", "pg-main", "--to", "pg1", "--assume-down", "pg2,pg1"),
+        (*REINIT, "--reason", "x" * 301),
+    ],
+)
+def test_bad_arguments_are_usage_errors(quorate: Run, dead_config: Path, words: tuple[str, ...]) -> None:
+    assert quorate(*words, *BOTH, "--config", dead_config).code == 64
+
+
+def test_a_refused_plan_is_not_submitted(quorate: Run, config: Path, face: Face) -> None:
+    face.plan = replace(face.plan, refusal="pg2 is the primary")
+    code, result = ended(quorate, config, *FAILOVER, *BOTH)
+    assert (code, result["sentence"], face.submitted) == (1, "pg2 is the primary", [])
+
+
+def test_an_agent_without_the_route_is_too_old(quorate: Run, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
+    async def unknown_route(*_: object) -> None:
+        raise web.HTTPNotFound
+
+    monkeypatch.setattr(orders, "plan", unknown_route)
+    ran = quorate(*FAILOVER, *BOTH, "--config", request.getfixturevalue("config"))
+    assert (ran.code, "pg1 is too old" in ran.err) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("words", "withdrawn_as", "code", "outcome"),
+    [
+        (FAILOVER, ("refused", "cancelled by anna"), 130, "cancelled"),
+        (FAILOVER, ("done", "pg1 holds the lease"), 130, "done"),
+        (FAILOVER, None, 3, "unknown"),
+        (REINIT, ("refused", "cancelled by anna"), 130, "running"),
+    ],
+)
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_during_the_submission_withdraws_all_but_a_rebuild(
+    quorate: Run,
+    config: Path,
+    face: Face,
+    monkeypatch: pytest.MonkeyPatch,
+    words: tuple[str, ...],
+    withdrawn_as: tuple[str, str] | None,
+    code: int,
+    outcome: str,
+    number: signal.Signals,
+) -> None:
+    def interrupt() -> None:
+        face.error = None if withdrawn_as else CoordinationError("no response")
+        os.kill(os.getpid(), number)
+
+    monkeypatch.setattr(override_progress, "WITHDRAW_S", 60.0 if withdrawn_as else 0.1)
+    face.ends_as, face.on_submit, face.withdrawn_as = None, interrupt, withdrawn_as
+    found, result = ended(quorate, config, *words, *BOTH)
+    assert (found, result["outcome"]) == (code, outcome)
+
+
+def test_the_result_names_a_diverged_member(quorate: Run, config: Path, face: Face) -> None:
+    change_pg2(face, healthy=False, diverged=Divergence("it has more"))
+    code, result = ended(quorate, config, *FAILOVER, *BOTH)
+    assert (code, [line.rpartition(": ")[2] for line in result["notes"]]) == (0, ["quorate reinit pg-main pg2 --rewind"])
+
+
+@pytest.mark.parametrize(
+    ("changes", "code"),
+    [
+        ({"writes": WritesStatus(taken=False, node="pg1", for_s=1.0)}, 3),
+        ({"writes": WritesStatus(taken=False, node="pg1", for_s=1.0, cause="no_standby")}, 0),
+        ({"epoch": 2}, 3),
+        ({"leader": "pg2", "epoch": 5, "writes": WritesStatus(taken=True, node="pg2", for_s=1.0)}, 1),
+    ],
+)
+def test_a_new_lease_is_not_yet_success(
+    quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch, changes: dict[str, Any], code: int
+) -> None:
+    monkeypatch.setattr(override_progress, "WAIT_S", 0.1 if code == 3 else 60.0)
+    change(face, **changes)
+    assert ended(quorate, config, *FAILOVER, *BOTH)[0] == code
+
+
+def test_a_rebuild_shows_its_progress_and_ends_only_when_the_member_streams(
+    quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert quorate(*REINIT, "--yes", "--config", config).code == 0
+    monkeypatch.setattr(override_progress, "WAIT_S", 1.0)
+    change_pg2(face, receiving=False, rebuild=RebuildProgress("copying", 1 << 30, 4 << 30))
+    ran = quorate(*REINIT, "--yes", "--config", config)
+    assert (ran.code, ran.err.count("pg2: copying, 1.0 GiB of 4.0 GiB (25%)")) == (3, 1)

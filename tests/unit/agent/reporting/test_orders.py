@@ -1,0 +1,92 @@
+"""The override that the verdict names, from the core's real advice."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.decision.order import Divergence, OpenOrder, Order, OrderKind, OrderRequest
+from agent.decision.view import RebuildProgress, ServiceState, View
+from agent.reporting.orders import progress_text
+from agent.reporting.serving import serves_as
+from agent.reporting.status import Level
+from tests.snapshots.outputs import (
+    as_standby,
+    current,
+    emptied_coordinator,
+    healthy,
+    lost_primary,
+    paused,
+    status_of,
+    unreachable,
+    with_member,
+)
+from tests.unit.agent.reporting.samples import NOW
+
+DIVERGED = with_member(current(healthy()), "pg3", diverged=Divergence("it has more"), receiving=False)
+ORPHANED = unreachable(as_standby(current(paused())), "pg1")
+RECOVER = "quorate recover pg-main --to pg2 --assume-down pg1"
+
+
+@pytest.mark.parametrize(
+    ("view", "level", "command"),
+    [
+        (current(healthy()), Level.GOOD, ""),
+        (lost_primary(sync_set=("pg2",)), Level.BAD, ""),
+        (lost_primary(sync_set=()), Level.BAD, "quorate failover pg-main --to pg2"),
+        (ORPHANED, Level.UNKNOWN, RECOVER),
+        (with_member(ORPHANED, "pg2", upstream="pg1", receiving=True), Level.UNKNOWN, ""),
+        (emptied_coordinator(), Level.FAIR, "quorate recover pg-main --to pg1"),
+        (DIVERGED, Level.FAIR, "quorate reinit pg-main pg3 --rewind"),
+    ],
+    ids=["healthy", "election", "no candidate", "orphaned pause", "refused", "emptied coordinator", "diverged"],
+)
+def test_the_verdict_names_the_command(view: View, level: Level, command: str) -> None:
+    verdict = status_of(view).verdict
+    assert verdict is not None
+    assert (verdict.level, verdict.step.command) == (level, command)
+
+
+def test_a_command_that_is_only_too_early_is_shown_with_the_wait() -> None:
+    verdict = status_of(with_member(ORPHANED, "pg1", moved=NOW.after(-20.0))).verdict
+    assert verdict is not None
+    assert (verdict.step.command, verdict.step.note.endswith(" s"), verdict.step.loss) == (RECOVER, True, None)
+
+
+def test_repairing_a_leader_that_does_not_start_comes_before_the_override() -> None:
+    view = as_standby(current(healthy()))
+    assert view.lease.record is not None
+    view = replace(view, lease=replace(view.lease, record=replace(view.lease.record, sync_set=())))
+    verdict = status_of(with_member(view, "pg1", state=ServiceState.DOWN, problem="it does not start", last_error="FATAL")).verdict
+    assert verdict is not None
+    assert (verdict.step.command, verdict.alternative.command) == ("journalctl -u quorate-agent", "quorate recover pg-main --to pg2")
+
+
+def test_an_open_order_is_shown_and_nothing_else_is_suggested() -> None:
+    order = Order(OrderRequest(OrderKind.FAILOVER, "pg3"), 3, identity="o1", who="anna")
+    status = status_of(replace(lost_primary(sync_set=()), orders=(OpenOrder(order, 9, NOW),)))
+    assert status.verdict is not None
+    assert ([(each.command, each.who) for each in status.orders], status.verdict.step.command) == (
+        [("quorate failover pg-main --to pg3", "anna")],
+        "",
+    )
+
+
+def test_members_keep_their_roles_while_the_coordinator_is_empty() -> None:
+    view = emptied_coordinator()
+    status = status_of(view)
+    assert (status.leader, status.epoch, [each.name for each in status.members if not each.healthy]) == ("pg1", 3, [])
+    assert serves_as(view, NOW).replica
+
+
+def test_a_diverged_member_gets_no_readers() -> None:
+    view = as_standby(current(healthy()))
+    assert (serves_as(view, NOW).replica, serves_as(with_member(view, "pg2", diverged=Divergence("")), NOW).replica) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("done", "total", "text"), [(0, 0, "copying"), (512, 0, "copying, 512 B"), (600, 500, "copying, 600 B of 500 B (100%)")]
+)
+def test_progress_without_a_usable_total(done: int, total: int, text: str) -> None:
+    assert progress_text(RebuildProgress("copying", done, total)) == text

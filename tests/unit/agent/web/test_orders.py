@@ -1,0 +1,48 @@
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from agent.toolkit.errors import CoordinationError, CoordinationRefused, QuorateError
+from tests.unit.agent.web.face import Face, ask, serving
+
+ORDERS = "/api/v1/groups/pg-main/orders"
+BODY = {"kind": "recover", "node": "pg2", "token": "t"}
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"kind": "promote"},
+        {"node": "pg 2"},
+        {"assume_down": ["pg1,pg3"]},
+        {"assume_down": ["pg1"] * 65},
+        {"kind": "failover", "assume_down": ["pg1"]},
+        {"kind": "reinit", "restored": True},
+        {"rewind": True},
+        {"token": None},
+        {"why": "x" * 301},
+        {"force": True},
+    ],
+)
+async def test_an_invalid_order_is_not_submitted(changes: dict[str, object]) -> None:
+    face = Face()
+    async with serving(face) as port:
+        said = await ask(port, ORDERS, "POST", json=BODY | changes)
+    assert (said.status, face.submitted) == (400, [])
+    assert json.loads(said.body)["error"].startswith(list(changes)[-1])
+
+
+@pytest.mark.parametrize(("error", "status"), [(None, 202), (CoordinationRefused("stale"), 409), (CoordinationError("lost"), 503)])
+async def test_a_refusal_differs_from_an_unknown_outcome(error: QuorateError | None, status: int) -> None:
+    async with serving(Face(error=error)) as port:
+        assert (await ask(port, ORDERS, "POST", json=BODY)).status == status
+
+
+async def test_unknown_groups_and_orders_are_not_found_and_a_form_is_refused() -> None:
+    async with serving(Face()) as port:
+        assert (await ask(port, "/api/v1/groups/other/orders", "POST", json=BODY)).status == 404
+        assert (await ask(port, f"{ORDERS}/o1")).status == 404
+        assert (await ask(port, f"{ORDERS}/o1/withdraw", "POST", json={})).status == 404
+        assert (await ask(port, ORDERS, "POST", data=json.dumps(BODY))).status == 415

@@ -103,12 +103,14 @@ def _others(ctx: Context, nodes: Mapping[str, MemberView], named: MemberView) ->
     return [member for name, member in nodes.items() if name != named.name and name in ctx.group.members and member.diverged is None]
 
 
-def _missing_bytes(ctx: Context, named: MemberView) -> int:
+def _missing_bytes(ctx: Context, named: MemberView, *, restored: bool = False) -> int:
     """The most that any member, reachable or not, or the last leader is known to have had beyond the named one."""
     epoch = order_checks.highest_epoch(ctx)
     recorded = [each.wrote_to for each in order_checks.recollections(ctx) if each.epoch == epoch]
     recorded += [member.leader_wrote_to for member in reachable(ctx).values()]
     members = _others(ctx, ctx.view.members, named)
+    if has_the_newest_data(ctx, named) and not restored:  # its own position may be old
+        members, recorded = [member for member in members if not is_on_the_timeline_of(member, named)], []
     return max([0, *(extra_bytes(member, named) for member in members), *(_behind(named, at) for at in recorded if at is not None)])
 
 
@@ -123,7 +125,7 @@ def _loss(ctx: Context, named: MemberView, wall_s: float, *, restored: bool = Fa
     is_trusted = not order_checks.is_untrusted(ctx)
     if is_trusted and not restored and record is not None and named.name in (record.sync_set or ()) and not missing_bytes(named, record):
         return DataLoss(f"{named.name} is the synchronous standby, and has every write that was acknowledged while it was one")
-    lost_bytes = None if named.position is None else _missing_bytes(ctx, named) or None
+    lost_bytes = None if named.position is None else _missing_bytes(ctx, named, restored=restored) or None
     size = f"{named.name} lacks at least {size_text(lost_bytes)}" if lost_bytes else f"{named.name} may lack writes that no node has seen"
     if restored:
         return DataLoss(f"{size}. Everything after the restore point is lost", lost_bytes)

@@ -18,7 +18,7 @@ from agent.toolkit.instant import observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class Advice:
-    """A command for the present state. `words` says when to run it. Its plan may still be refused, for example for a minute."""
+    """A command for the present state. `words` says when to run it; without them, only the plan's refusal is of use."""
 
     words: str
     plan: OrderPlan
@@ -41,6 +41,8 @@ def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
     recover = OrderRequest(OrderKind.RECOVER, best, silent)
     hosts = "those hosts are" if len(silent) > 1 else "that host is"
     if_lost = f"If {', '.join(silent)} cannot be brought back, make sure that {hosts} powered off, then promote {best}"
+    if any(order_checks.is_seen_as_primary(ctx, name) for name in silent):
+        if_lost = ""  # never advise anybody to power off the only primary
     if record is None or order_checks.is_untrusted(ctx):
         return (
             if_lost if silent else f"If the coordinator is the intended one, form the group in it again with {best} as the leader",
@@ -50,7 +52,7 @@ def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
         if restored := _restored_member(ctx, record):
             words = f"To make the restored data on {restored} the group's data"
             return words, OrderRequest(OrderKind.RECOVER, restored, silent, restored=True)
-        return (if_lost, recover) if record.holder in silent else None
+        return (if_lost, recover) if record.holder in silent and if_lost else None
     fails_to_start = ctx.view.members[best].state is ServiceState.DOWN and bool(ctx.view.members[best].last_error)
     if fails_to_start or not _is_stuck(ctx, record):
         return None

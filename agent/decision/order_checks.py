@@ -150,15 +150,19 @@ def _is_not_down(ctx: Context, nodes: Collection[str]) -> str:
     for node in nodes:
         if node in reachable(ctx):
             return f"the agent on {node} is running. Leave it out of --assume-down"
-        seen = ctx.view.seen_writing.get(node)
-        if seen is not None and observer_elapsed_s(seen, ctx.now) <= FRESH_PERIODS * ctx.group.renew_s:
-            return f"{node} is the primary, although its agent is not seen in this coordinator. Connect all nodes to one coordinator"
+        if is_seen_as_primary(ctx, node):
+            return f"{node} is the primary, although its agent is not seen in this coordinator. Start that agent, or give all nodes its coordinator"
         if streams := [name for name, member in reachable(ctx).items() if member.receiving and member.upstream == node]:
             return f"{streams[0]} is still streaming from {node}. Stop the server on {node}, or start its agent"
     left_s = max((SILENCE_S - silence_s(ctx, node) for node in nodes), default=0.0)
     if left_s > 0:
         return f"a node can be assumed down only after {SILENCE_S:.0f} s without a sign of life. Try again in {math.ceil(left_s)} s"
     return ""
+
+
+def is_seen_as_primary(ctx: Context, node: str) -> bool:
+    seen = ctx.view.seen_writing.get(node)
+    return seen is not None and observer_elapsed_s(seen, ctx.now) <= FRESH_PERIODS * ctx.group.renew_s
 
 
 def silence_s(ctx: Context, node: str) -> float:

@@ -57,6 +57,8 @@ def order_status(group: str, order: Order) -> OrderStatus:
 def advised_step(group: str, advice: Advice) -> Step:
     """A command that would be refused is replaced by the reason, unless waiting is enough."""
     plan = plan_status(group, advice.plan)
+    if not advice.words:
+        return Step(plan.refusal)
     if not plan.refusal:
         return Step(advice.words, plan.command, loss_text(plan.loss), plan.loss)
     if ONLY_TOO_EARLY in plan.refusal:

@@ -11,7 +11,7 @@ from agent.decision.view import IntentKind
 from agent.simulation.consul import Fate
 from agent.simulation.host import Host
 from agent.simulation.schedule import SLEWED_BOOT, SLOW_HOLDER, WITH_WITNESS, Directed, configure, plan_of, usual, with_terms
-from agent.simulation.stage import Moves, Stage, writes_lease
+from agent.simulation.stage import Moves, Stage, writes_heartbeat, writes_lease
 from agent.simulation.store import Image
 
 
@@ -201,6 +201,7 @@ def restore_what_the_holder_saw_last(back_s: float) -> Callable[[Stage], Moves]:
         stage.isolate(holder)
         yield from stage.until(lambda: stage.is_led_by_another(holder))
         yield stage.rng.uniform(1.0, 2.0)
+        stage.gate(lambda request: writes_heartbeat(request, request.host), Fate(is_dropped=True), times=0 if back_s else 4)
         stage.restore(image)
         yield back_s
         stage.join(holder.name, [name for name in stage.world.hosts if name != holder.name])

@@ -157,3 +157,10 @@ def test_half_of_a_record_is_not_required_of_the_named_member() -> None:
     order = plan(context(given), replace(WITHOUT_PG1, node="pg3"), WALL_S).order
     assert order is not None
     assert order.position == Position(3, 4700)
+
+
+def test_a_primary_in_another_coordinator_is_not_to_be_powered_off() -> None:
+    ctx = context(dead_leader(lease={"key": "absent"}))
+    found = advice(Context(replace(ctx.view, seen_writing={"pg1": ctx.now}), Memory(), ctx.engine, ctx.now), WALL_S)
+    assert found is not None
+    assert (found.words, found.plan.order) == ("", None)

@@ -151,7 +151,7 @@ def _is_not_down(ctx: Context, nodes: Collection[str]) -> str:
         if node in reachable(ctx):
             return f"the agent on {node} is running. Leave it out of --assume-down"
         if is_seen_as_primary(ctx, node):
-            return f"{node} is the primary, although its agent is not seen in this coordinator. Start that agent, or give all nodes its coordinator"
+            return f"{node} is the primary, but its agent is not seen here. Start that agent, or give all nodes its coordinator"
         if streams := [name for name, member in reachable(ctx).items() if member.receiving and member.upstream == node]:
             return f"{streams[0]} is still streaming from {node}. Stop the server on {node}, or start its agent"
     left_s = max((SILENCE_S - silence_s(ctx, node) for node in nodes), default=0.0)

@@ -55,7 +55,7 @@ def order_status(group: str, order: Order) -> OrderStatus:
 
 
 def advised_step(group: str, advice: Advice) -> Step:
-    """A command that would be refused is replaced by the reason, unless waiting is enough."""
+    """A command that would be refused is replaced by the reason, unless waiting is enough. Its preparations could then do harm."""
     plan = plan_status(group, advice.plan)
     if not advice.words:
         return Step(plan.refusal)
@@ -63,7 +63,7 @@ def advised_step(group: str, advice: Advice) -> Step:
         return Step(advice.words, plan.command, loss_text(plan.loss), plan.loss)
     if ONLY_TOO_EARLY in plan.refusal:
         return Step(advice.words, plan.command, f"Not possible yet: {plan.refusal}")
-    return Step(f"{advice.words}. That is not possible now: {plan.refusal}")
+    return Step(f"`quorate {advice.plan.request.kind.value}` would be refused now: {plan.refusal}")
 
 
 def loss_text(loss: DataLoss | None) -> str:

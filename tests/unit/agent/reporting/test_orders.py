@@ -90,3 +90,9 @@ def test_a_diverged_member_gets_no_readers() -> None:
 )
 def test_progress_without_a_usable_total(done: int, total: int, text: str) -> None:
     assert progress_text(RebuildProgress("copying", done, total)) == text
+
+
+def test_a_refusal_replaces_the_advice_to_power_off_a_host_that_is_still_the_primary() -> None:
+    verdict = status_of(replace(ORPHANED, seen_writing={"pg1": NOW})).verdict
+    assert verdict is not None
+    assert ("pg1 is the primary" in verdict.step.words, "powered off" in verdict.step.words, verdict.step.command) == (True, False, "")

@@ -93,6 +93,6 @@ def test_progress_without_a_usable_total(done: int, total: int, text: str) -> No
 
 
 def test_a_refusal_replaces_the_advice_to_power_off_a_host_that_is_still_the_primary() -> None:
-    verdict = status_of(replace(ORPHANED, seen_writing={"pg1": NOW})).verdict
+    verdict = status_of(with_member(ORPHANED, "pg2", upstream="pg1", receiving=True)).verdict
     assert verdict is not None
-    assert ("pg1 is the primary" in verdict.step.words, "powered off" in verdict.step.words, verdict.step.command) == (True, False, "")
+    assert ("streaming from pg1" in verdict.step.words, "powered off" in verdict.step.words, verdict.step.command) == (True, False, "")

@@ -112,6 +112,16 @@ def _must_stop(ctx: Context) -> bool:
     return ctx.may_be_writable or (_is_named(ctx) and _recovery(ctx).copy_all and ctx.state is not ServiceState.DOWN)
 
 
+def _last_start(ctx: Context) -> Outcome | None:
+    """Only a start for this order counts: a member that is stuck has a record of ordinary starts that failed."""
+    assert ctx.recovery is not None
+    last = ctx.view.outcomes.get(StartService.stored_as)
+    is_for_it = (
+        last is not None and last.command.epoch == ctx.recovery.order.epoch and observer_elapsed_s(ctx.recovery.seen, last.ended) > 0
+    )
+    return last if is_for_it else None
+
+
 def prepare_service(ctx: Context) -> tuple[Command, ...]:
     """The next step towards a read-only service whose position is final. The commands carry the order's epoch, which is never stale."""
     order, service = _recovery(ctx), ctx.view.service
@@ -120,7 +130,9 @@ def prepare_service(ctx: Context) -> tuple[Command, ...]:
         return (StopService(order.epoch, "recovery", hurry=not is_primary, saves=is_primary),) if ctx.may_try(StopService) else ()
     if not ctx.is_member or not _has_consented(ctx):
         return ()
-    if ctx.state is ServiceState.DOWN and (_is_named(ctx) or ctx.view.node in order.awaited) and ctx.may_try(StartService):
+    if ctx.state is ServiceState.DOWN and (_is_named(ctx) or ctx.view.node in order.awaited):
+        if _last_start(ctx) is not None and not ctx.may_try(StartService):
+            return ()
         return (StartService(order.epoch, isolated=True, finish_recovery=_is_named(ctx) and order.copy_all),)
     is_open = ctx.state is ServiceState.STANDBY and ctx.engine.has_data and service.stopped_for_epoch != order.epoch
     has_all = not others_are_not_ready(ctx) if _is_named(ctx) else order_checks.running_primary(ctx) is None
@@ -183,8 +195,8 @@ def _recovery_failure(ctx: Context, found: OpenOrder) -> str:
         return "" if leads and ctx.state is ServiceState.PRIMARY else f"{ctx.view.node} is no longer the primary"
     if order_checks.highest_epoch(ctx) >= order.epoch:
         return "a new epoch has begun since the plan was made"
-    start = ctx.view.outcomes.get(StartService.stored_as)
-    if start is not None and start.failures >= FAILED_STARTS and observer_elapsed_s(found.seen, start.ended) > 0:
+    start = _last_start(ctx)
+    if start is not None and start.failures >= FAILED_STARTS:
         return f"{ctx.view.node} does not start: {start.sentence}"
     return "" if _recovery_obstacle(ctx) else has_less_than_planned(ctx, order) or would_lose(ctx, order)
 

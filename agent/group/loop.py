@@ -16,7 +16,7 @@ import structlog
 
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.values import writing_heartbeat
-from agent.decision import shutdown
+from agent.decision import order_rules, shutdown
 from agent.decision.command import FenceService, Finished, RejoinService, RenewLease, StartService
 from agent.decision.decide import Decision
 from agent.decision.failsafe import promises_of, resumed, undecided_of
@@ -173,6 +173,9 @@ class GroupLoop:
         self._knowledge.is_news = False
         view = self._knowledge.view(now)
         decision = decide(self._memory, view, now)
+        was_recovering = self.decision is not None and order_rules.takes_over_the_service(self.decision.context)
+        if order_rules.takes_over_the_service(decision.context) and not was_recovering:
+            self.executor.cancel(StartService, RejoinService)  # they may take hours, and the recovery waits for every node
         self._memory, self._decided_upon = decision.memory, self._state_here()
         self.view, self.decision, self._knowledge.sync_wait = view, decision, decision.sync_wait
         loss = decision.context.loss

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -54,6 +55,7 @@ SMALL: Mapping[Disk, tuple[int, int]] = {Disk.DATA: (1536 << 20, 0o755), Disk.ST
 """Size and mode of a small file system: room for Postgres, the WAL of dozens of failovers and a copy; for all records that are kept."""
 FIRST_ROWS = 10
 SCRIPT_S = 60.0
+FUNCTIONS = Path(__file__).with_name("operator.sh")
 SAID_CHARACTERS = 2000
 MEMORY_BYTES = 3 << 30
 """Of a lab that is in memory, at most."""
@@ -277,16 +279,19 @@ class Lab:
     def run_script(self, host: LabHost, script: str) -> None:
         """A bash script as root on this host; what it says goes into the timeline. One that fails is a complaint."""
         settings = {**self.environment_of(host), "LAB": str(self.folder), **self.engine.environment(host)}
+        settings["SCRIPT_S"] = f"{self.patience_s(SCRIPT_S):.0f}"
         settings["PATH"] = os.pathsep.join((str(Path(sys.executable).parent), settings.pop("BIN", ""), os.environ["PATH"]))
         words = [f"{key}={value}" for key, value in settings.items()]
         try:
-            done = host.host.run(["env", *words, "bash", "-euo", "pipefail", "-c", script], self.patience_s(SCRIPT_S))
+            command = ["env", *words, "bash", "-euo", "pipefail", "-c", f"source {shlex.quote(str(FUNCTIONS))}\n{script}"]
+            done = host.host.run(command, self.patience_s(SCRIPT_S))
             said, code = (done.stdout + done.stderr).strip(), done.returncode
         except subprocess.TimeoutExpired:
             said, code = f"not done within {self.patience_s(SCRIPT_S):g} s", 1
         shown = " ".join(script.split())
         self.note(f"{host.name}$ {shown[:SHOWN_CHARACTERS]}: exit {code}{': ' if said else ''}{said}")
         if code:
+            self.progress(f"the script failed on {host.name}: {said[-SAID_CHARACTERS:]}")
             self.complaints.append(f"{host.name}: `{shown}` failed: {said[-SAID_CHARACTERS:]}")
 
     # ------------------------------------------------------------------ what is the case

@@ -27,11 +27,12 @@ IN_MAKE_TEST = ("agent_and_watchdog_frozen", "redis_cut_off_wait")
 """One failover of Postgres and one of Redis."""
 IN_MAKE_TEST_ALL = (
     *("consul_down_and_primary_cut_off", "primary_cannot_send", "disk_full_state", "restarted_in_a_pause", "singleton_cut_off"),
-    "first_day",
+    *("first_day", "forced_failover", "redis_forced_failover", "consul_data_lost", "paused_leader_lost", "quorum_lost"),
+    *("point_in_time_restore", "standbys_stuck_after_power_cut", "singleton_recovered"),
 )
-"""Each says something that no other test says. `make lab` runs all there are, and judges their durations, too."""
+"""Each covers something that no other test does. `make lab` runs all scenarios, and also checks their durations."""
 RUN_S = 600
-"""The longest lasts 80 s on a quiet machine."""
+"""The longest lasts 140 s on a quiet machine."""
 
 pytestmark = pytest.mark.slow
 

@@ -4,10 +4,7 @@ start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, host: h1, shell: "quorate pause main --reason upgrade --yes"}
-  - {at: 2s, fault: kill_agent, host: [h1, h2, h3], stay: dead}
-  - {at: 2s, fault: kill_watchdog, host: [h1, h2, h3], stay: dead}
-  - {at: 3s, host: [h1, h2], shell: "quorate leave main"}
-  - at: 4s
+  - at: 1s
     host: h1
     shell: |
       cd /tmp
@@ -17,9 +14,7 @@ steps:
       install -d -o $(stat -c %u $DATA) $LAB/upgrade; cd $LAB/upgrade
       $AS_POSTGRES pg_upgrade -U postgres -b $(dirname $(readlink -f $(which pg_ctl))) -B $(dirname $(readlink -f $(which pg_ctl))) -d $DATA -D $DATA.new -s /tmp > $LAB/said || { tail -30 $LAB/said; exit 1; }
       mv $DATA $DATA.old; mv $DATA.new $DATA
-  - {at: 5s, host: h2, shell: "$AS_POSTGRES pg_ctl -D $DATA -m fast -w stop > /dev/null; rm -r $DATA"}
-  - {at: 6s, host: [h1, h2, h3], shell: "rm $(awk '/^state_dir:/ {print $2}' $QUORATE_CONFIG)/$QUORATE_NODE/groups/main.*json"}
-  - {at: 6s, host: h1, shell: "curl -sf -X DELETE 'http://192.0.2.11:8500/v1/kv/quorate/main/?recurse'"}
-  - {at: 7s, fault: heal}
+  - {at: 1s, host: h1, shell: "obey 'quorate recover main --to h1 --restored' --accept-data-loss"}
+  - {at: 1s, host: h2, shell: "obey 'quorate reinit main h2' --accept-data-loss"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true}

@@ -1,7 +1,7 @@
 about: >-
   A group runs an earlier release under a write load. One host after the other is upgraded to this version, and then downgraded. Between
-  the steps the primary moves from each version to the other. It needs a clone with its history. The environment variable RELEASE names
-  the commit of the earlier release; the default is the latest one.
+  the steps the primary moves from each version to the other, and overrides are refused while an old agent runs. It needs a clone with its
+  history. The environment variable RELEASE names the commit of the earlier release; the default is the latest one.
 start: {leader: h1, consul_leader: h2}
 group: {durability: sync, lease: {ttl: 10s}, vip: 192.0.2.100/24}
 before:
@@ -26,10 +26,18 @@ before:
       END
 steps:
   - {at: 1s, phase: the standbys are upgraded, host: [h2, h3], shell: "sh $LAB/take this"}
+  - after: whole
+    host: [h1, h2]
+    shell: |
+      for command in "failover main --to h3" "recover main --to h3" "reinit main h3"; do
+        said=$(quorate $command --yes --accept-data-loss 2>&1) && exit 1
+        grep 'h1 is too old' <<< $said
+      done
   - {after: whole, phase: failover from the old version to the new one, fault: kill_service, host: h1}
   - {after: takeover, host: h1, shell: "true"}
   - {after: whole, phase: switchover to the old version, host: h2, shell: "quorate switchover main --to h1 --reason back --yes"}
   - {after: whole, phase: the leader is upgraded, host: h1, shell: "sh $LAB/take this"}
+  - {after: whole, host: h1, shell: "eventually quorate reinit main h3 --dry-run"}
   - {after: whole, phase: the leader goes back, host: h1, shell: "sh $LAB/take released"}
   - {after: whole, phase: the standbys go back, host: [h2, h3], shell: "sh $LAB/take released"}
   - {after: whole, phase: failover in the old version, fault: kill_service, host: h1}

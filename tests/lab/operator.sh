@@ -1,0 +1,55 @@
+# Functions for the scripts of scenarios. Each script begins with this file.
+test "$(hostname)" = "${QUORATE_NODE:-}" || { echo "this script runs only on a host of the lab" >&2; exit 64; }
+
+# eventually COMMAND...: repeat it until it succeeds. It gives up before the script's own deadline, so that the output is kept.
+eventually() {
+    until "$@"; do
+        if ((SECONDS > SCRIPT_S - 5)); then
+            echo "timed out: $*"
+            quorate status || true
+            return 1
+        fi
+        sleep 0.5
+    done
+}
+
+# prints TEXT COMMAND...: whether the command's output is exactly that text.
+prints() { test "$("${@:2}" 2> /dev/null)" = "$1"; }
+
+# sql STATEMENT
+sql() { psql -XAtq -v ON_ERROR_STOP=1 -c "$1"; }
+
+# redis WORD...
+redis() { redis-cli -s "$SOCKET" "$@"; }
+
+# json EXPRESSION: print a Python expression, in which the keys of the JSON object on standard input are names.
+json() { python -Sc 'import json, sys; print(eval(sys.argv[1], json.load(sys.stdin)))' "$1"; }
+
+# status EXPRESSION: the same for the group's status.
+status() { quorate status main --output json | json "$1"; }
+
+# recorded REASON EXPRESSION: whether the expression is true of the last `entry` of the history with that reason.
+recorded() { prints True json "any($2 for entry in [each for each in history['main'] if each['reason'] == '$1'][-1:])" < <(quorate history main --output json); }
+
+# advises PATTERN: whether status recommends a command that matches the pattern and is possible now. It is left in $ADVICE.
+advises() {
+    ADVICE=$(status "next((s['command'] for s in (verdict['alternative'], verdict['step']) if s['note'].startswith(('Data', 'No data'))), '')")
+    [[ $ADVICE == $1 ]]
+}
+
+# obey PATTERN [OPTION...]: wait for that advice, and type it with --yes and the options.
+obey() {
+    eventually advises "$1"
+    quorate status main
+    echo "typed at uptime $(cut -d ' ' -f 1 /proc/uptime): $ADVICE"
+    $ADVICE --yes --reason drill "${@:2}" 2>&1 < /dev/null
+}
+
+# refused COMMAND...: whether a quorate command is refused.
+refused() { prints refused json outcome < <("$@" --output json < /dev/null); }
+
+# rebuild_until_healthy: for `eventually`, where chance decides whether a member that returns has extra writes.
+rebuild_until_healthy() {
+    if advises 'quorate reinit *'; then obey "$ADVICE" --accept-data-loss || exit; fi
+    quorate status --check > /dev/null
+}

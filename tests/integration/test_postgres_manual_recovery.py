@@ -304,8 +304,9 @@ async def test_storage_predicts_a_refusal_and_the_rebuild_reports_progress(pair:
     monkeypatch.setattr(shutil, "disk_usage", usage)
     for each in (leader, service):
         await eventually_async(lambda each=each: storage(each))
-    assert (await storage(leader)).data_bytes > (await storage(service)).free_bytes
-    assert (await storage(service)).data_bytes == pytest.approx(needed, abs=4 << 20)
+    source, own = await storage(leader), await storage(service)
+    assert source.data_bytes + source.reserve_bytes > own.free_bytes
+    assert own.data_bytes == pytest.approx(needed - rejoin.SPARE_BYTES, abs=4 << 20)
     with pytest.raises(ActionError, match="`quorate reinit main b`"):
         await service.rejoin("a", RejoinMode.COPY, GUARD)
     progress = {}

@@ -35,13 +35,13 @@ class StorageMeter:
             data_bytes, place = self._measured
             with contextlib.suppress(OSError):
                 free_bytes = shutil.disk_usage(place).free
-                return Storage(data_bytes + -data_bytes % MEBIBYTE, free_bytes - free_bytes % MEBIBYTE)
+                return Storage(data_bytes + -data_bytes % MEBIBYTE, free_bytes - free_bytes % MEBIBYTE, rejoin.SPARE_BYTES)
         return None
 
     async def _measure(self) -> str:
         with contextlib.suppress(OSError):
             place = await asyncio.to_thread(rejoin.backup_place, self._instance.data_dir)
-            self._measured = await self._data_bytes() + rejoin.SPARE_BYTES, place
+            self._measured = await self._data_bytes(), place
         return ""
 
     async def _data_bytes(self) -> int:

@@ -5,11 +5,14 @@ group: {durability: sync}
 steps:
   - {at: 0s, host: h2, shell: "quorate pause main --reason firmware --yes"}
   - {at: 0s, fault: host_down, host: h1}
+  - at: 10s
+    host: h2
+    shell: |
+      refused quorate recover main --to h2 --assume-down h1 --yes --accept-data-loss  # h1 has not been silent for a minute
+      refused quorate recover main --to h2 --yes --accept-data-loss
   - at: 30s
     host: h2
     shell: |
-      refused quorate recover main --to h2 --yes --accept-data-loss
-      refused quorate recover main --to h2 --assume-down h1 --yes --accept-data-loss
       obey 'quorate recover main --to h2 --assume-down h1' --accept-data-loss
       prints False status paused
   - {at: 30s, fault: host_up, host: h1}

@@ -26,14 +26,21 @@ redis() { redis-cli -s "$SOCKET" "$@"; }
 json() { python -Sc 'import json, sys; print(eval(sys.argv[1], json.load(sys.stdin)))' "$1"; }
 
 # status EXPRESSION: the same for the group's status.
-status() { quorate status main --output json | json "$1"; }
+status() {
+    local document
+    document=$(quorate status main --output json) && json "$1" <<< "$document"
+}
 
 # recorded REASON EXPRESSION: whether the expression is true of the last `entry` of the history with that reason.
-recorded() { prints True json "any($2 for entry in [each for each in history['main'] if each['reason'] == '$1'][-1:])" < <(quorate history main --output json); }
+recorded() {
+    local last="[each for each in history['main'] if each['reason'] == '$1'][-1:]"
+    quorate history main --output json | prints True json "any($2 for entry in $last)"
+}
 
 # advises PATTERN: whether status recommends a command that matches the pattern and is possible now. It is left in $ADVICE.
 advises() {
-    ADVICE=$(status "next((s['command'] for s in (verdict['alternative'], verdict['step']) if s['note'].startswith(('Data', 'No data'))), '')")
+    local steps="verdict['alternative'], verdict['step']"
+    ADVICE=$(status "next((step['command'] for step in ($steps) if step['note'] and not step['note'].startswith('Not possible')), '')")
     [[ $ADVICE == $1 ]]
 }
 

@@ -4,6 +4,8 @@ start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, host: h1, shell: "quorate pause main --reason upgrade --yes"}
+  - {at: 1s, fault: quorate_down, host: [h1, h2, h3]}
+  - {at: 1s, host: [h1, h2, h3], shell: "eventually prints '' pgrep -f '[-]m agent (agent|watchdog)'"}
   - at: 1s
     host: h1
     shell: |
@@ -14,7 +16,8 @@ steps:
       install -d -o $(stat -c %u $DATA) $LAB/upgrade; cd $LAB/upgrade
       $AS_POSTGRES pg_upgrade -U postgres -b $(dirname $(readlink -f $(which pg_ctl))) -B $(dirname $(readlink -f $(which pg_ctl))) -d $DATA -D $DATA.new -s /tmp > $LAB/said || { tail -30 $LAB/said; exit 1; }
       mv $DATA $DATA.old; mv $DATA.new $DATA
+  - {at: 1s, host: h2, shell: "$AS_POSTGRES pg_ctl -D $DATA -m fast -w stop > /dev/null; rm -r $DATA"}
+  - {at: 1s, fault: quorate_up, host: [h1, h2, h3]}
   - {at: 1s, host: h1, shell: "obey 'quorate recover main --to h1 --restored' --accept-data-loss"}
-  - {at: 1s, host: h2, shell: "obey 'quorate reinit main h2' --accept-data-loss"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true}

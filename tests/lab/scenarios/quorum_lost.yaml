@@ -15,7 +15,8 @@ steps:
         -server-port 8310 -encrypt "$($consul keygen)" -hcl 'performance {raft_multiplier = 1}' &> $LAB/h2/new-consul.log < /dev/null &
   - {at: 0s, fault: config_change, host: h2, set: {coordination.consul.url: "http://192.0.2.12:8500"}}
   - {at: 0s, fault: kill_agent, host: h2}
-  - {at: 40s, host: h2, shell: "obey 'quorate recover main --to h2 --assume-down h1,h3' --accept-data-loss; sql 'INSERT INTO orders VALUES (0)'"}
+  - {at: 40s, host: h2, shell: "obey 'quorate recover main --to h2 --assume-down h1,h3' --accept-data-loss"}
+  - {at: 40s, host: h2, shell: "sql 'INSERT INTO orders VALUES (0)'"}
   - {at: 40s, phase: returned, fault: host_up, host: [h1, h3]}
   - at: 40s
     host: h1

@@ -1,6 +1,6 @@
 about: >-
   All hosts lose power during a transaction with many subtransactions, and the leader's host never returns (sync). Neither standby accepts
-  connections without more WAL. The operator recovers one and rebuilds the other.
+  connections without more WAL. The operator recovers one and rebuilds the other. No acknowledged row is lost.
 start: {leader: h1}
 group: {durability: sync}
 steps:
@@ -24,4 +24,4 @@ steps:
   - {at: 40s, host: h2, shell: "obey 'quorate reinit main h[23]' --accept-data-loss"}
   - {at: 40s, host: [h2, h3], shell: "prints 11 sql 'SELECT count(*) FROM orders'"}
 until: 41s
-expect: {writable_overlap_s_max: 0, leader_changes: 1}
+expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1}

@@ -72,7 +72,7 @@ def held(view: View, record: LeaseRecord) -> Divergence | None:
     if leader is not None and leader.state is not ServiceState.PRIMARY:
         leader = None
     if any(override.copy_all for override in overrides):
-        return Divergence("it has the data from before the group was restored", may_rewind=False)
+        return Divergence("it has the data from before the group was restored or recovered", may_rewind=False)
     if leader is not None and service.receiving and service.upstream == leader.name:
         return None
     if service.position is not None and any(service.position.timeline >= override.timeline for override in overrides):

@@ -39,7 +39,7 @@ def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
         return None
     silent = tuple(name for name in order_checks.known_nodes(ctx) if name not in reachable(ctx))
     recover = OrderRequest(OrderKind.RECOVER, best, silent)
-    hosts = "those hosts are" if len(silent) > 1 else "that host is"
+    hosts = "the hosts are" if len(silent) > 1 else "the host is"
     if_lost = f"If {', '.join(silent)} cannot be brought back, make sure that {hosts} powered off, then promote {best}"
     if any(order_checks.is_seen_as_primary(ctx, name) for name in silent):
         if_lost = ""  # never advise anybody to power off the only primary
@@ -109,9 +109,10 @@ def _for_a_member(ctx: Context) -> tuple[str, OrderRequest] | None:
             continue
         if member.diverged is not None:
             rewind = member.diverged.may_rewind and ctx.engine.survives_a_crash
-            return f"Save what you need from {name}, which is read-only, then rebuild it", OrderRequest(
-                OrderKind.REINIT, name, rewind=rewind
-            )
+            words = f"Save what you need from {name}, which is read-only, then rebuild it"
+            if member.state is not ServiceState.STANDBY:
+                words = f"Copy the data directory of {name} if you may need it, then rebuild the member"
+            return words, OrderRequest(OrderKind.REINIT, name, rewind=rewind)
         if ctx.record is not None and member.system_identifier not in (None, ctx.record.system_identifier):
             return f"If the data on {name} is not needed, replace it", OrderRequest(OrderKind.REINIT, name)
     return None

@@ -124,7 +124,9 @@ def _loss(ctx: Context, named: MemberView, wall_s: float, *, restored: bool = Fa
     record, since = ctx.record, named.last_write_wall_s
     is_trusted = not order_checks.is_untrusted(ctx)
     if is_trusted and not restored and record is not None and named.name in (record.sync_set or ()) and not missing_bytes(named, record):
-        return DataLoss(f"{named.name} is the synchronous standby, and has every write that was acknowledged while it was one")
+        return DataLoss(f"{named.name} may lack only writes that were acknowledged without it, because it is the synchronous standby")
+    if record is not None and named.system_identifier != record.system_identifier and named.position is not None:
+        return DataLoss(f"{named.name} has another system identifier, so its data cannot be compared. Whatever it lacks is lost")
     lost_bytes = None if named.position is None else _missing_bytes(ctx, named, restored=restored) or None
     size = f"{named.name} lacks at least {size_text(lost_bytes)}" if lost_bytes else f"{named.name} may lack writes that no node has seen"
     if restored:

@@ -187,9 +187,11 @@ def _standby_problem(seen: MemberView, record: LeaseRecord | None, leader: str |
     held = [route.name for route in seen.routes if route.present]
     if held and leader is not None:
         return f"has {', '.join(held)} but is not the leader"
-    if leader is not None and seen.upstream != leader:
+    if leader is None or engine == "service":
+        return ""
+    if seen.upstream != leader:
         return f"not replicating from {leader}{seen.caution and f': {seen.caution}'}"
-    return "" if seen.receiving or seen.replays_late or leader is None else f"not streaming from {leader}"
+    return "" if seen.receiving or seen.replays_late else f"not streaming from {leader}"
 
 
 def lag_bytes(view: View, name: str, leader_name: str | None) -> int | None:

@@ -15,6 +15,7 @@ steps:
       refused quorate reinit main h2 --yes --accept-data-loss
       obey "$ADVICE"
       eventually curl -sf -o /dev/null http://192.0.2.100/
+      eventually prints True status "all(member['healthy'] for member in members)"
   - {after: whole, fault: host_down, host: h1}
   - {after: takeover, fault: host_up, host: h1}
 until: whole

@@ -105,6 +105,11 @@ def test_a_problem_is_said(seen: MemberView, problem: str) -> None:
     assert (status.healthy, status.problem) == (not problem, problem)
 
 
+def test_a_standby_of_a_service_needs_no_upstream() -> None:
+    view = with_member(replace(member("pg2", ServiceState.STANDBY, 1), upstream=None, receiving=False))
+    assert member_of(replace(view, group=replace(view.group, engine="service")), "pg2").healthy
+
+
 def test_a_member_with_other_terms_than_the_leader_is_named() -> None:
     def problem_of(*shared: str) -> str:
         view = with_member(replace(leading_view().members["pg2"], shared=shared))

@@ -23,6 +23,7 @@ LEADERSHIP: Mapping[Status, tuple[Situation | SentinelSituation, ...]] = {
         Situation.PROMOTING,
         Situation.STEPPING_DOWN,
         Situation.REJOINING,
+        Situation.RECOVERING,
         Situation.SILENT,
         Situation.VACANT,
         Situation.PAUSED,
@@ -34,6 +35,7 @@ LEADERSHIP: Mapping[Status, tuple[Situation | SentinelSituation, ...]] = {
         SentinelSituation.UNLISTED,
     ),
     Status.UNHEALTHY: (
+        Situation.DIVERGED,
         Situation.CALLED_UNUSABLE,
         Situation.FORCE_HELD,
         Situation.VETOED,

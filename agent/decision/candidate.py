@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from agent.decision import acknowledged
+from agent.decision.divergence import EMPTY
 from agent.decision.engine_contract import Engine
 from agent.decision.group import Candidacy, GroupSpec
 from agent.decision.lease import LeaseRecord, LeaseState, Position
@@ -19,7 +20,6 @@ from agent.decision.wording import state_text
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.words import size_text
 
-NOWHERE = Position(0, 0)
 ENDED = (ServiceState.DOWN, ServiceState.STARTING, ServiceState.CRASHED)
 UNLED = (ServiceState.DOWN, ServiceState.STANDBY)
 GATHERING_S = 0.3
@@ -285,21 +285,21 @@ def last_known(group: GroupSpec, record: LeaseRecord, members: Mapping[str, Memb
     takes what was not saved, nobody can wait for that. A restored disk does not lower the acknowledged position.
     """
     holder = members.get(record.holder)
-    said = NOWHERE if holder is None else _position(holder)
+    said = EMPTY if holder is None else _position(holder)
     if not engine.survives_a_crash and not is_fresh(holder, group.renew_s, now):
-        return NOWHERE
+        return EMPTY
     if holder is not None and not engine.survives_a_crash and holder.state in ENDED:
         return said
     is_at_the_end = holder is not None and (holder.stopped_for_epoch == record.epoch or not engine.survives_a_crash)
     has_led = any(p.epoch == record.epoch and p.node == record.holder and not p.is_reserved for p in record.promotions)
     if holder is not None and holder.state is ServiceState.STANDBY and is_at_the_end and has_led:
         return replace(said, lsn=said.lsn + acknowledged.missing_bytes(holder, record))
-    told = (member.leader_wrote_to or NOWHERE for member in members.values() if is_fresh(member, group.renew_s, now))
-    return max([said, record.wrote_to or NOWHERE, *told])
+    told = (member.leader_wrote_to or EMPTY for member in members.values() if is_fresh(member, group.renew_s, now))
+    return max([said, record.wrote_to or EMPTY, *told])
 
 
 def _position(member: MemberView) -> Position:
-    return member.position or NOWHERE
+    return member.position or EMPTY
 
 
 def _sort_key(name: str, member: MemberView, candidacy: Candidacy) -> tuple[int, int, int, str]:

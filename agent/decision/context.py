@@ -228,14 +228,12 @@ class Context:
 
     @property
     def may_have_diverged(self) -> bool:
-        """Whether the local data may be the only copy of some writes, so that a start must not apply anybody else's."""
+        """Whether the local data may be the only copy of some writes, so that a start must not apply other WAL."""
         if self.record is None or not self.engine.has_data:
             return False
-        service = self.view.service
-        was_primary = service.position is not None and any(timeline == service.position.timeline for _, timeline in service.own_timelines)
-        return bool(divergence.pending(self.view, self.record)) or (
-            self.group.holds_diverged and (was_primary or self.diverged is not None)
-        )
+        if divergence.pending(self.view, self.record):
+            return True
+        return self.group.holds_diverged and (divergence.was_primary(self.view.service) or self.diverged is not None)
 
     @once
     def recovery(self) -> OpenOrder | None:

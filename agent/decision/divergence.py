@@ -9,7 +9,7 @@ from __future__ import annotations
 from agent.decision.command import StartService
 from agent.decision.lease import LeaseRecord, LeaseState, Override, Position
 from agent.decision.order import Divergence
-from agent.decision.view import Branch, MemberView, ServiceState, View
+from agent.decision.view import Branch, MemberView, ServiceState, ServiceView, View
 from agent.toolkit.words import format_lsn, size_text
 
 FAILED_STARTS = 2
@@ -97,9 +97,14 @@ def _compared(view: View, leader: MemberView) -> Divergence | None:
     if extra:
         where = f"LSN {format_lsn(fork.lsn)} on timeline {fork.timeline}" if own.system_identifier else f"replication offset {fork.lsn}"
         return Divergence(f"it has {size_text(extra)} of writes after {where} that {leader.name} lacks", fork, extra)
-    if own.is_reloaded and any(timeline == own.position.timeline for _, timeline in view.service.own_timelines):
+    if own.is_reloaded and was_primary(view.service):
         return Divergence(f"it was the primary, and may have writes that {leader.name} lacks", fork)  # its position is a lower bound
     return None
+
+
+def was_primary(service: ServiceView) -> bool:
+    """Whether the local data is on a timeline that this node's own promotion began."""
+    return service.position is not None and any(timeline == service.position.timeline for _, timeline in service.own_timelines)
 
 
 def keeps_failing_to_start(view: View) -> bool:

@@ -42,7 +42,7 @@ def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
     hosts = "the hosts are" if len(silent) > 1 else "the host is"
     if_lost = f"If {', '.join(silent)} cannot be brought back, make sure that {hosts} powered off, then promote {best}"
     if any(order_checks.is_seen_as_primary(ctx, name) for name in silent):
-        if_lost = ""  # never advise anybody to power off the only primary
+        if_lost = ""  # never advise powering off the only primary
     if record is None or order_checks.is_untrusted(ctx):
         return (
             if_lost if silent else f"If the coordinator is the intended one, form the group in it again with {best} as the leader",

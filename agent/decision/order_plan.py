@@ -22,7 +22,7 @@ from agent.decision.view import MemberView, ServiceState, Storage
 from agent.toolkit.words import size_text
 
 EPOCH_MARGIN = 1000
-"""Nodes that are assumed down may have begun epochs that nobody else knows."""
+"""Nodes that are assumed down may have begun epochs that no other node knows."""
 MAX_CLOCK_SKEW_S = 3600.0
 """A commit time that is further in the future is not shown."""
 RUNNING = (ServiceState.STANDBY, ServiceState.PRIMARY)

@@ -32,8 +32,6 @@ from agent.decision.view import Branch, Outcome, ServiceState
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.words import size_text
 
-READ_ONLY = (ServiceState.DOWN, ServiceState.STANDBY)
-
 
 def _own(ctx: Context, kind: OrderKind) -> OpenOrder | None:
     return next((each for each in ctx.view.orders if (each.order.request.kind, each.order.request.node) == (kind, ctx.view.node)), None)

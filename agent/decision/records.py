@@ -181,7 +181,7 @@ def _forced_epochs(ctx: Context, record: LeaseRecord) -> tuple[int, ...]:
 def _voters(ctx: Context, record: LeaseRecord) -> tuple[str, ...]:
     """Those of the own file. A new one counts once it is heard: else more votes would be needed and no more could be cast.
 
-    Not so where nobody else is left of the old ones: alone, the holder could never be voted out. Nodes that a recovery assumed down count
+    If no old voter is left, all count at once, or the holder could never be voted out. Nodes that a recovery assumed down count
     only once they are heard.
     """
     known, members = {*record.voters, ctx.view.node}, ctx.view.members

@@ -276,15 +276,19 @@ def _recover_alone(stage: Stage, survivor: Host) -> Moves:
     yield from _leads(stage, survivor)
 
 
+def _recover_alone_and_reboot(stage: Stage, survivor: Host) -> Moves:
+    yield from _recover_alone(stage, survivor)
+    yield 2.0
+    survivor.power_off()
+    survivor.power_on()
+    yield from _leads(stage, survivor)
+
+
 def survivor_reboots(stage: Stage) -> Moves:
     """It must come back without the lost voters. When they return, they must accept the new Consul."""
     yield from stage.led()
     holder, standby, third = stage.cast()
-    yield from _recover_alone(stage, third)
-    yield 2.0
-    third.power_off()
-    third.power_on()
-    yield from _leads(stage, third)
+    yield from _recover_alone_and_reboot(stage, third)
     holder.power_on()
     standby.power_on()
     yield 6.0
@@ -296,11 +300,7 @@ def recovered_twice(stage: Stage) -> Moves:
     """The survivor is lost in turn. The others, which never heard of it, are recovered. Then it returns, and must not outrank them."""
     yield from stage.led()
     holder, standby, third = stage.cast()
-    yield from _recover_alone(stage, third)
-    yield 2.0
-    third.power_off()
-    third.power_on()
-    yield from _leads(stage, third)
+    yield from _recover_alone_and_reboot(stage, third)
     third.power_off()
     stage.strike("wipe_consul", third)
     holder.power_on()
@@ -314,7 +314,7 @@ def recovered_twice(stage: Stage) -> Moves:
 
 
 def same_timeline_twice(stage: Stage) -> Moves:
-    """A node that is assumed down has followed a promotion that nobody else knows, to the same number at the same LSN."""
+    """A node that is assumed down has followed a promotion that no other node knows, to the same number at the same LSN."""
     yield from stage.led()
     _, standby, third = stage.cast()
     yield from _recover_alone(stage, third)

@@ -32,6 +32,8 @@ class Leader:
     """IP address or host name by which clients reach the node's service."""
     port: int | None = None
     """The service's port; None: it has none of its own."""
+    site: str | None = None
+    """The node's site, if the group has `sites`."""
 
 
 @dataclass(frozen=True, slots=True)

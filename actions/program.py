@@ -11,9 +11,21 @@ import contextlib
 import os
 import signal
 from collections.abc import Callable, Mapping
-from typing import TypedDict, Unpack
+from contextvars import ContextVar
+from typing import Protocol, TypedDict, Unpack
 
 _KILL_S = 0.5
+
+
+class Supervisor(Protocol):
+    """Takes part in the start of every program within a job's step."""
+
+    async def before_start(self) -> None: ...
+
+    async def after_start(self, pid: int) -> None: ...
+
+
+SUPERVISOR: ContextVar[Supervisor | None] = ContextVar("supervisor", default=None)
 
 
 class Rights(TypedDict, total=False):
@@ -65,6 +77,8 @@ async def run_to_end(
     **rights: Unpack[Rights],
 ) -> int:
     """The exit code, negative for a signal. Raises OSError when it cannot be run, TimeoutError when it was ended at its deadline."""
+    if (supervisor := SUPERVISOR.get()) is not None:
+        await supervisor.before_start()
     reading, writing = os.pipe()
     try:
         process = await asyncio.create_subprocess_exec(
@@ -88,6 +102,8 @@ async def run_to_end(
     loop.add_reader(reading, said.take, reading)
     try:
         async with asyncio.timeout(timeout_s):
+            if supervisor is not None:
+                await supervisor.after_start(process.pid)
             return await process.wait()
     finally:
         await _kill_group(process)

@@ -27,7 +27,7 @@ import agent
 from agent.alerts.remediations import Remediations
 from agent.configuration.address import host_and_port
 from agent.configuration.engine_section import seen_from
-from agent.configuration.group_spec import group_spec_of, node_named
+from agent.configuration.group_spec import consul_sites, group_spec_of, node_named
 from agent.configuration.loader import load
 from agent.configuration.model import Configuration
 from agent.configuration.this_host import refuse_strange_users
@@ -36,6 +36,7 @@ from agent.coordination.host_identity import whereabouts
 from agent.coordination.measured import MeasuredCoordinator
 from agent.coordination.peers.keys import KnownKeys, PeerKeyFile
 from agent.coordination.peers.signing import PeerVerifier
+from agent.coordination.two_sites import ActiveSiteCoordinator
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.engines.contract import SupportsHealthChecks
@@ -58,9 +59,13 @@ from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop, Reports
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
+from agent.groups import Groups
+from agent.jobs.host import Host
+from agent.jobs.service import Jobs
 from agent.monitoring.catalogue import catalogue_of, needs_workers
 from agent.monitoring.check_report import count_run, judge, note_change
 from agent.monitoring.gates import GateKeeper
+from agent.monitoring.history_file import HistoryFile
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
 from agent.notifications.notifications import Notifications
 from agent.reloading import BEGIN_ANEW, FileReader, begins_anew, end_or_begin_anew
@@ -109,15 +114,20 @@ class Parts:
 
     configuration: Configuration
     node: str
+    incarnation: str
     clock: Clock
     folder: StateFolder
     journal: Journal
     records: RecordRing
     coordinator: Coordinator
+    """That of this node's own site."""
+    coordinators: Mapping[str, Coordinator]
+    """By site, if each has its own."""
     watchdog: WatchdogClient | None
     audit: EventLog
     metrics: Metrics
     scheduler: Scheduler
+    history_file: HistoryFile
     workers: WorkerPool | None = None
     """None on a node that is in no group: its checks run in the agent."""
     tokens: TokenFile | None = None
@@ -131,6 +141,7 @@ class Parts:
     """Groups that Sentinel fails over."""
     refused: list[str] = field(default_factory=list)
     watches: dict[str, GroupWatch] = field(default_factory=dict)
+    jobs: Jobs | None = None
     gates: GateKeeper = field(init=False)
     remediations: Remediations = field(init=False)
     notifications: Notifications = field(init=False)
@@ -140,6 +151,9 @@ class Parts:
         known = (self.node, self.clock, self.coordinator, self.gates, self.audit)
         self.remediations = Remediations(*known, self.groups, self.sentinel_groups)
         self.notifications = Notifications(*known, self.metrics, self.folder.path)
+
+    def drill_note(self, group: str) -> str:
+        return "" if self.jobs is None else self.jobs.status.drill_note(group)
 
 
 def run_agent(configuration_path: Path, node: str | None) -> int:
@@ -203,20 +217,28 @@ class App:
         folder = StateFolder.open(configuration.state_dir / node, Writer(boot_id(), machine_id(), incarnation))
         journal = Journal.open(folder.path, incarnation, clock)
         audit = EventLog(clock, log)
-        metrics = Metrics()
-        coordinator = MeasuredCoordinator(await open_coordinator(configuration, clock), clock, metrics.coordination_asked)
+        metrics, history_file = Metrics(), HistoryFile(folder.path, clock)
+
+        async def connect(site: str | None) -> Coordinator:
+            return MeasuredCoordinator(await open_coordinator(configuration, clock, site), clock, metrics.coordination_asked)
+
+        coordinators = {site: await connect(site) for site in consul_sites(configuration)}
+        coordinator = coordinators.get(configuration.nodes[node].site or "") or await connect(None)
         parts = Parts(
             configuration=configuration,
             node=node,
+            incarnation=incarnation,
             clock=clock,
             folder=folder,
             journal=journal,
             records=RecordRing.open(folder.path),
             coordinator=coordinator,
+            coordinators=coordinators,
             watchdog=WatchdogClient(folder.path, clock, device_of(configuration, node)) if needs_watchdog(configuration, node) else None,
             audit=audit,
             metrics=metrics,
-            scheduler=Scheduler(clock, on_run=partial(count_run, metrics)),
+            scheduler=Scheduler(clock, on_run=partial(count_run, metrics, history_file.history)),
+            history_file=history_file,
             tokens=tokens,
         )
         if configuration.api.peer_key_file is not None:
@@ -224,13 +246,15 @@ class App:
             parts.peers = peers_of(configuration, node, parts.keys, clock)
         for name, group in configuration.groups.items():
             spec = group_spec_of(configuration, name)
-            if node in spec.voters and group.is_led_elsewhere:
-                routes = build_vips(name, group, node) if node in group.members else ()
+            if node in spec.nodes and group.is_led_elsewhere:
+                routes = build_vips(name, group, node, spec.site_of(node)) if node in group.members else ()
                 parts.sentinel_groups[name] = follow_sentinel(
                     configuration, name, node, clock, audit, PersistentGroupState(folder, name), hooks_of(group), routes
                 )
-                parts.sentinel_groups[name].judged = SentinelReporter(name, node, clock, audit, metrics, coordinator).judged
-            elif node in spec.voters:
+                reporter = SentinelReporter(name, node, clock, audit, metrics, coordinator)
+                parts.sentinel_groups[name].judged = reporter.judged
+                parts.sentinel_groups[name].drill_note = reporter.drill_note = partial(parts.drill_note, name)
+            elif node in spec.nodes:
                 parts.groups[name] = self._build_group(parts, spec, incarnation)
         host = await whereabouts(other.address for name, other in configuration.nodes.items() if name != node) if parts.groups else ""
         for loop in parts.groups.values():
@@ -247,6 +271,8 @@ class App:
         knowledge.own_timelines = remembered.own_timelines
         knowledge.took_writes = remembered.state.took_writes
         recall(knowledge, remembered.state, parts.clock.now())
+        active_site = knowledge.group.active_site
+        coordinator = parts.coordinator if active_site is None else ActiveSiteCoordinator(parts.coordinators, active_site)
         is_member = parts.node in spec.members
         group = parts.configuration.groups[spec.name]
         kernel, absence = None, ""
@@ -257,7 +283,7 @@ class App:
                 take_away(parts.configuration, spec, parts.node)
         tools = ExecutorContext(
             clock=parts.clock,
-            coordinator=parts.coordinator,
+            coordinator=coordinator,
             knowledge=knowledge,
             remembered=remembered,
             journal=parts.journal,
@@ -271,7 +297,8 @@ class App:
         )
         parts.desks[spec.name] = FailsafeVoter(knowledge, remembered, parts.clock)
         knowledge.told = remembered.state.told
-        reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, parts.coordinator, parts.folder.last_seen(spec.name))
+        reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, coordinator, parts.folder.last_seen(spec.name))
+        reporter.drill_note = partial(parts.drill_note, spec.name)
         parts.watches[spec.name] = reporter.watch
         recorder = Recorder(parts.records, parts.clock)
         loop = GroupLoop(
@@ -283,7 +310,7 @@ class App:
             tools.remote_fence = build_remote_fencer(parts.configuration, group.remote_fence)
         if isinstance(tools.service, SupportsHealthChecks):
             parts.scheduler.subscribe(partial(judge, tools.service.hear, loop.look_anew))
-        if is_member and (routes := build_vips(spec.name, group, parts.node)):
+        if is_member and (routes := build_vips(spec.name, group, parts.node, spec.site_of(parts.node))):
             tools.vips = Vips(routes, parts.clock, loop.vips_changed)
         return loop
 
@@ -314,8 +341,14 @@ class App:
             parts.refused,
             parts.gates,
             parts.watches,
+            parts.remediations,
+            parts.notifications,
+            parts.history_file.history,
         )
-        face = StatusService(parts.node, parts.clock, parts.coordinator, parts.groups, *told, parts.remediations, parts.notifications)
+        face = StatusService(parts.node, parts.clock, parts.coordinator, parts.groups, *told)
+        groups = Groups(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
+        known = (parts.node, parts.incarnation, parts.clock, parts.coordinator, parts.audit, parts.folder.path, parts.configuration)
+        parts.jobs = face.job_service = Jobs(Host(*known, groups, parts.groups, face.status, face.group))
         parts.scheduler.subscribe(partial(note_change, parts.audit))
         if needs_workers(parts.configuration, parts.node):  # imported in a thread, so that no renewal waits for it
             parts.workers = (await asyncio.to_thread(import_module, "agent.monitoring.worker.pool")).WorkerPool(parts.clock)
@@ -365,12 +398,15 @@ class App:
             parts.audit.note(EventKind.COMMAND_FAILED, begun.group, begun.epoch, sentence)
 
     async def _take_catalogue(self, parts: Parts, catalogue: tuple[ScheduledCheck, ...]) -> None:
+        await parts.history_file.keep(each.name for each in catalogue)
         await parts.scheduler.reload(catalogue)
         parts.metrics.keep(
             [CheckKey(c.name, c.check.kind, c.check.level.value) for c in catalogue], {*parts.groups, *parts.sentinel_groups}
         )
         await parts.gates.take(parts.configuration)
         await asyncio.gather(parts.remediations.take(parts.configuration), parts.notifications.take(parts.configuration))
+        if parts.jobs is not None:
+            await parts.jobs.take(parts.configuration)
         parts.metrics.reloaded(parts.clock.wall_s(), is_taken=True)
 
     async def _stay(self, parts: Parts) -> int:
@@ -395,6 +431,8 @@ class App:
                 if failure is not None:
                     log.error("agent.failed", group=name, reason=repr(failure))
                     return 70
+            if parts.jobs is not None:
+                parts.jobs.look()
             if parts.watchdog is not None and not parts.watchdog.alive:
                 await self._find_watchdog(parts)
         return 0
@@ -446,7 +484,7 @@ class App:
             parts.access.tokens = tokens
         for name, loop in parts.groups.items():
             loop.reconfigure(fresh.groups[name])
-            await loop.tools.remembered.note_shared(fresh.groups[name].shared)
+            await loop.tools.remembered.note_shared(loop.tools.knowledge.group.shared)
         await self._take_catalogue(parts, fresh.catalogue)
         log.info("configuration.reloaded", path=str(self._path))
 
@@ -454,9 +492,9 @@ class App:
         """Keep lease and session as they are; say what happens if nobody comes back."""
         if self._serving is not None:
             await self._serving.close()
-        await asyncio.gather(parts.remediations.stop(), parts.notifications.stop())
+        await asyncio.gather(parts.remediations.stop(), parts.notifications.stop(), *([] if parts.jobs is None else [parts.jobs.stop()]))
         await parts.gates.stop()
-        await parts.scheduler.close()
+        await asyncio.gather(parts.scheduler.close(), parts.history_file.close())
         if parts.workers is not None:
             await parts.workers.close()
         for leads in (False, True):  # a lease here has to last until the next agent renews it
@@ -468,12 +506,12 @@ class App:
         if parts.watchdog is not None:
             parts.watchdog.on_death = None
             await parts.watchdog.close()
-        idle = [loop.tools.knowledge.session for name, loop in parts.groups.items() if last_words[name] is None]
+        idle = [(loop.tools.coordinator, loop.tools.knowledge.session) for name, loop in parts.groups.items() if last_words[name] is None]
         with contextlib.suppress(TimeoutError):  # they end by themselves, too
             async with asyncio.timeout(CLOSE_SESSIONS_S):
-                closing = [parts.coordinator.close_session(session) for session in idle if session is not None]
+                closing = [coordinator.close_session(session) for coordinator, session in idle if session is not None]
                 await asyncio.gather(*closing, return_exceptions=True)
-        await parts.coordinator.close()
+        await asyncio.gather(*(each.close() for each in {parts.coordinator, *parts.coordinators.values()}))
         if parts.peers is not None:
             await parts.peers.close()
         await parts.journal.close()

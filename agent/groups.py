@@ -2,30 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import asyncio
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from agent.configuration.remediations import ALL
 from agent.coordination import orders
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.intents import submit
+from agent.coordination.history import HistoryEntry, read_history
+from agent.coordination.intents import StoredIntent, submit
+from agent.coordination.job_marker import JobMarker, marker_in
+from agent.coordination.values import decode
+from agent.decision import sites
 from agent.decision.command import IntentOutcome
 from agent.decision.event_kind import EventKind
+from agent.decision.lease import intent_key
 from agent.decision.order import Order, OrderKind, OrderRequest, slot_of
-from agent.decision.order_plan import OrderPlan, plan
+from agent.decision.order_advice import best_in_site
+from agent.decision.order_plan import OrderPlan, for_order, plan
 from agent.decision.situation import Situation
-from agent.decision.view import IntentKind
+from agent.decision.view import IntentKind, ServiceState
 from agent.group.loop import GroupLoop
 from agent.reporting.events import EventLog
 from agent.reporting.orders import plan_status
 from agent.toolkit.clock import Clock
-from agent.toolkit.errors import CoordinationRefused
+from agent.toolkit.errors import CoordinationError, CoordinationRefused
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
 
 TIMEOUT_S = 5.0
+POLL_S = 0.2
+INTENT_S = 120.0
+"""Longer than the rules let a request wait."""
 CHANGING = frozenset(
     {
         *(Situation.PAUSED, Situation.PROMOTING, Situation.CRASHED, Situation.HUNG, Situation.UNFENCED, Situation.STEPPING_DOWN),
@@ -56,11 +67,44 @@ class Groups:
     def busy(self, node: str) -> str:
         """Why a group of the node must not be disturbed now; empty: nothing speaks against it."""
         for name, loop in self._loops.items():
-            decision, view = loop.decision, loop.view
+            decision, view, job = loop.decision, loop.view, self.open_job(name)
+            if view is not None and node in view.group.members and job is not None and job.is_disruptive:
+                return f"group {name}: the {job.kind} {job.identity} is running"
             if decision is not None and view is not None and node in view.group.members and decision.situation in CHANGING:
                 return f"group {name}: {decision.situation.sentence}"
         changing = (name for name, loop in self._sentinel_groups.items() if loop.is_restless and loop.has(node))
         return next((f"Sentinel is failing over group {name}" for name in changing), "")
+
+    def has(self, group: str) -> bool:
+        """Whether this node is a member or a witness of the group."""
+        return group in self._loops or group in self._sentinel_groups
+
+    def coordinator_of(self, group: str) -> Coordinator:
+        """The coordinator that has the group's keys. It follows the group to another site."""
+        return self._loops[group].tools.coordinator if group in self._loops else self._coordinator
+
+    async def history(self, group: str) -> tuple[HistoryEntry, ...]:
+        """With two sites, each coordinator has the epochs in which its site was active. One that is unreachable is left out."""
+        coordinators = self._reachable_coordinators(group)
+        found = await asyncio.gather(*(read_history(each, group, TIMEOUT_S) for each in coordinators))
+        return tuple(sorted(chain(*found), key=lambda entry: (entry.epoch, entry.ended_wall_s)))
+
+    def _reachable_coordinators(self, group: str) -> tuple[Coordinator, ...]:
+        """At least one, so that its error is reported."""
+        loop = self._loops.get(group)
+        if loop is None or not sites.is_reachable(view := loop.fresh_view(), now := self._clock.now()):
+            return (self.coordinator_of(group),)
+        return loop.tools.coordinators[0 if sites.has_answered(view.coordination, view.group, now) else 1 :]
+
+    def open_job(self, group: str) -> JobMarker | None:
+        reading = self._loops[group].tools.knowledge.reading
+        return None if reading is None else marker_in(group, reading.entries)
+
+    def is_primary_here(self, group: str, *, or_unresponsive: bool = False) -> bool:
+        """Whether this node holds the group's lease and runs its primary."""
+        view = self._loops[group].view if group in self._loops else None
+        states = (ServiceState.PRIMARY, *((ServiceState.HUNG, ServiceState.UNKNOWN) if or_unresponsive else ()))
+        return view is not None and view.tenure is not None and view.service.state in states
 
     def led_by(self, node: str) -> tuple[str, ...]:
         """The groups that the node leads, as far as this one can tell."""
@@ -97,26 +141,71 @@ class Groups:
         record = None if loop is None or loop.view is None else loop.view.lease.record
         if record is None:
             raise CoordinationRefused(f"this node cannot read the lease of group {group}")
-        identity = await submit(self._coordinator, self._clock, group, kind, node, who, why, TIMEOUT_S)
+        identity = await submit(self.coordinator_of(group), self._clock, group, kind, node, who, why, TIMEOUT_S)
         self._audit.note(EventKind.INTENT_SUBMITTED, group, record.epoch, f"{kind.value} requested by {who}: {why}", identity=identity)
         return identity
 
+    async def intent(self, group: str, identity: str) -> StoredIntent | None:
+        if group in self._sentinel_groups:
+            return self._sentinel_groups[group].intent(identity)
+        key = intent_key(group, identity)
+        snapshot = await self.coordinator_of(group).read(key, TIMEOUT_S)
+        entry = snapshot.entries.get(key)
+        return None if entry is None else decode(StoredIntent, entry.value)
+
+    async def outcome_of(self, group: str, identity: str, waiting: Callable[[], None] = lambda: None) -> StoredIntent:
+        """Poll until a request has finished, calling `waiting` each time. Raises CoordinationRefused if it is lost or takes too long."""
+        for _ in range(round(INTENT_S / POLL_S)):
+            try:
+                intent = await self.intent(group, identity)
+            except CoordinationError:
+                pass
+            else:
+                if intent is None:
+                    break
+                if intent.outcome is not None:
+                    return intent
+            waiting()
+            await asyncio.sleep(POLL_S)
+        raise CoordinationRefused(f"the outcome of request {identity} is unknown. See: quorate status {group}")
+
+    def restart(self, group: str, who: str, why: str) -> None:
+        """Have the rules restart this node's standby. Raises CoordinationRefused."""
+        loop = self._loops.get(group)
+        view = None if loop is None else loop.view
+        if loop is None or view is None or view.lease.record is None or loop.tools.knowledge.node not in view.group.members:
+            raise CoordinationRefused(f"this node is not a member of group {group}, or cannot read its lease")
+        if view.lease.record.paused:
+            raise CoordinationRefused(f"group {group} is paused. Restart the service manually; it keeps its role")
+        if view.service.state is not ServiceState.STANDBY or view.tenure is not None:
+            raise CoordinationRefused("only a standby can be restarted, and the service on this node is not one")
+        loop.tools.knowledge.restart_wanted = f"{who} requested a restart"
+        self._audit.note(EventKind.INTENT_SUBMITTED, group, view.lease.record.epoch, f"restart of {view.node} requested by {who}: {why}")
+        loop.wake()
+
     # -------------------------------------------------------------- orders, which only operators give
 
-    def plan(self, group: str, request: OrderRequest) -> OrderPlan:
-        """Plan an order from this node's last turn."""
+    def plan(self, group: str, request: OrderRequest, site: str = "") -> OrderPlan:
+        """Plan an order from this node's last turn. With `site`, its best member takes the place of the request's."""
         if group in self._sentinel_groups:
             raise CoordinationRefused(f"Redis Sentinel fails over {group}, so {request.kind.value} does not apply to it")
         decision = self._loops[group].decision
         if decision is None:
             raise CoordinationRefused(f"the agent has just started and has not evaluated {group} yet. Try again")
-        for other in (each.order for each in decision.context.view.orders if not decision.context.is_blind):
+        if site:
+            if (best := best_in_site(decision.context, site)) is None:
+                return OrderPlan(request, refusal=f"site {site} has no member of {group} that is reachable and can be promoted")
+            request = replace(request, node=best)
+        ctx = for_order(decision.context, request)
+        for other in (each.order for each in sites.current_orders(ctx.view, ctx.now) if not ctx.is_blind):
             if slot_of(other.request) == slot_of(request):
                 return OrderPlan(request, refusal=f"{other.who} is already running `{other.request.command_line(group)}`")
         return plan(decision.context, request, self._clock.wall_s())
 
-    async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> Order:
-        """Store an order, if its plan is still the one that the operator confirmed."""
+    async def submit_order(
+        self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool, loss: str = ""
+    ) -> Order:
+        """Store an order, if its plan is still the one that the operator confirmed. `loss` replaces the plan's words for the history."""
         planned = self.plan(group, request)
         if planned.order is None:
             raise CoordinationRefused(planned.refusal)
@@ -125,19 +214,30 @@ class Groups:
         if plan_status(group, planned).needs_acceptance and not accepts_loss:
             raise CoordinationRefused("the plan may lose data, and the request does not set accept_data_loss")
         order = replace(planned.order, identity=self._clock.nonce(), who=who, why=why)
-        await orders.submit(self._coordinator, group, order, TIMEOUT_S)
+        if loss and order.loss is not None:
+            order = replace(order, loss=replace(order.loss, sentence=loss))
+        await orders.submit(self._loops[group].tools.coordinator_for(request), group, order, TIMEOUT_S)
         sentence = f"{request.command_line(group)}: {order.summary}"
         self._audit.note(EventKind.INTENT_SUBMITTED, group, order.epoch, sentence, identity=order.identity)
         return order
 
+    async def order(self, group: str, identity: str) -> Order | None:
+        return (await self._find_order(group, identity))[1]
+
+    async def _find_order(self, group: str, identity: str) -> tuple[Coordinator, Order | None]:
+        for coordinator in self._reachable_coordinators(group):
+            if (order := await orders.read(coordinator, group, identity, TIMEOUT_S)) is not None:
+                break
+        return coordinator, order
+
     async def withdraw_order(self, group: str, identity: str, who: str) -> Order | None:
         """A rebuild would continue after its order was closed, so it cannot be withdrawn."""
-        before = await orders.read(self._coordinator, group, identity, TIMEOUT_S)
+        coordinator, before = await self._find_order(group, identity)
         if before is None or before.outcome is not None:
             return before
         if before.request.kind is OrderKind.REINIT:
             raise CoordinationRefused("a rebuild cannot be withdrawn")
-        order = await orders.withdraw(self._coordinator, group, identity, who, TIMEOUT_S)
+        order = await orders.withdraw(coordinator, group, identity, who, TIMEOUT_S)
         if order is not None and order.outcome is IntentOutcome.REFUSED:
             sentence = f"{order.request.command_line(group)}: {order.sentence}"
             self._audit.note(EventKind.INTENT_FINISHED, group, order.epoch, sentence, identity=identity)

@@ -1,45 +1,46 @@
 """The agent's side of the HTTP API; implements web.source.StatusSource.
 
-The status is read from memory. History, operators' requests and remediations are read from and written to the coordinator. The only
-decision made here is whether a requested restart is allowed.
+The status is read from memory. History, operators' requests and remediations are read from and written to the coordinator.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import agent
 from agent.alerts.remediations import Remediations
-from agent.coordination import orders
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.history import HistoryEntry, read_history
+from agent.coordination.history import HistoryEntry
 from agent.coordination.intents import StoredIntent
 from agent.coordination.reading import LONG_AGO_S
-from agent.coordination.values import decode
 from agent.decision.alert_calls import MatchedAlerts
 from agent.decision.alert_message import AlertMessage
 from agent.decision.context import BLIND_PERIODS
-from agent.decision.event_kind import EventKind
-from agent.decision.lease import intent_key
 from agent.decision.order import OrderRequest
 from agent.decision.order_advice import advice
-from agent.decision.view import IntentKind, ServiceState
+from agent.decision.view import IntentKind
 from agent.group.disk.state_folder import StateFolder
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop
 from agent.groups import Groups
-from agent.monitoring.check_report import CheckReport, check_report
+from agent.monitoring.check_history import CheckHistory, day_of
+from agent.monitoring.check_report import CheckReport, check_report, descriptions_of
 from agent.monitoring.cloudspaces import cloudspace_status
 from agent.monitoring.gates import GateKeeper
+from agent.monitoring.overview import NodeOverview, Overview, node_overview
 from agent.monitoring.scheduler import CheckState, Scheduler
 from agent.notifications.notifications import Notifications
+from agent.reporting.check_verdicts import check_verdicts
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.group_status import build_group_status, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
+from agent.reporting.job_status import JobsStatus
 from agent.reporting.orders import PlanStatus, order_status, plan_status
+from agent.reporting.other_nodes import with_hosts
 from agent.reporting.serving import ServesAs, serves_as
 from agent.reporting.state_report import state_report
 from agent.reporting.status import (
@@ -55,13 +56,13 @@ from agent.reporting.status import (
     WatchdogStatus,
 )
 from agent.toolkit.clock import Clock
-from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
+    from agent.jobs.control import JobControl
+    from agent.jobs.service import Jobs
 
-TIMEOUT_S = 5.0
 HEARD_WITHIN_S = 10.0
 """An agent that has not heard its coordinator for so long is not ready (for three renew periods, if those are longer)."""
 
@@ -85,6 +86,7 @@ class StatusService:
         watches: dict[str, GroupWatch] | None = None,
         remediations: Remediations | None = None,
         notifications: Notifications | None = None,
+        history: CheckHistory | None = None,
     ) -> None:
         self._node = node
         self._clock = clock
@@ -103,14 +105,18 @@ class StatusService:
         self._notifications = notifications
         if notifications is not None:
             notifications.status = self.status
+        self._history = history or CheckHistory()
+        if gates is not None:
+            gates.overviews.own = self._own_overview
         self._began = clock.now()
+        self.job_service: Jobs | None = None
 
     def status(self) -> StatusDocument:
         """Everything this node has to say, as of now."""
         now = self._clock.now()
         age_s = self._answered_age_s(now)
         gates, is_cut_off = self.gates(), self._gates is not None and self._gates.is_cut_off
-        return StatusDocument(
+        document = StatusDocument(
             version=agent.__version__,
             node=self._node,
             wall_s=self._clock.wall_s(),
@@ -129,7 +135,23 @@ class StatusService:
             ha=None if self._gates is None else self._gates.ha(gates),
             others=() if self._gates is None else self._gates.others(),
             remediations=None if self._remediations is None else self._remediations.status,
+            measurements=descriptions_of(self._scheduler.states().values()),
+            jobs=JobsStatus() if self.job_service is None else self.job_service.status,
+            backups=() if self.job_service is None else self.job_service.backups,
         )
+        document = with_hosts(document, {} if self._gates is None else self._gates.addresses)
+        return replace(document, check_verdicts=check_verdicts(document))
+
+    async def overview(self) -> Overview:
+        if self._gates is None:
+            return Overview((await self._own_overview(),))
+        return await self._gates.overviews.read(node.name for node in self._gates.others() if node.configured_checks)
+
+    async def _own_overview(self) -> NodeOverview:
+        states, now = sorted(self._scheduler.states().items()), self._clock.now()
+        records = [(self._check(state, now), state.recent, self._history.ring(name)) for name, state in states]
+        descriptions = descriptions_of(state for _, state in states)
+        return await asyncio.to_thread(node_overview, self._node, self._clock.wall_s(), records, descriptions)
 
     def gates(self) -> tuple[GateStatus, ...]:
         return () if self._gates is None else self._gates.gates()
@@ -141,7 +163,7 @@ class StatusService:
         return self._group(name, self._clock.now()) if self.has_group(name) else None
 
     def has_group(self, name: str) -> bool:
-        return name in self._groups or name in self._sentinel_groups
+        return self._asked.has(name)
 
     def _is_up(self, age_s: float | None) -> bool:
         """A node without groups asks nothing of its coordinator. In one in which nothing happens a group hears once in a renew period."""
@@ -181,7 +203,9 @@ class StatusService:
 
     def check(self, name: str) -> CheckReport | None:
         state = self._scheduler.states().get(name)
-        return None if state is None else check_report(self._check(state, self._clock.now()), state)
+        if state is None:
+            return None
+        return check_report(self._check(state, self._clock.now()), state, day_of(self._history.ring(name), self._clock.wall_s()))
 
     def _check(self, state: CheckState, now: Instant) -> CheckStatus:
         last, since = state.last, state.since
@@ -197,6 +221,9 @@ class StatusService:
             every_s=state.scheduled.every_s,
             part=state.scheduled.check.part,
             cloudspace=cloudspace_status(None if last is None else last.facts, state.facts),
+            severity=state.scheduled.severity.value,
+            causes=state.causes,
+            measurements=state.measured.samples,
         )
 
     def readiness(self) -> tuple[bool, str]:
@@ -236,17 +263,11 @@ class StatusService:
         return self._audit
 
     def restart(self, group: str, who: str, why: str) -> None:
-        loop = self._groups.get(group)
-        view = None if loop is None else loop.view
-        if loop is None or view is None or view.lease.record is None or self._node not in view.group.members:
-            raise CoordinationRefused(f"this node is not a member of group {group}, or cannot read its lease")
-        if view.lease.record.paused:
-            raise CoordinationRefused(f"group {group} is paused. Restart the service manually; it keeps its role")
-        if view.service.state is not ServiceState.STANDBY or view.tenure is not None:
-            raise CoordinationRefused("only a standby can be restarted, and the service on this node is not one")
-        loop.tools.knowledge.restart_wanted = f"{who} requested a restart"
-        self._audit.note(EventKind.INTENT_SUBMITTED, group, view.lease.record.epoch, f"restart of {self._node} requested by {who}: {why}")
-        loop.wake()
+        self._asked.restart(group, who, why)
+
+    async def jobs(self) -> JobControl:
+        assert self.job_service is not None
+        return await self.job_service.control()
 
     async def hear_alerts(self, message: AlertMessage) -> MatchedAlerts:
         return MatchedAlerts({}) if self._remediations is None else await self._remediations.intake.hear(message)
@@ -263,7 +284,7 @@ class StatusService:
             await self._remediations.approve(identity, who)
 
     async def history(self, group: str) -> tuple[HistoryEntry, ...]:
-        return await read_history(self._coordinator, group, TIMEOUT_S)
+        return await self._asked.history(group)
 
     def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
         """A Sentinel's script says that something happened to its `master` (empty: to itself); the groups that look again now."""
@@ -273,24 +294,19 @@ class StatusService:
         return tuple(sorted(concerned))
 
     async def intent(self, group: str, identity: str) -> StoredIntent | None:
-        if group in self._sentinel_groups:
-            return self._sentinel_groups[group].intent(identity)
-        key = intent_key(group, identity)
-        snapshot = await self._coordinator.read(key, TIMEOUT_S)
-        entry = snapshot.entries.get(key)
-        return None if entry is None else decode(StoredIntent, entry.value)
+        return await self._asked.intent(group, identity)
 
     async def submit_intent(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
         return await self._asked.submit(kind, group, node, who, why)
 
-    def plan_order(self, group: str, request: OrderRequest) -> PlanStatus:
-        return plan_status(group, self._asked.plan(group, request))
+    def plan_order(self, group: str, request: OrderRequest, site: str = "") -> PlanStatus:
+        return plan_status(group, self._asked.plan(group, request, site))
 
     async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> OrderStatus:
         return order_status(group, await self._asked.submit_order(group, request, token, who, why, accepts_loss=accepts_loss))
 
     async def order(self, group: str, identity: str) -> OrderStatus | None:
-        found = await orders.read(self._coordinator, group, identity, TIMEOUT_S)
+        found = await self._asked.order(group, identity)
         return None if found is None else order_status(group, found)
 
     async def withdraw_order(self, group: str, identity: str, who: str) -> OrderStatus | None:

@@ -47,8 +47,8 @@ def hooks_of(group: Group) -> tuple[HookSpec, ...]:
     return tuple(HookSpec(role, command, hook.timeout) for hook in hooks for role, command in commands_of(hook))
 
 
-async def open_coordinator(configuration: Configuration, clock: Clock) -> Coordinator:
-    """The coordinator that is configured. Consul is not asked: an agent starts without it."""
+async def open_coordinator(configuration: Configuration, clock: Clock, site: str | None = None) -> Coordinator:
+    """The coordinator that is configured, for this site if each has its own. Consul is not asked: an agent starts without it."""
     given = configuration.coordination
     if given.local is not None:
         from agent.coordination.local.coordinator import LocalCoordinator  # noqa: PLC0415 - SQLite comes with it: only where it is configured
@@ -58,12 +58,13 @@ async def open_coordinator(configuration: Configuration, clock: Clock) -> Coordi
     from agent.coordination.consul.access import Access, ConsulConfig  # noqa: PLC0415
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - its client library only where it is configured
 
-    token = given.consul.token
+    consul = given.consul.in_site(site)
+    token = consul.token
     place = ConsulConfig(
-        urls=given.consul.urls,
-        prefix=given.consul.prefix,
+        urls=consul.urls,
+        prefix=consul.prefix,
         token=None if token is None else token.get_secret_value(),
-        token_file=given.consul.token_file,
-        tls=given.consul.client_tls,
+        token_file=consul.token_file,
+        tls=consul.client_tls,
     )
     return ConsulCoordinator(place, Access(place), clock)

@@ -272,12 +272,14 @@ groups:
           description: "A restore from an older backup would stop at the last failover, without an error."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratearchivegap
       - alert: QuorateReplicationLag
-        expr: max by (group, member) (quorate_replication_lag_bytes) > 64 * 1024 * 1024
+        expr: |
+          max by (group, member) (quorate_replication_lag_bytes) > on (group) group_left ()
+          (min by (group) (quorate_group_max_lag_bytes) or group by (group) (quorate_replication_lag_bytes) * 64 * 1024 * 1024)
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }}: replication lag of {{ $labels.member }} is {{ $value | humanize1024 }}B"
-          description: "The standby is so far behind that it may not be eligible for failover."
+          description: "The standby's lag exceeds the group's max_lag, so it may not be eligible for failover."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratereplicationlag
       - alert: QuorateReplayLag
         expr: max by (group, member) (quorate_replay_lag_bytes) > 64 * 1024 * 1024
@@ -295,16 +297,98 @@ groups:
           description: "A synchronous standby has not responded for more than ten seconds, and has not been removed from the sync set."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecommitswait
 
-  - name: quorate-checks
+  - name: quorate-backups
     rules:
-      - alert: QuorateCheckUnhealthy
-        expr: quorate_check_status{state="unhealthy"} == 1
-        for: 1m
+      - alert: QuorateBackupTooOld
+        expr: max by (group, repo) (quorate_backup_overdue) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.group }}: the last backup in repository {{ $labels.repo }} is older than two scheduled periods"
+          description: "A restore has more and more WAL to replay, or would lose more data. Run `quorate job list` for the cause."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratebackuptooold
+      - alert: QuorateArchiveLag
+        expr: max by (group) (quorate_backup_archive_lag_seconds) > min by (group) (quorate_backup_rpo_objective_seconds)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.group }}: WAL has waited {{ $value | humanizeDuration }} to be archived"
+          description: "A restore would miss its RPO, and WAL is filling the primary's disk."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratearchivelag
+      - alert: QuorateArchiveHole
+        expr: max by (group, repo) (quorate_backup_archive_broken) == 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.group }}: repository {{ $labels.repo }} cannot restore the present"
+          description: "Its WAL archive has a hole after the newest backup, or it belongs to another cluster."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratearchivehole
+      - alert: QuorateBackupProblem
+        expr: |
+          max by (group) (quorate_backup_status{state="healthy"}) == 0
+          unless on (group) ALERTS{alertname=~"QuorateBackupTooOld|QuorateArchiveLag|QuorateArchiveHole"}
+        for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.check }} on {{ $labels.instance }} is unhealthy"
+          summary: "{{ $labels.group }}: the backup check is not healthy"
+          description: "There is no backup, a repository is unusable, or a member is not set up. Run `quorate status` for the reason."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratebackupproblem
+
+  - name: quorate-checks
+    rules:
+      # The severity of a check's alert in each state: the configured one if it is unhealthy, and otherwise at most warning.
+      # An agent that does not export quorate_check_info gets warning.
+      - record: quorate:check_severity:info
+        expr: |
+          quorate_check_info * ignoring (severity, state) group_left (state) group without () (quorate_check_status{state="unhealthy"})
+          or label_replace(quorate_check_info{severity="info"}, "state", "degraded", "", "")
+          or label_replace(quorate_check_info{severity="info"}, "state", "unknown", "", "")
+          or ignoring (severity) label_replace(group without () (quorate_check_status{state!="healthy"}), "severity", "warning", "", "")
+      - alert: QuorateCheckUnhealthy
+        expr: quorate:check_severity:info{state="unhealthy"} and ignoring (severity) quorate_check_status == 1
+        for: 1m
+        annotations:
+          # The cause is not a label, because a change of cause would then restart the alert.
+          summary: &state_and_causes >-
+            {{ $labels.check }} on {{ $labels.instance }} is {{ $labels.state }}
+            {{- $causes := printf "group by (cause) (quorate_check_cause{job=%q, instance=%q, check=%q})" $labels.job $labels.instance $labels.check }}
+            {{- range $i, $_ := query $causes | sortByLabel "cause" }}{{ if $i }},{{ else }}:{{ end }} {{ reReplaceAll "_" " " .Labels.cause }}{{ end }}
           description: "The check has failed several times in a row. Run `quorate check` on the node for details."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecheckunhealthy
+      - alert: QuorateCheckDegraded
+        expr: quorate:check_severity:info{state="degraded"} and ignoring (severity) quorate_check_status == 1
+        for: 2m
+        annotations:
+          summary: *state_and_causes
+          description: "The target responds, but has a problem or is close to a limit. Run `quorate check` on the node for details."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecheckdegraded
+      - alert: QuorateCheckUnknown
+        expr: |
+          quorate:check_severity:info{state="unknown"} and ignoring (severity) quorate_check_status == 1
+          unless on (job, instance, check) quorate_check_cause{cause="required_check_unhealthy"}
+        for: 2m
+        annotations:
+          summary: *state_and_causes
+          description: "The check cannot probe its target, so a failure would go unnoticed. Run `quorate check` on the node for details."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecheckunknown
+      # The window for the severity is longer than `for`, so that a change of severity cannot keep the alert pending.
+      - alert: QuorateCheckUnstable
+        expr: |
+          max without (state) (
+            quorate:check_severity:info{state="unhealthy"} and ignoring (severity) max_over_time(quorate_check_status{state="unhealthy"}[15m]) == 1
+            or ignoring (severity, state) quorate:check_severity:info{state="degraded"}
+          )
+          and on (job, instance, check) avg_over_time(quorate_check_status{state="healthy"}[2m]) < 0.5
+          unless on (job, instance, check) last_over_time(quorate_check_cause{cause="required_check_unhealthy"}[2m])
+          unless on (job, instance, check) last_over_time(ALERTS{alertname=~"QuorateCheck(Unhealthy|Degraded|Unknown)", alertstate="firing"}[2m])
+        for: 3m
+        annotations:
+          summary: >-
+            {{ $labels.check }} on {{ $labels.instance }} keeps changing its state
+            {{- $causes := printf "group by (cause) (last_over_time(quorate_check_cause{job=%q, instance=%q, check=%q}[5m]))" $labels.job $labels.instance $labels.check }}
+            {{- range $i, $_ := query $causes | sortByLabel "cause" }}{{ if $i }},{{ else }}:{{ end }} {{ reReplaceAll "_" " " .Labels.cause }}{{ end }}
+          description: "The check is not healthy most of the time, but stays in no state for long. Run `quorate check` on the node for details."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecheckunstable
       - alert: QuorateCheckSilent
         expr: time() - quorate_check_last_run_timestamp_seconds > clamp_min(3 * quorate_check_interval_seconds, 300)
         for: 1m
@@ -316,7 +400,7 @@ groups:
       - alert: QuorateCheckFlaps
         expr: |
           rate(quorate_check_failures_total[15m]) / rate(quorate_check_runs_total[15m]) > 0.2
-          unless on (instance, check) quorate_check_status{state="unhealthy"} == 1
+          unless on (instance, check) quorate_check_status{state=~"unhealthy|unknown"} == 1
         for: 15m
         labels: {severity: info}
         annotations:
@@ -332,6 +416,111 @@ groups:
           description: "No agent reports the gate as open. Deployments and jobs that wait for it are blocked."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorategateclosed
 
+  # Events that leave a check healthy.
+  - name: quorate-servers
+    rules:
+      - alert: QuorateServerRestarted
+        expr: time() - quorate_postgres_start_timestamp_seconds < 300 or quorate_redis_uptime_seconds < 300
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.check }} on {{ $labels.instance }}: the server has restarted"
+          description: "The server started within the last five minutes. If that was not planned, read its log."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateserverrestarted
+      - alert: QuoratePostgresDeadlocks
+        expr: increase(quorate_postgres_deadlocks_total[10m]) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.check }} on {{ $labels.instance }}: repeated deadlocks in the database {{ $labels.database }}"
+          description: "Postgres has aborted more than five transactions in ten minutes to resolve deadlocks."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratepostgresdeadlocks
+      - alert: QuorateRedisRejectsConnections
+        expr: increase(quorate_redis_rejected_connections_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.check }} on {{ $labels.instance }}: Redis has rejected connections"
+          description: "Redis reached maxclients within the last ten minutes."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateredisrejectsconnections
+
+  # docs/forecasts.md explains these rules. After a change, measure them again with `python -m tests.forecasts`.
+  - name: quorate-forecasts
+    interval: 2m
+    rules:
+      # The time left, if the lowest value fell in three consecutive windows, and even the smallest fall would use up the rest in time.
+      # The last line excludes a cycle that was seen before or, in the longest window, a resource that has just been enlarged.
+      - record: quorate:runs_out_within:seconds
+        labels: {within: 3h}
+        expr: |
+          30 * 60 * min_over_time(quorate_headroom_ratio[30m]) / (min_over_time(quorate_headroom_ratio[30m] offset 30m) - min_over_time(quorate_headroom_ratio[30m]))
+          and min_over_time(quorate_headroom_ratio[30m]) < 5 * (min_over_time(quorate_headroom_ratio[30m] offset 30m) - min_over_time(quorate_headroom_ratio[30m]))
+          and min_over_time(quorate_headroom_ratio[30m]) < 5 * (min_over_time(quorate_headroom_ratio[30m] offset 60m) - min_over_time(quorate_headroom_ratio[30m] offset 30m))
+          and min_over_time(quorate_headroom_ratio[30m]) < 5 * (min_over_time(quorate_headroom_ratio[30m] offset 90m) - min_over_time(quorate_headroom_ratio[30m] offset 60m))
+          and (quorate_headroom_ratio < 0.8 * min_over_time(quorate_headroom_ratio[7d] offset 6h) or quorate_headroom_ratio < 0.05)
+      - record: quorate:runs_out_within:seconds
+        labels: {within: 18h}
+        expr: |
+          4 * 3600 * min_over_time(quorate_headroom_ratio[4h]) / (min_over_time(quorate_headroom_ratio[4h] offset 4h) - min_over_time(quorate_headroom_ratio[4h]))
+          and min_over_time(quorate_headroom_ratio[4h]) < 4.5 * (min_over_time(quorate_headroom_ratio[4h] offset 4h) - min_over_time(quorate_headroom_ratio[4h]))
+          and min_over_time(quorate_headroom_ratio[4h]) < 4.5 * (min_over_time(quorate_headroom_ratio[4h] offset 8h) - min_over_time(quorate_headroom_ratio[4h] offset 4h))
+          and min_over_time(quorate_headroom_ratio[4h]) < 4.5 * (min_over_time(quorate_headroom_ratio[4h] offset 12h) - min_over_time(quorate_headroom_ratio[4h] offset 8h))
+          and (quorate_headroom_ratio < 0.8 * min_over_time(quorate_headroom_ratio[7d] offset 6h) or quorate_headroom_ratio < 0.05)
+      - record: quorate:runs_out_within:seconds
+        labels: {within: 2d}
+        expr: |
+          24 * 3600 * min_over_time(quorate_headroom_ratio[1d]) / (min_over_time(quorate_headroom_ratio[1d] offset 1d) - min_over_time(quorate_headroom_ratio[1d]))
+          and min_over_time(quorate_headroom_ratio[1d]) < 2 * (min_over_time(quorate_headroom_ratio[1d] offset 1d) - min_over_time(quorate_headroom_ratio[1d]))
+          and min_over_time(quorate_headroom_ratio[1d]) < 2 * (min_over_time(quorate_headroom_ratio[1d] offset 2d) - min_over_time(quorate_headroom_ratio[1d] offset 1d))
+          and min_over_time(quorate_headroom_ratio[1d]) < 2 * (min_over_time(quorate_headroom_ratio[1d] offset 3d) - min_over_time(quorate_headroom_ratio[1d] offset 2d))
+          and quorate_headroom_ratio < max_over_time(quorate_headroom_ratio[1d] offset 1d)
+      - record: quorate:runs_out:seconds
+        expr: |
+          min without (within) (
+            quorate:runs_out_within:seconds{within="3h"}
+            or ignoring (within) quorate:runs_out_within:seconds{within="18h"}
+            or ignoring (within) quorate:runs_out_within:seconds{within="2d"}
+          )
+      # A forecast is kept for 30 minutes, so that uneven growth does not resolve the alert and raise it again.
+      - alert: QuorateRunsOut
+        expr: |
+          last_over_time(quorate:runs_out_within:seconds{within="3h"}[30m]) / 60
+          * on (job, instance, check) group_left (severity) quorate:check_severity:info{state="unhealthy"}
+        labels: {within: 3h}
+        annotations:
+          summary: >-
+            {{ $labels.check }} on {{ $labels.instance }} runs out of {{ reReplaceAll "_" " " $labels.resource }}
+            in about {{ printf "%.0f" $value }} min at the present rate
+          description: &runs_out "The free share has fallen steadily. Find what consumes the resource, or enlarge it."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoraterunsout
+      - alert: QuorateRunsOut
+        expr: |
+          last_over_time(quorate:runs_out_within:seconds{within!="3h"}[30m]) / 3600
+          * on (job, instance, check) group_left (severity) quorate:check_severity:info{state="degraded"}
+        annotations:
+          summary: >-
+            {{ $labels.check }} on {{ $labels.instance }} runs out of {{ reReplaceAll "_" " " $labels.resource }}
+            in about {{ printf "%.2g" $value }} h at the present rate
+          description: *runs_out
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoraterunsout
+
+      - record: quorate:check_duration:mean5m
+        expr: rate(quorate_check_duration_seconds_sum[5m]) / (rate(quorate_check_duration_seconds_count[5m]) > 0)
+      - record: quorate:check_duration:floor30m
+        expr: min_over_time(quorate:check_duration:mean5m[30m])
+      # The baseline is the slowest half hour within two hours of this time of day, on each of the last seven days.
+      - alert: QuorateCheckSlower
+        expr: |
+          quorate:check_duration:floor30m > 0.01 > 1.5 * max_over_time(quorate:check_duration:floor30m[4h] offset 22h)
+          unless quorate:check_duration:floor30m <= 1.5 * max_over_time(quorate:check_duration:floor30m[4h] offset 1d22h)
+          unless quorate:check_duration:floor30m <= 1.5 * max_over_time(quorate:check_duration:floor30m[4h] offset 2d22h)
+          unless quorate:check_duration:floor30m <= 1.5 * max_over_time(quorate:check_duration:floor30m[4h] offset 3d22h)
+          unless quorate:check_duration:floor30m <= 1.5 * max_over_time(quorate:check_duration:floor30m[4h] offset 4d22h)
+          unless quorate:check_duration:floor30m <= 1.5 * max_over_time(quorate:check_duration:floor30m[4h] offset 5d22h)
+          unless quorate:check_duration:floor30m <= 1.5 * max_over_time(quorate:check_duration:floor30m[4h] offset 6d22h)
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.check }} on {{ $labels.instance }} is slower than usual: at least {{ $value | humanizeDuration }} for half an hour"
+          description: "The check takes over 1.5 times as long as at this time of day on any of the last seven days."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecheckslower
+
   - name: quorate-cloudspaces
     rules:
       - alert: QuorateAllCloudspacesDown
@@ -345,7 +534,11 @@ groups:
           description: "Every monitored Kubernetes cluster (cloudspace) is unhealthy, so none can take over from another."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorateallcloudspacesdown
       - alert: QuorateCloudspaceUnknown
-        expr: max by (check) (quorate_check_status{kind="cloudspace", level="readiness", state="unknown"}) == 1
+        expr: |
+          max by (check) (
+            quorate_check_status{kind="cloudspace", level="readiness", state="unknown"}
+            unless on (job, instance, check) quorate_check_cause{cause="required_check_unhealthy"}
+          ) == 1
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -367,6 +560,23 @@ groups:
           summary: "{{ $labels.check }}: the cluster credentials expire in {{ $value | humanizeDuration }}"
           description: "The credentials in this check's kubeconfig expire within six hours."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecloudspaceaccessends
+
+  - name: quorate-jobs
+    rules:
+      - alert: QuorateJobFailed
+        expr: max by (subject, kind) (quorate_job_last_failed{kind=~"backup|.+-drill"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.subject }}: the last {{ $labels.kind }} failed"
+          description: "Run `quorate job list {{ $labels.subject }}` to see why."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratejobfailed
+      - alert: QuorateJobOverdue
+        expr: max by (subject, kind) (quorate_job_overdue) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.subject }}: the scheduled {{ $labels.kind }} has not succeeded twice in a row"
+          description: "Run `quorate job list {{ $labels.subject }}` to see why."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratejoboverdue
 
   - name: quorate-agents
     rules:

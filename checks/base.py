@@ -9,8 +9,9 @@ model, its facts and its probe. It is found by its file name (the `type` in the 
 from __future__ import annotations
 
 import abc
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field
 from enum import StrEnum
 from typing import Any, ClassVar, Generic, TypeVar
 
@@ -36,7 +37,11 @@ class Level(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Base class for the typed measurements of a check type: frozen dataclasses of plain values, with the unit last in each name."""
+    """Base class for what a check type found: frozen dataclasses of plain values, with the unit last in each name.
+
+    A subclass may add a property `headroom`, which maps each resource that can run out to its free share, from 0 to 1. It is not defined
+    here, because it would become the default value of a plugin's field of that name.
+    """
 
     @property
     def parts(self) -> Mapping[str, Status]:
@@ -53,6 +58,55 @@ class Result:
     latency_s: float = 0.0
     facts: Facts | None = None
     log: tuple[str, ...] = ()
+    causes: tuple[str, ...] = field(default=(), kw_only=True)
+    """Why it is not healthy, the most important first: identifiers from a fixed set, such as `disk_full`. Alerts name them."""
+
+
+class Unit(StrEnum):
+    """The base unit of a measurement, which ends the name of its metric."""
+
+    NONE = ""
+    BYTES = "bytes"
+    SECONDS = "seconds"
+    RATIO = "ratio"
+    """A share from 0 to 1."""
+    TIMESTAMP = "timestamp_seconds"
+    """A Unix time."""
+
+
+FactsT = TypeVar("FactsT", bound=Facts)
+IDENTIFIER = re.compile(r"[a-z][a-z0-9_]{0,59}")
+"""The form of a cause, and of the name and the labels of a measurement."""
+_RESERVED_LABELS = frozenset({"check", "job", "instance", "le", "quantile"})
+
+
+@dataclass(frozen=True)
+class Measurement(Generic[FactsT]):
+    """A number that a check type exports, as the metric `quorate_TYPE_NAME_UNIT`, in the status document and in the web UI.
+
+    `read` takes it from the facts of a run, and returns None if it is unknown. With `labels` it returns a mapping from the label's value,
+    or from a tuple of the labels' values, to the number.
+    """
+
+    name: str
+    unit: Unit
+    help: str
+    read: Callable[[FactsT], float | Mapping[Any, float | None] | None]
+    _: KW_ONLY
+    labels: tuple[str, ...] = ()
+    is_counter: bool = False
+    """It only grows until the target restarts. The metric's name ends in `_total`."""
+    is_key: bool = False
+    """The web UI shows it in the list of checks, not only in the details."""
+    title: str = ""
+    """Its caption in the web UI. Default: the name, with spaces."""
+
+    def __post_init__(self) -> None:
+        for name in (self.name, *self.labels):
+            if not IDENTIFIER.fullmatch(name):
+                raise ValueError(f"invalid name {name!r} in a measurement; use up to 60 lower-case letters, digits and underscores")
+        if _RESERVED_LABELS & set(self.labels) or len(set(self.labels)) < len(self.labels):
+            raise ValueError(f"the labels of measurement {self.name} must differ, and not be one of {', '.join(sorted(_RESERVED_LABELS))}")
 
 
 @dataclass(slots=True)
@@ -85,6 +139,9 @@ class Check(abc.ABC, Generic[OptionsT]):
     """The `type` in the configuration, which is also the name of the module."""
     options_model: ClassVar[type[CheckOptions]]
     levels: ClassVar[frozenset[Level]]
+    default_level: ClassVar[Level] = Level.LIVENESS
+    """The level of a check without `level`. It applies only to built-in types, because an agent may never import a plugin."""
+    measurements: ClassVar[Sequence[Measurement[Any]]] = ()
     part: ClassVar[str] = ""
     """The component under which the check is listed at /health/PART, in addition to /health."""
     asks: ClassVar[str] = ""

@@ -19,7 +19,8 @@ from pydantic.dataclasses import dataclass as parsed
 from agent.toolkit.option_types import Duration
 from agent.toolkit.units import parse_duration_s
 from agent.toolkit.words import clean
-from checks.base import CheckOptions, Facts, Level, Result, Status
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
+from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 from checks.secret_file import at_most_one, secret_of
@@ -109,6 +110,26 @@ _AUTOPILOT = TypeAdapter(Autopilot)
 _SELF = TypeAdapter(_Self)
 
 
+MEASUREMENTS: tuple[Measurement[ConsulFacts], ...] = (
+    Measurement("has_leader", Unit.NONE, "1 while this server knows a leader.", lambda f: bool(f.leader)),
+    Measurement("servers", Unit.NONE, "Raft peers (readiness and deep).", lambda f: len(f.peers) or None, is_key=True),
+    Measurement(
+        "healthy_servers",
+        Unit.NONE,
+        "Servers that autopilot considers healthy (deep).",
+        lambda f: sum(server.is_healthy for server in f.autopilot.servers) if f.autopilot else None,
+    ),
+    Measurement(
+        "failure_tolerance",
+        Unit.NONE,
+        "Servers that can fail without a loss of quorum (deep).",
+        lambda f: f.autopilot.failure_tolerance if f.autopilot else None,
+        is_key=True,
+    ),
+    Measurement("read", Unit.SECONDS, "Duration of a consistent read (deep).", lambda f: f.read_latency_s, title="read time"),
+)
+
+
 class ConsulCheck(TargetCheck[ConsulOptions]):
     """Probes one Consul server."""
 
@@ -116,6 +137,7 @@ class ConsulCheck(TargetCheck[ConsulOptions]):
     options_model: ClassVar[type[CheckOptions]] = ConsulOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "leadership"
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Consul server: leader election, peers and read latency"
     example: ClassVar[str] = """\
 consul:
@@ -144,7 +166,7 @@ consul:
             if self.level is Level.LIVENESS:
                 return Result(Status.HEALTHY, f"{session.name} is responding{'' if leader else ', but has no leader'}", facts=facts)
             if not leader:
-                return Result(Status.UNHEALTHY, f"{session.name} has no leader and cannot accept writes", facts=facts)
+                return unhealthy(Cause.NO_LEADER, f"{session.name} has no leader and cannot accept writes").result(facts)
             peers = _parse(_TEXTS, await session.get("/v1/status/peers"), session.name)
             if self.level is Level.READINESS:
                 return self._judge(ConsulFacts(leader, peers))
@@ -159,25 +181,32 @@ consul:
         return answer.took_s
 
     def _judge(self, facts: ConsulFacts) -> Result:
-        complaints = tuple(self._complaints(facts))
-        status = Status.DEGRADED if complaints else Status.HEALTHY
         seen = f"{self._client.name} reports leader {clean(facts.leader, 80)} and {len(facts.peers)} server(s)"
-        return Result(status, "; ".join((seen, *complaints)), facts=facts)
+        findings = (healthy(seen), *self._findings(facts))
+        return conclude(findings, joined(findings), facts)
 
-    def _complaints(self, facts: ConsulFacts) -> Iterator[str]:
+    def _findings(self, facts: ConsulFacts) -> Iterator[Finding]:
         options = self.options
         if options.peers is not None and len(facts.peers) != options.peers:
-            yield f"the number of servers differs from the expected one (peers: {options.peers})"
+            yield degraded(Cause.WRONG_NUMBER_OF_SERVERS, f"the number of servers differs from the expected one (peers: {options.peers})")
         if facts.autopilot is not None:
             for server in facts.autopilot.servers:
                 if not server.is_healthy:
-                    yield f"server {clean(server.name, 80)} is not healthy ({clean(server.serf_status, 40)})"
+                    yield degraded(
+                        Cause.SERVER_UNHEALTHY, f"server {clean(server.name, 80)} is not healthy ({clean(server.serf_status, 40)})"
+                    )
             if facts.autopilot.failure_tolerance < 1 and (options.peers or len(facts.peers)) > 2:
-                yield "failure tolerance is 0, so Consul loses its quorum if another server fails"
+                yield degraded(Cause.QUORUM_AT_RISK, "failure tolerance is 0, so Consul loses its quorum if another server fails")
         if facts.read_latency_s is not None and facts.read_latency_s > options.slow_after:
-            yield f"a consistent read took {facts.read_latency_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)"
+            yield degraded(
+                Cause.SLOW_RESPONSE,
+                f"a consistent read took {facts.read_latency_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)",
+            )
         if facts.raft_multiplier is not None and facts.raft_multiplier >= SLOW_RAFT_MULTIPLIER and not options.slow_raft:
-            yield f"raft_multiplier is {facts.raft_multiplier:g}, so leader elections take seconds. Set performance.raft_multiplier to 1"
+            yield degraded(
+                Cause.CONFIGURATION_ERROR,
+                f"raft_multiplier is {facts.raft_multiplier:g}, so leader elections take seconds. Set performance.raft_multiplier to 1",
+            )
 
 
 async def _leader(session: HttpSession) -> str:

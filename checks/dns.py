@@ -24,7 +24,8 @@ from pydantic import AfterValidator
 
 from agent.toolkit.option_types import Duration
 from agent.toolkit.words import clean
-from checks.base import CheckOptions, Facts, Level, Result, Status
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
+from checks.findings import Cause, conclude, degraded, healthy, joined, unhealthy
 from checks.network import Failure, ProbeFailed, Progress, Reason, TargetCheck, as_written, explain_os_error, split_address
 
 PORT = 53
@@ -77,6 +78,7 @@ class DnsFacts(Facts):
 
     server: str
     addresses: tuple[str, ...]
+    took_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,12 +90,19 @@ class _Answer:
     is_nxdomain: bool = False
 
 
+MEASUREMENTS: tuple[Measurement[DnsFacts], ...] = (
+    Measurement("addresses", Unit.NONE, "Addresses in the response.", lambda f: len(f.addresses), is_key=True),
+    Measurement("lookup", Unit.SECONDS, "Response time of the name server that answered.", lambda f: f.took_s, title="lookup time"),
+)
+
+
 class DnsCheck(TargetCheck[DnsOptions]):
     """Resolves one name."""
 
     kind: ClassVar[str] = "dns"
     options_model: ClassVar[type[CheckOptions]] = DnsOptions
     levels: ClassVar[frozenset[Level]] = frozenset({Level.LIVENESS, Level.READINESS})
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a DNS name: its addresses and the response time"
     example: ClassVar[str] = """\
 db-name:
@@ -122,9 +131,9 @@ db-name:
             if not failed or (found and not options.expect):
                 troubles = [f"{each.sentence}, which delays every lookup" for each in failures]
                 troubles += [f"the {kind.name} query failed because {failure.sentence}" for kind, failure in failed]
-                return Result(*judge(options, found, troubles, progress.elapsed_s - began_s), facts=DnsFacts(host, found))
+                return judge(options, DnsFacts(host, found, progress.elapsed_s - began_s), troubles)
             if any(answer.is_nxdomain for answer in answers):
-                raise ProbeFailed(Reason.FAILED, _nxdomain(options.name, host))
+                raise ProbeFailed(Reason.FAILED, _nxdomain(options.name, host), Cause.NOT_FOUND)
             failures.append(failed[0][1])
         silent = " and ".join(host for host, _ in servers)
         timeout = Failure(Reason.TIMEOUT, f"{silent} did not respond to the query for {options.name} within {progress.timeout_s:g} s")
@@ -153,7 +162,7 @@ async def _query(name: str, kind: dns.rdatatype.RdataType, host: str, port: int,
     if code == dns.rcode.NXDOMAIN:
         return _Answer(failure=Failure(Reason.FAILED, _nxdomain(name, host)), is_nxdomain=True)
     if code == dns.rcode.REFUSED:
-        return _Answer(failure=Failure(Reason.LOGIN, f"{host} refuses queries from this host (REFUSED)"))
+        return _Answer(failure=Failure(Reason.LOGIN, f"{host} refuses queries from this host (REFUSED)", Cause.PERMISSION_DENIED))
     if code != dns.rcode.NOERROR:
         return _Answer(failure=Failure(Reason.FAILED, f"{host} could not resolve {name} ({dns.rcode.to_text(code)})"))
     matching = (records for records in response.answer if (records.rdclass, records.rdtype) == (dns.rdataclass.IN, kind))
@@ -184,20 +193,19 @@ def _nxdomain(name: str, host: str) -> str:
     return f"{name} does not exist according to {host} (NXDOMAIN)"
 
 
-def judge(options: DnsOptions, found: tuple[str, ...], failures: Iterable[str], took_s: float) -> tuple[Status, str]:
-    """The status and message for the addresses that were found, despite `failures`. Pure."""
+def judge(options: DnsOptions, facts: DnsFacts, failures: Iterable[str]) -> Result:
+    """The result for the addresses that were found, despite `failures`. Pure."""
+    found = facts.addresses
     has = f"{options.name} resolves to {', '.join(found) or 'no address'}"
-    lacking = [address for address in options.expect if address not in found]
-    if not found or lacking:
-        return Status.UNHEALTHY, f"{has}, but not to {', '.join(lacking)}" if found else has
-    surplus = [address for address in found if options.expect and address not in options.expect]
-    troubles = (
-        *([f"unexpected address {', '.join(surplus)}"] if surplus else []),
-        *failures,
-        *(
-            [f"the lookup took {took_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)"]
-            if took_s > options.slow_after
-            else []
-        ),
-    )
-    return (Status.DEGRADED, f"{has}; {'; '.join(troubles)}") if troubles else (Status.HEALTHY, has)
+    if not found:
+        return unhealthy(Cause.NOT_FOUND, has).result(facts)
+    if lacking := [address for address in options.expect if address not in found]:
+        return unhealthy(Cause.UNEXPECTED_ADDRESS, f"{has}, but not to {', '.join(lacking)}").result(facts)
+    findings = [healthy(has)]
+    if surplus := [address for address in found if options.expect and address not in options.expect]:
+        findings.append(degraded(Cause.UNEXPECTED_ADDRESS, f"unexpected address {', '.join(surplus)}"))
+    findings += (degraded(Cause.NAME_SERVER_FAILING, failure) for failure in failures)
+    if facts.took_s > options.slow_after:
+        words = f"the lookup took {facts.took_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)"
+        findings.append(degraded(Cause.SLOW_RESPONSE, words))
+    return conclude(findings, joined(findings), facts)

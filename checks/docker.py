@@ -15,7 +15,8 @@ from pydantic import AfterValidator, Field
 from actions.base import ActionError
 from actions.docker_engine import Container, ContainerState, DockerEngine
 from agent.toolkit.words import clean
-from checks.base import CheckOptions, Facts, Level, Result, Status
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
+from checks.findings import Cause, Finding, degraded, healthy, joined, unhealthy, unknown
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 from checks.tls_trust import TlsCheckOptions
 
@@ -47,12 +48,19 @@ class DockerFacts(Facts):
     image: str
 
 
+MEASUREMENTS: tuple[Measurement[DockerFacts], ...] = (
+    Measurement("running", Unit.NONE, "1 while the container is running.", lambda f: f.state == ContainerState.RUNNING.value),
+    Measurement("restarts", Unit.NONE, "Restarts by the Docker Engine.", lambda f: f.restarts, is_counter=True, is_key=True),
+)
+
+
 class DockerCheck(TargetCheck[DockerOptions]):
     """Probes one container."""
 
     kind: ClassVar[str] = "docker"
     options_model: ClassVar[type[CheckOptions]] = DockerOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Docker container on this host"
     example: ClassVar[str] = """\
 shop-container:
@@ -76,34 +84,35 @@ shop-container:
         before = found.restarts if self._restarts is None else self._restarts
         if found.state is ContainerState.RUNNING:  # then it is told
             self._restarts = found.restarts
-        status, sentence = judge(self.options, self.level, found, found.restarts - before)
-        return Result(status, sentence, facts=DockerFacts(found.state.value, found.health, found.restarts, found.image))
+        finding = judge(self.options, self.level, found, found.restarts - before)
+        return finding.result(DockerFacts(found.state.value, found.health, found.restarts, found.image))
 
 
-def judge(options: DockerOptions, level: Level, found: Container, restarted: int) -> tuple[Status, str]:
+def judge(options: DockerOptions, level: Level, found: Container, restarted: int) -> Finding:
     """What its state means. `restarted`: how often it was since the last look. Pure."""
     name = options.container
     if found.state is ContainerState.PAUSED:
-        return Status.UNKNOWN, f"{name} is paused. To resume it, run: docker unpause {name}"
+        return unknown(Cause.PAUSED, f"{name} is paused. To resume it, run: docker unpause {name}")
     if found.state is ContainerState.MISSING:
-        return Status.UNHEALTHY, f"container {name} does not exist"
+        return unhealthy(Cause.NOT_FOUND, f"container {name} does not exist")
     if found.state is not ContainerState.RUNNING:
-        return Status.UNHEALTHY, f"{name} is {found.state.value}{_how_it_ended(found)}"
+        cause = Cause.OUT_OF_MEMORY if found.is_out_of_memory else Cause.NOT_RUNNING
+        return unhealthy(cause, f"{name} is {found.state.value}{_how_it_ended(found)}")
     if level is not Level.LIVENESS and found.health == "unhealthy":
-        return Status.UNHEALTHY, f"{name} is running, but its Docker health check is failing"
+        return unhealthy(Cause.HEALTH_CHECK_FAILED, f"{name} is running, but its Docker health check is failing")
     if level is not Level.LIVENESS and found.health == "starting":
-        return Status.DEGRADED, f"{name} is running, but its Docker health check has not passed yet"
-    found_there = tuple(_deep(options, found, restarted)) if level is Level.DEEP else ()
-    return (Status.DEGRADED, "; ".join(found_there)) if found_there else (Status.HEALTHY, f"{name} is running")
+        return degraded(Cause.STARTING_UP, f"{name} is running, but its Docker health check has not passed yet")
+    findings = tuple(_deep(options, found, restarted)) if level is Level.DEEP else ()
+    return findings[0]._replace(sentence=joined(findings)) if findings else healthy(f"{name} is running")
 
 
 def _how_it_ended(found: Container) -> str:
     return " (killed, out of memory)" if found.is_out_of_memory else f" (exit code {found.exit_code})" if found.exit_code else ""
 
 
-def _deep(options: DockerOptions, found: Container, restarted: int) -> Iterator[str]:
+def _deep(options: DockerOptions, found: Container, restarted: int) -> Iterator[Finding]:
     if restarted > 0:
         often = "once" if restarted == 1 else f"{restarted} times"
-        yield f"{options.container} restarted {often} since the last check{_how_it_ended(found)}"
+        yield degraded(Cause.RESTARTED, f"{options.container} restarted {often} since the last check{_how_it_ended(found)}")
     if options.image is not None and found.image != options.image:
-        yield f"{options.container} uses image {found.image} (expected: {options.image})"
+        yield degraded(Cause.WRONG_IMAGE, f"{options.container} uses image {found.image} (expected: {options.image})")

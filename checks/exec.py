@@ -18,8 +18,9 @@ from pathlib import Path
 from typing import ClassVar
 
 from agent.toolkit.words import clean
-from checks.base import CheckOptions, Facts, Level, Result, Status
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.command import Command, Ended, run_command
+from checks.findings import Cause, degraded, healthy, unhealthy, unknown
 from checks.network import Progress, Reason, TargetCheck
 
 MOST = 100
@@ -56,7 +57,17 @@ def _found(text: str) -> Iterator[Measure]:
             yield Measure((quoted or plain or "").replace("''", "'"), number, unit, bounds[0], bounds[1])
 
 
-STATUSES: Mapping[int, Status] = {0: Status.HEALTHY, 1: Status.DEGRADED, 2: Status.UNHEALTHY, 3: Status.UNKNOWN}
+_PROBLEMS = {1: degraded, 2: unhealthy, 3: unknown}
+"""By exit code."""
+_UNITS: Mapping[str, tuple[Unit, float]] = {
+    "%": (Unit.RATIO, 0.01),
+    **{symbol: (Unit.SECONDS, 1000.0**-power) for power, symbol in enumerate(("s", "ms", "us", "ns"))},
+    **{symbol: (Unit.BYTES, 1024.0**power) for power, symbol in enumerate(("B", "KB", "MB", "GB", "TB"))},
+    **{symbol: (Unit.BYTES, 1024.0**power) for power, symbol in enumerate(("KiB", "MiB", "GiB", "TiB"), start=1)},
+    "kB": (Unit.BYTES, 1024.0),
+}
+"""The base unit and the factor. Plugins traditionally mean 1,024 bytes by KB."""
+_COUNTER = "c"
 
 
 class ExecOptions(CheckOptions):
@@ -76,12 +87,31 @@ class ExecFacts(Facts):
     measures: tuple[Measure, ...] = ()
 
 
+def _performance_data(name: str, unit: Unit, summary: str, *, is_counter: bool = False) -> Measurement[ExecFacts]:
+    def read(facts: ExecFacts) -> Mapping[str, float]:
+        converted = ((each, *_UNITS.get(each.unit, (Unit.NONE, 1.0))) for each in facts.measures if (each.unit == _COUNTER) == is_counter)
+        return {each.label: each.value * factor for each, base, factor in converted if base is unit}
+
+    return Measurement(name, unit, summary, read, labels=("label",), is_counter=is_counter)
+
+
+MEASUREMENTS: tuple[Measurement[ExecFacts], ...] = (
+    Measurement("exit_code", Unit.NONE, "The command's exit code; negative if a signal killed it.", lambda f: f.exit_code, is_key=True),
+    _performance_data("value", Unit.SECONDS, "Performance data in s, ms, us or ns."),
+    _performance_data("value", Unit.BYTES, "Performance data in B, KB, MB, GB or TB, or KiB to TiB; all are powers of 1,024."),
+    _performance_data("value", Unit.RATIO, "Performance data in percent."),
+    _performance_data("value", Unit.NONE, "Performance data without a unit, or with an unknown one."),
+    _performance_data("events", Unit.NONE, "Performance data with the unit c, a counter.", is_counter=True),
+)
+
+
 class ExecCheck(TargetCheck[ExecOptions]):
     """Runs one command."""
 
     kind: ClassVar[str] = "exec"
     options_model: ClassVar[type[CheckOptions]] = ExecOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a custom command, such as a Nagios plugin"
     example: ClassVar[str] = """\
 disk:
@@ -102,10 +132,10 @@ disk:
         more_data = long_text.partition("|")[2]
         facts = ExecFacts(ended.code, measures_in(f"{data}\n{more_data}"))
         sentence = clean(message) or ended.last_words
-        if ended.code not in STATUSES:
-            return Result(Status.UNKNOWN, f"{_unexpected_exit(name, ended)}{f': {sentence}' if sentence else ''}", facts=facts)
-        status = STATUSES[ended.code]
-        return Result(status, sentence or f"{name} exited with code {ended.code} and no output", facts=facts)
+        if ended.code != 0 and ended.code not in _PROBLEMS:
+            return unknown(Cause.PROBE_FAILED, f"{_unexpected_exit(name, ended)}{f': {sentence}' if sentence else ''}").result(facts)
+        sentence = sentence or f"{name} exited with code {ended.code} and no output"
+        return (_PROBLEMS[ended.code](Cause.COMMAND_REPORTS_PROBLEM, sentence) if ended.code else healthy(sentence)).result(facts)
 
 
 def _unexpected_exit(name: str, ended: Ended) -> str:

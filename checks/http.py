@@ -1,20 +1,24 @@
 """Check an HTTP endpoint with one request. Redirects are not followed, proxy variables are ignored, and the body is bounded.
 
-Both levels send the same request; the URL determines what is tested.
+All levels send the same request. At deep, or without `level`, a slow response and an expiring certificate are also reported.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from time import time
 from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, Field, SecretStr
 
-from checks.base import CheckOptions, Facts, Level, Result, Status
+from agent.toolkit.option_types import Duration
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
+from checks.default_level import DefaultLevelOptions
+from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.http_client import HEADER_NAME, HttpClient, HttpUrl, StatusCodes
 from checks.network import Progress, TargetCheck
-from checks.tls_trust import TlsCheckOptions
+from checks.tls_trust import DAY_S, TlsCheckOptions, time_left
 
 BODY_LIMIT_BYTES = 1 << 20
 """How much of an answer is searched for `expect_text`; the rest is not read."""
@@ -27,7 +31,7 @@ def _header_names(value: Mapping[str, SecretStr]) -> Mapping[str, SecretStr]:
     return value
 
 
-class HttpOptions(TlsCheckOptions):
+class HttpOptions(TlsCheckOptions, DefaultLevelOptions):
     """Options of `type: http`."""
 
     url: HttpUrl
@@ -39,15 +43,30 @@ class HttpOptions(TlsCheckOptions):
     """Text that must occur in the first MiB of the body."""
     headers: Annotated[dict[str, SecretStr], AfterValidator(_header_names)] = Field(default_factory=dict)
     """Request headers. Their values are treated as secrets."""
+    slow_after: Duration | None = None
+    """Report degraded if the response takes longer than this. Default: half of `timeout` at deep or without `level`, otherwise no limit."""
+    degraded_before_expiry: Duration = 14 * DAY_S
+    """deep: report degraded this long before the server's certificate expires, unless `verify` is false."""
 
 
 @dataclass(frozen=True, slots=True)
 class HttpFacts(Facts):
-    """The status code and size of the response."""
+    """The status code, size and duration of the response."""
 
     status_code: int
     body_bytes: int
     """Bytes of the body that were read."""
+    took_s: float = 0.0
+    certificate_expires_wall_s: float | None = None
+
+
+MEASUREMENTS: tuple[Measurement[HttpFacts], ...] = (
+    Measurement("status_code", Unit.NONE, "The HTTP status code.", lambda f: f.status_code, is_key=True, title="HTTP"),
+    Measurement("response", Unit.SECONDS, "Time from the name lookup to the response.", lambda f: f.took_s, title="response time"),
+    Measurement(
+        "certificate_expiry", Unit.TIMESTAMP, "When the server's certificate expires.", lambda f: f.certificate_expires_wall_s, is_key=True
+    ),
+)
 
 
 class HttpCheck(TargetCheck[HttpOptions]):
@@ -55,8 +74,9 @@ class HttpCheck(TargetCheck[HttpOptions]):
 
     kind: ClassVar[str] = "http"
     options_model: ClassVar[type[CheckOptions]] = HttpOptions
-    levels: ClassVar[frozenset[Level]] = frozenset({Level.LIVENESS, Level.READINESS})
-    asks: ClassVar[str] = "an HTTP endpoint: status code and body text"
+    levels: ClassVar[frozenset[Level]] = frozenset(Level)
+    measurements = MEASUREMENTS
+    asks: ClassVar[str] = "an HTTP endpoint: status code, body text, response time and certificate expiry"
     example: ClassVar[str] = """\
 web:
   type: http
@@ -64,6 +84,8 @@ web:
   method: GET                        # GET, HEAD, OPTIONS or POST
   expect_status: [2xx]               # status codes or classes that count as healthy
   #expect_text: ok                   # must occur in the first MiB of the body
+  #slow_after: 1s                    # degraded if the response takes longer; default at deep or without level: half of timeout
+  degraded_before_expiry: 336h       # deep: degraded this long before the certificate of an https URL expires
   #headers: {Authorization: "Bearer secret"}   # request headers; their values are treated as secrets
   #ca: /etc/quorate/tls/ca.pem       # CA certificates to trust instead of the system's
   verify: true                       # verify the server's certificate
@@ -83,10 +105,22 @@ web:
         limit_bytes = 0 if options.expect_text is None else BODY_LIMIT_BYTES
         async with self._client.open(progress, headers) as session:
             answer = await session.ask(options.method, options.url, limit_bytes=limit_bytes)
-        facts = HttpFacts(answer.code, len(answer.body))
+        facts = HttpFacts(answer.code, len(answer.body), answer.took_s, answer.certificate_expires_wall_s)
         answered = f"{options.url} returned HTTP {answer.code}"
         if not answer.is_one_of(options.expect_status):
-            return Result(Status.UNHEALTHY, f"{answered}, expected {' or '.join(options.expect_status)}", facts=facts)
+            return unhealthy(Cause.UNEXPECTED_STATUS, f"{answered}, expected {' or '.join(options.expect_status)}").result(facts)
         if options.expect_text is not None and options.expect_text.encode() not in answer.body:
-            return Result(Status.UNHEALTHY, f"{answered}, but the body does not contain expect_text", facts=facts)
-        return Result(Status.HEALTHY, answered, facts=facts)
+            return unhealthy(Cause.UNEXPECTED_CONTENT, f"{answered}, but the body does not contain expect_text").result(facts)
+        findings = (healthy(answered), *self._findings(facts, progress.timeout_s))
+        return conclude(findings, joined(findings), facts)
+
+    def _findings(self, facts: HttpFacts, timeout_s: float) -> Iterator[Finding]:
+        options, is_deep = self.options, self.level is Level.DEEP or self.options.has_default_level
+        slow_after_s = timeout_s / 2 if is_deep and options.slow_after is None else options.slow_after
+        if slow_after_s is not None and facts.took_s > slow_after_s:
+            yield degraded(Cause.SLOW_RESPONSE, f"the response took {facts.took_s * 1000:.0f} ms (slow_after: {slow_after_s * 1000:g} ms)")
+        if is_deep and options.verify and facts.certificate_expires_wall_s is not None:
+            left_s, limit_s = facts.certificate_expires_wall_s - time(), options.degraded_before_expiry
+            if left_s < limit_s:
+                words = f"its certificate expires in {time_left(left_s)} (degraded_before_expiry: {time_left(limit_s)})"
+                yield degraded(Cause.CERTIFICATE_EXPIRES_SOON, words)

@@ -8,13 +8,14 @@ from __future__ import annotations
 import re
 import ssl
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from functools import partial
 from typing import Annotated, TypeVar
 
 import aiohttp
+from aiohttp.connector import Connection
 from pydantic import AfterValidator, BeforeValidator, TypeAdapter, ValidationError
 from yarl import URL
 
@@ -77,6 +78,7 @@ class HttpResponse:
     body: bytes
     headers: Mapping[str, str]
     took_s: float
+    certificate_expires_wall_s: float | None = None
 
     @property
     def text(self) -> str:
@@ -86,6 +88,19 @@ class HttpResponse:
     def is_one_of(self, expected: StatusCodes) -> bool:
         """Whether its code is among those, or in one of their classes."""
         return any(str(self.code) == each or (each.endswith("xx") and str(self.code)[0] == each[0]) for each in expected)
+
+
+class _Response(aiohttp.ClientResponse):
+    """Reads the server's certificate first, because a short response releases its connection before the caller sees it."""
+
+    certificate_expires_wall_s: float | None = None
+
+    async def start(self, connection: Connection) -> aiohttp.ClientResponse:
+        tls = None if connection.transport is None else connection.transport.get_extra_info("ssl_object")
+        if tls is not None and (chain := tls._sslobj.get_unverified_chain()):  # noqa: SLF001 - the public method (3.13) gives only DER
+            with suppress(ValueError):
+                self.certificate_expires_wall_s = float(ssl.cert_time_to_seconds(chain[0].get_info()["notAfter"]))
+        return await super().start(connection)
 
 
 class HttpClient:
@@ -110,7 +125,8 @@ class HttpClient:
         context = self.context if self._url.lower().startswith("https") else None
         resolve = partial(resolve_as_step, progress, RESOLVER, at=self.at)
         progress.enter(CONNECTING)
-        async with open_session(context, resolve=resolve, headers=headers, trace=_tells_when_connected(progress)) as session:
+        trace = _tells_when_connected(progress)
+        async with open_session(context, resolve=resolve, headers=headers, trace=trace, response_class=_Response) as session:
             try:
                 yield HttpSession(self.name, self._url, session, progress)
             except aiohttp.ClientError as error:
@@ -138,7 +154,8 @@ class HttpSession:
             headers = dict(response.headers)
             if not response.content.at_eof():
                 response.close()
-        return HttpResponse(response.status, body, headers, self.progress.elapsed_s - began_s)
+        expires_wall_s = response.certificate_expires_wall_s if isinstance(response, _Response) else None
+        return HttpResponse(response.status, body, headers, self.progress.elapsed_s - began_s, expires_wall_s)
 
     async def get(self, path: str) -> HttpResponse:
         """A part of the server's API."""

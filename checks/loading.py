@@ -17,6 +17,8 @@ from pathlib import Path
 from checks.base import AnyCheck, Check
 
 ENTRY_POINTS = "quorate.checks"
+_EXTRAS = {"redis": ("redis", "redis"), "async_timeout": ("async-timeout", "redis"), "dns": ("dnspython", "dns")}
+"""For each optional module, its package and the extra that installs it."""
 _NAMES_ITSELF = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILINE)
 
 
@@ -84,5 +86,9 @@ def _load_plugin(point: EntryPoint) -> type[AnyCheck]:
 
 
 def _unavailable(kind: str, error: ImportError) -> KindUnavailable:
-    missing = f"the Python package {error.name.partition('.')[0]} is not installed" if error.name else str(error).partition("\n")[0]
+    module = (error.name or "").partition(".")[0]
+    missing = f"the Python package {module} is not installed" if module else str(error).partition("\n")[0]
+    if module in _EXTRAS:
+        package, extra = _EXTRAS[module]
+        missing = f"the Python package {package} is not installed. Run: pip install 'quorate[{extra}]'"
     return KindUnavailable(f"checks of type {kind!r} cannot be used: {missing}")

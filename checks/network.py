@@ -25,6 +25,7 @@ from agent.toolkit import names
 from agent.toolkit.hosts import is_host
 from agent.toolkit.words import clean
 from checks.base import Check, Level, OptionsT, Result, RunLog, Status
+from checks.findings import Cause, Finding, unhealthy, unknown
 
 T = TypeVar("T")
 
@@ -59,14 +60,34 @@ MAY_SERVE = (OURS - {Reason.NO_ROUTE}) | {Reason.FULL}
 
 Without a route it does not answer: were that this host's own fault, its vote would not commit either.
 """
+CAUSES = {
+    Reason.REFUSED: Cause.CONNECTION_REFUSED,
+    Reason.TIMEOUT: Cause.TIMEOUT,
+    Reason.UNREACHABLE: Cause.HOST_UNREACHABLE,
+    Reason.CLOSED: Cause.CONNECTION_CLOSED,
+    Reason.GARBAGE: Cause.INVALID_RESPONSE,
+    Reason.STARTING: Cause.STARTING_UP,
+    Reason.STOPPING: Cause.SHUTTING_DOWN,
+    Reason.FULL: Cause.CONNECTIONS_EXHAUSTED,
+    Reason.FAILED: Cause.SERVER_ERROR,
+    Reason.READ_ONLY: Cause.READ_ONLY,
+    Reason.UNRESOLVED: Cause.NAME_NOT_RESOLVED,
+    Reason.LOGIN: Cause.AUTHENTICATION_FAILED,
+    Reason.NO_DATABASE: Cause.DATABASE_NOT_FOUND,
+    Reason.TLS: Cause.TLS_ERROR,
+    Reason.NO_ROUTE: Cause.NO_ROUTE,
+    Reason.LOCAL: Cause.PROBE_FAILED,
+}
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A failed probe: its cause and a one-line message."""
+    """A failed probe: its reason and a one-line message."""
 
     reason: Reason
     sentence: str
+    cause: Cause | None = None
+    """Set where it is more specific than the cause of `reason`."""
 
     @property
     def status(self) -> Status:
@@ -74,22 +95,22 @@ class Failure:
         return Status.UNKNOWN if self.reason in OURS else Status.UNHEALTHY
 
     @property
-    def finding(self) -> tuple[Status, str]:
-        """For a check that says more than one thing."""
-        return self.status, self.sentence
+    def finding(self) -> Finding:
+        build = unknown if self.reason in OURS else unhealthy
+        return build(self.cause or CAUSES[self.reason], self.sentence)
 
     @property
     def error(self) -> ProbeFailed:
         """For whoever can only raise it."""
-        return ProbeFailed(self.reason, self.sentence)
+        return ProbeFailed(self.reason, self.sentence, self.cause)
 
 
 class ProbeFailed(Exception):
     """Ends a probe with a failure that is already explained."""
 
-    def __init__(self, reason: Reason, sentence: str) -> None:
+    def __init__(self, reason: Reason, sentence: str, cause: Cause | None = None) -> None:
         super().__init__(sentence)
-        self.failure = Failure(reason, sentence)
+        self.failure = Failure(reason, sentence, cause)
 
 
 _BY_ERRNO = {
@@ -157,7 +178,7 @@ def abort(transport: asyncio.WriteTransport) -> None:
 async def within(target: str, timeout_s: float, progress: Progress, question: Awaitable[Result]) -> Result:
     """`question`'s Result, or its failure, or its deadline as a Result: never an exception (but cancellation)."""
     answer = await attempt(target, timeout_s, progress, question)
-    result = Result(answer.status, answer.sentence) if isinstance(answer, Failure) else answer
+    result = answer.finding.result() if isinstance(answer, Failure) else answer
     latency_s = progress.elapsed_s
     progress.log.add(f"{latency_s:.3f} s: {result.status}: {result.sentence}")
     return replace(result, latency_s=latency_s, log=tuple(progress.log.lines))
@@ -176,7 +197,7 @@ async def attempt(target: str, timeout_s: float, progress: Progress, question: A
         return _wordless(failure, target, progress)
     except Exception as error:  # noqa: BLE001 (a check never raises: what nobody foresaw is our own fault, and says so)
         progress.log.error = error
-        return Failure(Reason.LOCAL, f"the check of {target} failed with an internal error ({type(error).__name__})")
+        return Failure(Reason.LOCAL, f"the check of {target} failed with an internal error ({type(error).__name__})", Cause.INTERNAL_ERROR)
 
 
 class TargetCheck(Check[OptionsT]):

@@ -7,6 +7,7 @@ therefore makes the access. While one still hangs, no other is started, and the 
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 import os
 import signal
@@ -20,15 +21,20 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field
 
 from agent.toolkit.words import clean, size_text
-from checks.base import CheckOptions, Facts, Level, Result, Status
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
+from checks.default_level import DefaultLevelOptions
+from checks.findings import Cause, Finding, degraded, healthy, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 
 _CHECK_NUMBERS = count(1)
 PROGRAM = """\
 import json, os, sys
 path, test_file = sys.argv[1:]
+said = {}
 try:
-    said = {"mounted": os.path.ismount(path)}
+    found = os.statvfs(path)
+    said = {"mounted": os.path.ismount(path), "blocks": [found.f_bavail, found.f_blocks, found.f_frsize]}
+    said["inodes"] = [found.f_favail, found.f_files]
     if test_file:
         file = os.path.join(path, test_file)
         if os.path.lexists(file):
@@ -40,10 +46,8 @@ try:
         finally:
             os.close(handle)
             os.unlink(file)
-    found = os.statvfs(path)
-    said |= {"room": [found.f_bavail, found.f_blocks], "inodes": [found.f_favail, found.f_files], "free": found.f_bavail * found.f_frsize}
 except OSError as error:
-    said = {"error": error.strerror}
+    said |= {"error": error.strerror, "errno": error.errno}
 print(json.dumps(said))
 """
 
@@ -57,7 +61,7 @@ def _absolute(path: Path) -> Path:
 Percent = Annotated[float, Field(ge=0, le=100)]
 
 
-class StorageOptions(CheckOptions):
+class StorageOptions(DefaultLevelOptions):
     """Options of `type: storage`."""
 
     path: Annotated[Path, AfterValidator(_absolute)]
@@ -65,7 +69,7 @@ class StorageOptions(CheckOptions):
     mounted: bool = True
     """Require `path` to be a mount point."""
     writes: bool = True
-    """readiness: test a write, with a small file that is removed at once."""
+    """readiness: test a write, with a small file that is removed at once. A check without `level` does so only if this key is set."""
     degraded_below_percent: Percent = 10.0
     """deep: report degraded if less than this percentage of space or inodes is free."""
     unhealthy_below_percent: Percent = 3.0
@@ -79,6 +83,22 @@ class StorageFacts(Facts):
     free_bytes: int
     room_percent: float
     inodes_percent: float
+    size_bytes: int
+    free_inodes: int
+    inodes: int
+    """0 on a file system that creates inodes on demand."""
+
+    @property
+    def headroom(self) -> dict[str, float | None]:
+        return {"disk": self.room_percent / 100 if self.size_bytes else None, "inodes": self.inodes_percent / 100 if self.inodes else None}
+
+
+MEASUREMENTS: tuple[Measurement[StorageFacts], ...] = (
+    Measurement("free", Unit.BYTES, "Space that is available to ordinary users.", lambda f: f.free_bytes, is_key=True, title="available"),
+    Measurement("size", Unit.BYTES, "Size of the file system.", lambda f: f.size_bytes),
+    Measurement("free_inodes", Unit.NONE, "Free inodes, if their number is fixed.", lambda f: f.free_inodes if f.inodes else None),
+    Measurement("inodes", Unit.NONE, "All inodes, if their number is fixed.", lambda f: f.inodes or None),
+)
 
 
 class StorageCheck(TargetCheck[StorageOptions]):
@@ -88,6 +108,8 @@ class StorageCheck(TargetCheck[StorageOptions]):
     options_model: ClassVar[type[CheckOptions]] = StorageOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "storage"
+    default_level: ClassVar[Level] = Level.DEEP
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a file system: mount, write test, free space and free inodes"
     example: ClassVar[str] = """\
 shared-files:
@@ -111,7 +133,9 @@ shared-files:
         options = self.options
         if self._hanging is not None and self._hanging.returncode is None:
             raise ProbeFailed(Reason.TIMEOUT, f"{options.path} is hung: the previous probe is still blocked on it")
-        test_file = self._test_file if options.writes and self.level is not Level.LIVENESS else ""
+        # A write test needs a permission that the agent may lack, so the default level does not imply one.
+        writes = options.writes and (not options.has_default_level or "writes" in options.model_fields_set)
+        test_file = self._test_file if writes and self.level is not Level.LIVENESS else ""
         progress.enter("accessing the file system")
         process = self._hanging = await asyncio.create_subprocess_exec(
             *(sys.executable, "-I", "-S", "-c", PROGRAM, str(options.path), test_file),
@@ -128,34 +152,41 @@ shared-files:
             if process.returncode is None:
                 with suppress(ProcessLookupError):
                     os.kill(process.pid, signal.SIGKILL)  # it ends once the kernel lets it; nobody waits
-        return Result(*self._judge(said), facts=_facts(said))
+        facts = _facts(said)
+        return self._judge(said, facts).result(facts)
 
-    def _judge(self, said: dict[str, object]) -> tuple[Status, str]:
-        options, facts = self.options, _facts(said)
+    def _judge(self, said: dict[str, object], facts: StorageFacts | None) -> Finding:
+        options, error = self.options, clean(str(said.get("error", "no response")))
         if facts is None:
-            return Status.UNHEALTHY, f"cannot access {options.path}: {clean(str(said.get('error', 'no response')))}"
+            return unhealthy(Cause.FILE_SYSTEM_ERROR, f"cannot access {options.path}: {error}")
         if options.mounted and not said["mounted"]:
-            return Status.UNHEALTHY, f"nothing is mounted at {options.path}"
+            return unhealthy(Cause.NOT_MOUNTED, f"nothing is mounted at {options.path}; if it is an ordinary directory, set mounted: false")
         least = min(facts.room_percent, facts.inodes_percent)
-        if facts.inodes_percent < facts.room_percent:
+        full, almost_full = Cause.DISK_FULL, Cause.DISK_ALMOST_FULL
+        if facts.inodes_percent < facts.room_percent and facts.inodes_percent <= options.degraded_below_percent:
             sentence = f"{options.path} has {least:.0f}% of its inodes free"
+            full, almost_full = Cause.INODES_EXHAUSTED, Cause.INODES_ALMOST_EXHAUSTED
         elif facts.free_bytes == 0:
             sentence = f"{options.path} is full, with 0 B free"
         else:
-            sentence = f"{options.path} has {size_text(facts.free_bytes)} free, {least:.0f}% of its space"
+            sentence = f"{options.path} has {size_text(facts.free_bytes)} free, {facts.room_percent:.0f}% of its space"
+        if "error" in said:
+            cause = full if said.get("errno") in {errno.ENOSPC, errno.EDQUOT} else Cause.FILE_SYSTEM_ERROR
+            return unhealthy(cause, f"cannot write to {options.path}: {error}")
         if self.level is not Level.DEEP or least >= options.degraded_below_percent:
-            return Status.HEALTHY, sentence
+            return healthy(sentence)
         if least < options.unhealthy_below_percent:
-            return Status.UNHEALTHY, f"{sentence} (unhealthy_below_percent: {options.unhealthy_below_percent:g})"
-        return Status.DEGRADED, f"{sentence} (degraded_below_percent: {options.degraded_below_percent:g})"
+            return unhealthy(full, f"{sentence} (unhealthy_below_percent: {options.unhealthy_below_percent:g})")
+        return degraded(almost_full, f"{sentence} (degraded_below_percent: {options.degraded_below_percent:g})")
 
 
 def _facts(said: dict[str, object]) -> StorageFacts | None:
-    """None: it could not be used."""
-    room, inodes, free = said.get("room"), said.get("inodes"), said.get("free")
-    if not isinstance(room, list) or not isinstance(inodes, list) or not isinstance(free, int):
+    """None if the file system could not be accessed."""
+    blocks, inodes = said.get("blocks"), said.get("inodes")
+    if not isinstance(blocks, list) or not isinstance(inodes, list):
         return None
-    return StorageFacts(free, _percent(*room), _percent(*inodes))
+    free, total, block_bytes = blocks
+    return StorageFacts(free * block_bytes, _percent(free, total), _percent(*inodes), total * block_bytes, inodes[0], inodes[1])
 
 
 def _percent(left: int, whole: int) -> float:

@@ -13,8 +13,9 @@ from typing import Annotated, ClassVar
 
 from pydantic import Field
 
-from checks.base import CheckOptions, Facts, Level, Result, Status
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.command import output_of
+from checks.findings import Cause, Finding, degraded, healthy, unhealthy, unknown
 from checks.network import Progress, TargetCheck, some
 
 SHOWN = ("LoadState", "ActiveState", "SubState", "Result", "NRestarts", "ConsistsOf")
@@ -37,12 +38,42 @@ class SystemdFacts(Facts):
     restarts: int
 
 
+@dataclass(frozen=True, slots=True)
+class HostFacts(Facts):
+    """The facts of a check without `unit`."""
+
+    failed_units: tuple[str, ...]
+
+
+MEASUREMENTS: tuple[Measurement[SystemdFacts | HostFacts], ...] = (
+    Measurement(
+        "active", Unit.NONE, "1 while the unit is active.", lambda f: f.active == "active" if isinstance(f, SystemdFacts) else None
+    ),
+    Measurement(
+        "restarts",
+        Unit.NONE,
+        "Automatic restarts of the unit.",
+        lambda f: f.restarts if isinstance(f, SystemdFacts) else None,
+        is_counter=True,
+        is_key=True,
+    ),
+    Measurement(
+        "failed_units",
+        Unit.NONE,
+        "Failed units on this host, if no unit is named.",
+        lambda f: len(f.failed_units) if isinstance(f, HostFacts) else None,
+        is_key=True,
+    ),
+)
+
+
 class SystemdCheck(TargetCheck[SystemdOptions]):
     """Probes one unit, or all units."""
 
     kind: ClassVar[str] = "systemd"
     options_model: ClassVar[type[CheckOptions]] = SystemdOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a systemd unit, or all units on this host"
     example: ClassVar[str] = """\
 exporter:
@@ -62,11 +93,11 @@ exporter:
         found = (await _show(progress, SHOWN, unit))[0]
         restarts = int(found.get("NRestarts") or 0)
         before, self._restarts = self._restarts, restarts
-        status, sentence = judge(unit, self.level, found, 0 if before is None else restarts - before)
+        finding = judge(unit, self.level, found, 0 if before is None else restarts - before)
         instances = [name for name in found.get("ConsistsOf", "").split() if name.startswith(f"{unit.removesuffix('.service')}@")]
-        if status is Status.HEALTHY and found.get("SubState") == "exited" and instances:
-            status, sentence = _of_instances(unit, await _show(progress, ("Id", "ActiveState"), *sorted(instances)))
-        return Result(status, sentence, facts=SystemdFacts(found.get("ActiveState", ""), found.get("SubState", ""), restarts))
+        if finding.status is Status.HEALTHY and found.get("SubState") == "exited" and instances:
+            finding = _of_instances(unit, await _show(progress, ("Id", "ActiveState"), *sorted(instances)))
+        return finding.result(SystemdFacts(found.get("ActiveState", ""), found.get("SubState", ""), restarts))
 
 
 async def _systemctl(progress: Progress, *arguments: str) -> str:
@@ -79,35 +110,37 @@ async def _show(progress: Progress, properties: tuple[str, ...], *units: str) ->
     return [dict(line.split("=", 1) for line in block.splitlines() if "=" in line) for block in output.split("\n\n")]
 
 
-def _of_instances(unit: str, instances: list[dict[str, str]]) -> tuple[Status, str]:
+def _of_instances(unit: str, instances: list[dict[str, str]]) -> Finding:
     down = [
         f"{each.get('Id')} is {each.get('ActiveState')}" for each in instances if each.get("ActiveState") not in {"active", "reloading"}
     ]
     if not down:
-        return Status.HEALTHY, f"{unit} and all its instances are active"
-    status = Status.UNHEALTHY if len(down) == len(instances) else Status.DEGRADED
-    return status, f"{unit} is active, but {some(down, most=SAID_AT_MOST)}"
+        return healthy(f"{unit} and all its instances are active")
+    report = unhealthy if len(down) == len(instances) else degraded
+    return report(Cause.NOT_RUNNING, f"{unit} is active, but {some(down, most=SAID_AT_MOST)}")
 
 
-def judge(unit: str, level: Level, found: Mapping[str, str], restarted: int) -> tuple[Status, str]:
+def judge(unit: str, level: Level, found: Mapping[str, str], restarted: int) -> Finding:
     """What its state means. `restarted`: how often it was since the last look. Pure."""
     load, active, sub = (found.get(key, "") for key in ("LoadState", "ActiveState", "SubState"))
     if load != "loaded":
-        return Status.UNKNOWN, f"unit {unit} does not exist on this host" if load == "not-found" else f"{unit} is {load or 'not known'}"
+        return unknown(
+            Cause.NOT_FOUND, f"unit {unit} does not exist on this host" if load == "not-found" else f"{unit} is {load or 'not known'}"
+        )
     if sub == "auto-restart":
-        return Status.UNHEALTHY, f"{unit} exited ({found.get('Result')}), and systemd is about to restart it"
+        return unhealthy(Cause.NOT_RUNNING, f"{unit} exited ({found.get('Result')}), and systemd is about to restart it")
     if active in {"activating", "reloading"}:
-        return (Status.HEALTHY if active == "reloading" else Status.DEGRADED), f"{unit} is {active}"
+        return healthy(f"{unit} is {active}") if active == "reloading" else degraded(Cause.STARTING_UP, f"{unit} is {active}")
     if active != "active":
         why = found.get("Result", "")
-        return Status.UNHEALTHY, f"{unit} is {active or 'not active'}{f': {why}' if why not in {'', 'success'} else ''}"
+        return unhealthy(Cause.NOT_RUNNING, f"{unit} is {active or 'not active'}{f': {why}' if why not in {'', 'success'} else ''}")
     if level is Level.DEEP and restarted > 0:
         often = "once" if restarted == 1 else f"{restarted} times"
-        return Status.DEGRADED, f"{unit} is active, but restarted {often} since the last check"
-    return Status.HEALTHY, f"{unit} is active ({sub})"
+        return degraded(Cause.RESTARTED, f"{unit} is active, but restarted {often} since the last check")
+    return healthy(f"{unit} is active ({sub})")
 
 
 def _of_all(failed: tuple[str, ...]) -> Result:
     if not failed:
-        return Result(Status.HEALTHY, "no unit on this host has failed")
-    return Result(Status.UNHEALTHY, f"failed units: {some(failed, most=SAID_AT_MOST)}")
+        return Result(Status.HEALTHY, "no unit on this host has failed", facts=HostFacts(failed))
+    return unhealthy(Cause.NOT_RUNNING, f"failed units: {some(failed, most=SAID_AT_MOST)}").result(HostFacts(failed))

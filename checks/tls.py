@@ -17,7 +17,8 @@ from pydantic import model_validator
 
 from agent.toolkit.option_types import Duration
 from agent.toolkit.words import clean
-from checks.base import CheckOptions, Facts, Level, Result, Status
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
+from checks.findings import Cause, Finding, degraded, healthy, unhealthy
 from checks.network import RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, abort, split_address
 from checks.tls_trust import DAY_S, EXPIRED, OTHER_NAMES, TlsCheckOptions, context_for, time_left
 
@@ -62,17 +63,30 @@ class Expiry(NamedTuple):
     ca: str
 
 
+MEASUREMENTS: tuple[Measurement[TlsFacts], ...] = (
+    Measurement(
+        "certificate_expiry",
+        Unit.TIMESTAMP,
+        "The first expiry in the certificate chains of all names.",
+        lambda f: f.expires_wall_s,
+        is_key=True,
+        title="expires",
+    ),
+)
+
+
 class TlsCheck(TargetCheck[TlsOptions]):
     """Probes the certificates of one server."""
 
     kind: ClassVar[str] = "tls"
     options_model: ClassVar[type[CheckOptions]] = TlsOptions
     levels: ClassVar[frozenset[Level]] = frozenset({Level.READINESS, Level.DEEP})
+    default_level: ClassVar[Level] = Level.READINESS
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a server's TLS certificate, also on a PostgreSQL port: expiry, names and chain of trust"
     example: ClassVar[str] = """\
 certificate:
   type: tls                            # a server's TLS certificate
-  level: readiness
   address: db.example.test:5432
   #names: [db.example.test]            # the names that need a valid certificate; default: the host in address
   protocol: postgres                   # postgres negotiates TLS as a PostgreSQL client does; tls is a direct handshake
@@ -95,7 +109,7 @@ certificate:
         address = (await RESOLVER.resolve(self._host))[0]
         names = self.options.names or (self.options.tls_server_name or self._host,)
         first = min([await self._expiry_of(name, address, self._context, progress) for name in names], key=lambda each: each.wall_s)
-        return Result(*judge(self.options, first.name, first.wall_s - time(), first.ca), facts=TlsFacts(first.name, first.wall_s))
+        return judge(self.options, first.name, first.wall_s - time(), first.ca).result(TlsFacts(first.name, first.wall_s))
 
     async def _expiry_of(self, name: str, address: str, context: ssl.SSLContext, progress: Progress) -> Expiry:
         """When the chain for this name stops being valid. ProbeFailed says why clients would refuse it now."""
@@ -105,7 +119,8 @@ certificate:
         except ssl.SSLCertVerificationError as error:
             known = {OTHER_NAMES: "is not valid for this name", EXPIRED: "has expired, or a CA certificate in its chain has"}
             words = known.get(error.verify_code, f"is not trusted: {clean(error.verify_message)}")
-            raise ProbeFailed(Reason.FAILED, f"the certificate of {name} {words}") from None
+            cause = Cause.CERTIFICATE_EXPIRED if error.verify_code == EXPIRED else Cause.CERTIFICATE_INVALID
+            raise ProbeFailed(Reason.FAILED, f"the certificate of {name} {words}", cause) from None
         except ssl.SSLError as error:
             said = clean((error.reason or "").replace("_", " ").lower())
             raise ProbeFailed(Reason.GARBAGE, f"{self.options.address} did not send a valid TLS response: {said}") from None
@@ -121,7 +136,7 @@ certificate:
                 said = await reader.read(1)
                 if said != b"S":
                     what = "does not support TLS (ssl = off)" if said == b"N" else "did not send a valid Postgres response"
-                    raise ProbeFailed(Reason.FAILED, f"{self.options.address} {what}")
+                    raise ProbeFailed(Reason.FAILED, f"{self.options.address} {what}", Cause.TLS_ERROR)
             await writer.start_tls(context, server_hostname=name)
             chain = writer.get_extra_info("ssl_object")._sslobj.get_verified_chain()  # noqa: SLF001 - the public method (3.13) gives only DER
             return [certificate.get_info() for certificate in chain]
@@ -133,12 +148,14 @@ def _not_after(certificate: dict[str, Any]) -> float:
     return float(ssl.cert_time_to_seconds(certificate["notAfter"]))
 
 
-def judge(options: TlsOptions, name: str, left_s: float, ca: str = "") -> tuple[Status, str]:
+def judge(options: TlsOptions, name: str, left_s: float, ca: str = "") -> Finding:
     """The status for a certificate that expires in `left_s`. Pure."""
     subject = f"the CA certificate {ca} in the chain of {name}" if ca else f"the certificate of {name}"
     sentence = f"{subject} expires in {time_left(left_s)}"
     if left_s < options.unhealthy_before_expiry:
-        return Status.UNHEALTHY, f"{sentence} (unhealthy_before_expiry: {time_left(options.unhealthy_before_expiry)})"
+        return unhealthy(
+            Cause.CERTIFICATE_EXPIRES_SOON, f"{sentence} (unhealthy_before_expiry: {time_left(options.unhealthy_before_expiry)})"
+        )
     if left_s < options.degraded_before_expiry:
-        return Status.DEGRADED, f"{sentence} (degraded_before_expiry: {time_left(options.degraded_before_expiry)})"
-    return Status.HEALTHY, sentence
+        return degraded(Cause.CERTIFICATE_EXPIRES_SOON, f"{sentence} (degraded_before_expiry: {time_left(options.degraded_before_expiry)})")
+    return healthy(sentence)

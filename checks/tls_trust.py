@@ -9,6 +9,7 @@ from agent.toolkit.tls import Tls, TlsError
 from agent.toolkit.tls_options import TlsOptions
 from agent.toolkit.words import clean
 from checks.base import CheckOptions
+from checks.findings import Cause
 from checks.network import Failure, ProbeFailed, Reason
 
 EXPIRED, OTHER_NAMES = 10, 62
@@ -39,8 +40,8 @@ def explain_certificate(error: Exception, name: str) -> Failure:
     """What a certificate that is not accepted means."""
     words = clean(getattr(error, "verify_message", "") or "it is not trusted")
     if getattr(error, "verify_code", None) == EXPIRED:
-        return Failure(Reason.FAILED, f"the certificate of {name} has expired")
-    return Failure(Reason.TLS, f"the certificate of {name} failed verification: {words}")
+        return Failure(Reason.FAILED, f"the certificate of {name} has expired", Cause.CERTIFICATE_EXPIRED)
+    return Failure(Reason.TLS, f"the certificate of {name} failed verification: {words}", Cause.CERTIFICATE_INVALID)
 
 
 def explain_handshake(reason: str | None, name: str) -> Failure:

@@ -2,7 +2,7 @@
 # Reference for quorate.yaml: every key, with its default if it has one. Use the same file on every node.
 # To validate a file, run `quorate config check FILE`.
 #
-# Durations (500ms, 5s, 2m, 1h) and sizes (64kB, 16MiB, 1GiB) need a unit. Text values are taken literally, including NO, 12:30 and 0755.
+# Durations (500ms, 5s, 2m, 1h, 30d) and sizes (64kB, 1GiB) need a unit. Text values are taken literally, including NO, 12:30 and 0755.
 # ${NAME} and ${NAME:-default} expand environment variables (inside braces, quote them: "${NAME}"), and $$ is a dollar sign. Unknown keys
 # are errors. In this file, `#key:` (without a space) marks an alternative or a key that has no default.
 
@@ -22,6 +22,9 @@ coordination:                          # stores the leases and the shared state;
     #cert: /etc/quorate/tls/consul-client.pem  # https: client certificate, if Consul requires one
     #key: /etc/quorate/tls/consul-client.key
     #tls_server_name: server.dc1.consul   # https: name to verify in the server certificates; default: the address
+    #sites:                            # two sites, each with its own Consul cluster. Each takes the keys above, which are its defaults
+      #dfw: {url: "http://192.0.2.11:8500"}
+      #iad: {url: "http://198.51.100.11:8500"}
 
 api:                                   # the agents' HTTP API; its addresses are set under nodes
   private: false                       # true: also require a token for /livez, /readyz, /groups and /metrics
@@ -39,7 +42,7 @@ nodes:                                 # all agents; each takes its node name fr
     address: 127.0.0.1                 # where other nodes reach this node's services; must be set with several hosts
     api: 127.0.0.1:8480                # HOST:PORT of this agent's API; the agent listens on it
     #listen: 0.0.0.0:8480              # address to listen on if it differs from api, for example in a container
-    #site: dfw                         # location; informational only
+    #site: dfw                         # region or data centre; affects only the groups that have sites
     #watchdog:                         # last-resort fencing: a device that resets the host unless quorate's watchdog feeds it
       #device: /dev/watchdog           # the watchdog's user must be able to open it; one node per host
       #timeout: 3s                     # whole seconds; above ttl + fence_budget - renew, the reset may come too late
@@ -63,6 +66,7 @@ checks:                                # health checks by name; each has a type,
     #rise: 1
     #fall: 1
     requires: []                       # checks that this one depends on; while one is unhealthy, this one is unknown
+    severity: critical                 # of its alerts and notifications: critical, warning or info
   # written:begin checks
   runners:
     type: cloudspace                   # a Kubernetes cluster with its node pools in one region (docs/cloudspaces.md)
@@ -145,6 +149,8 @@ checks:                                # health checks by name; each has a type,
     method: GET                        # GET, HEAD, OPTIONS or POST
     expect_status: [2xx]               # status codes or classes that count as healthy
     #expect_text: ok                   # must occur in the first MiB of the body
+    #slow_after: 1s                    # degraded if the response takes longer; default at deep or without level: half of timeout
+    degraded_before_expiry: 336h       # deep: degraded this long before the certificate of an https URL expires
     #headers: {Authorization: "Bearer secret"}   # request headers; their values are treated as secrets
     #ca: /etc/quorate/tls/ca.pem       # CA certificates to trust instead of the system's
     verify: true                       # verify the server's certificate
@@ -159,6 +165,7 @@ checks:                                # health checks by name; each has a type,
     #password: secret                  # prefer password_file
     #password_file: /etc/quorate/monitor.password
     role: any                          # readiness: primary, standby or any
+    min_standbys: 0                    # deep: degraded if a primary has fewer streaming standbys
     max_lag: 16MiB                     # deep: degraded if a standby's replication lag is larger
     slow_after: 5s                     # deep: degraded if a query runs for longer
     requires: [gateway]
@@ -205,7 +212,6 @@ checks:                                # health checks by name; each has a type,
     unit: node-exporter.service        # without it, the check fails if any unit on this host has failed
   certificate:
     type: tls                            # a server's TLS certificate
-    level: readiness
     address: db.example.test:5432
     #names: [db.example.test]            # the names that need a valid certificate; default: the host in address
     protocol: postgres                   # postgres negotiates TLS as a PostgreSQL client does; tls is a direct handshake
@@ -279,6 +285,54 @@ groups:                                # failover groups, each with one lease an
                                        # hold: always keep the member read-only until `quorate reinit`
     cooldown: 1m                       # minimum time between forced takeovers; doubles with each further one within an hour; at least ttl.
                                        # It never delays a failover after the lease has expired
+    #sites:                            # for a group that spans sites; default: the sites of its nodes are ignored
+      #first: dfw                      # with coordination.consul.sites: the site in which the group is bootstrapped
+      #sync_standby: same_site         # with one Consul cluster: same_site, or other_site to lose no write with a site
+      #failover_delay: 1m              # with one Consul cluster: how long other sites wait before they take an expired lease
+    #backups:                          # scheduled backups; set pgbackrest for Postgres, or restic for Redis
+      #pgbackrest:                     # repositories, encryption and retention are set in its own file
+        #stanza: pg-main               # default: the name of the group
+        #config: /etc/pgbackrest/pgbackrest.conf   # default: the file that pgBackRest finds by itself
+      #restic:
+        #repositories: [/srv/backups/cache]   # each snapshot is stored in all of them
+        #env_file: /etc/quorate/restic.env   # NAME=VALUE lines: RESTIC_PASSWORD and the credentials of the storage
+        #keep: 30d                     # how long snapshots are kept
+      #schedules:                      # default: full on Sundays and diff on other days at 01:00 UTC; Redis: every hour
+        #- schedule: "0 1 * * 0"       # minute, hour, day of month, month, day of week
+          #timezone: UTC
+          #type: full                  # or diff, incr
+      #read_from: leader               # or standby, which needs pgBackRest's TLS server or SSH on every member
+      #clone: leader                   # or backup: where a member without data gets it
+    #objectives:                       # drills and the backup check compare their measurements with these
+      #failover:
+        #rto: 30s                      # longest acceptable time without writes
+        #rpo: 0s                       # longest acceptable period of lost writes; default: 0s with durability: sync, otherwise 5s
+      #restore:
+        #rto: 15m                      # longest acceptable duration of a restore
+        #rpo: 5m                       # longest acceptable time until a write is in the repository
+    #drills:                           # without a schedule, a drill runs only by `quorate drill`
+      #client:                         # the address that applications use; default for Postgres and Redis: the members
+        #dsn: host=db.example.test dbname=app user=drill   # Postgres
+        #password_file: /etc/quorate/drill.password   # Postgres and Redis
+        #host: cache.example.test      # Redis
+        #port: 6379                    # Redis
+        #user: default                 # Redis
+        #url: http://app.example.test/health   # a service
+        #tls: {ca: /etc/quorate/tls/ca.pem}   # Redis and a service; the TLS keys are those of the http check
+      #only_while: ha                  # a gate that must be open
+      #switchover:
+        #schedule: "0 10 * * 2"
+        #timezone: UTC
+      #kill:                           # kills the leader's service
+        #schedule: "0 10 * * 3#1"      # the first Wednesday of each month
+        #timezone: UTC
+        #allow_data_loss: false        # required with durability: async
+      #restore:                        # restores the newest backup into a temporary directory
+        #schedule: "0 4 * * 0"
+        #timezone: UTC
+        #dir: /var/tmp/quorate         # default: the parent of the data directory
+        #database: postgres            # where sql runs
+        #sql: SELECT count(*) > 0 FROM orders   # must return true
     #remote_fence:                     # fences an old primary that still accepts writes after its lease expired; set one method
       #docker:                         # kill its container
         #engine: unix:///var/run/docker.sock   # or tcp://{address}:2375
@@ -299,6 +353,7 @@ groups:                                # failover groups, each with one lease an
           #address: 192.0.2.100/24     # IPv4 or IPv6 with prefix length, or a list: [192.0.2.100/24, "2001:db8::64/64"]. An address is not
                                        # assigned while another host responds on it
           #interface: eth0             # default: the interface that has an address in the same network
+          #site: dfw                   # only a leader in this site assigns the address; default: every leader
           #label: eth0:db              # label of an IPv4 address in `ip addr`; at most 15 characters
           #routes:                     # added and removed with the VIP, which is their source address
             #- to: default             # or a network: 198.51.100.0/24
@@ -312,6 +367,7 @@ groups:                                # failover groups, each with one lease an
                                        # vrrp_script that queries the agent (docs/routing.md has a complete keepalived.conf)
           #address: 192.0.2.101/24     # as in keepalived.conf; quorate checks every second whether it is assigned
           #interface: eth0             # interface on which to probe for address conflicts; default: as above
+          #site: dfw                   # as above
           #track_file: /run/quorate/pg-main.vip   # keepalived's track_file; the agent's user must be able to write to its directory
           #leader: 0                   # file content on the leader, and on the other nodes; these values suit `weight 0`
           #others: 1
@@ -322,6 +378,7 @@ groups:                                # failover groups, each with one lease an
                                        # previous host
           #address: 203.0.113.7/32
           #interface: eth0             # only passed to the commands
+          #site: dfw                   # as above
           #up: [/usr/local/bin/vip, up]        # exit code 0: the address is assigned to this host
           #down: [/usr/local/bin/vip, down]    # exit code 0: the address is removed
           #check: [/usr/local/bin/vip, check]  # runs every second on every member; exit code 0: assigned, 1: not
@@ -347,6 +404,7 @@ groups:                                # failover groups, each with one lease an
           #token: secret               # prefer token_file
           #token_file: /etc/quorate/consul-dns.token   # or CONSUL_HTTP_TOKEN; needs write on node quorate, service and query NAME
           #ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
+          #site: dfw                   # only a leader in this site updates it; default: every leader
       #- dns:
           #provider: powerdns          # the HTTP API of PowerDNS
           #name: db                    # this key, and those below without a comment, work as for rfc2136
@@ -362,7 +420,8 @@ groups:                                # failover groups, each with one lease an
           #name: db                    # relative to the zone, or a list such as [db, db-rw]; @ is the zone apex
           #zone: example.test
           #ttl: 5                      # the TTL of the records, in seconds
-          #addresses: {pg1: [192.0.2.11, "2001:db8::11"]}   # IPv4 and IPv6 addresses by node; default: the address in `nodes`
+          #addresses:                  # by member, or by site if the group has `sites`; default: the member's address in `nodes`
+            #pg1: [192.0.2.11, "2001:db8::11"]   # IP addresses, or one host name for a CNAME: [lb.example.test]
           #server: 192.0.2.53          # the zone's primary, with :PORT if it is not 53
           #tsig_file: /etc/quorate/tsig.key   # from tsig-keygen; the key must be allowed to update NAME and _quorate.NAME (TXT)
           #secondaries: [192.0.2.54]   # must serve a change before it is complete; default: the zone's NS records
@@ -385,6 +444,7 @@ groups:                                # failover groups, each with one lease an
           #token_file: /etc/quorate/consul-signposts.token   # config/consul/signposts.hcl lists the permissions
           #ca: /etc/quorate/consul-ca.pem   # and the other TLS keys, as for the http check
           #timeout: 2s                 # a server that does not respond in time is retried at the next poll
+          #site: dfw                   # only a leader in this site updates it; default: every leader
       #- haproxy:                      # enables only the leader's server, through the runtime socket
           #sockets: [/run/haproxy/admin.sock, "192.0.2.13:9999"]   # one for every HAProxy that clients use, with `level admin`
           #backend: pg-main
@@ -393,6 +453,7 @@ groups:                                # failover groups, each with one lease an
           #weight: 100                 # the leader's weight; default: the weight in HAProxy's configuration
           #close_sessions: true        # disconnect the clients of the other servers, so that they reconnect to the leader
           #timeout: 2s
+          #site: dfw                   # only a leader in this site updates it; default: every leader
       #- nginx:                        # an upstream of this host's nginx whose only server is the leader
           #upstream: pg-main           # the name used in `proxy_pass`
           #path: /etc/nginx/quorate/pg-main.conf   # nginx includes it and may not start without it, so create it with these lines:
@@ -404,6 +465,7 @@ groups:                                # failover groups, each with one lease an
           #port: 5432
           #settings: {}                # additional directives for the upstream, such as {keepalive: "16"} with block: http
           #timeout: 2s
+          #site: dfw                   # only a leader in this site updates it; default: every leader
       #- pgbouncer:                    # moves clients to the new leader, keeping them connected where possible
           #consoles: ["192.0.2.13:6432"]   # the admin console of every PgBouncer that clients use
           #user: quorate               # one of its admin_users
@@ -416,6 +478,7 @@ groups:                                # failover groups, each with one lease an
           #port: 5432
           #patience: 3s                # how long a transaction may continue on the old leader; at most 5s
           #timeout: 2s
+          #site: dfw                   # only a leader in this site updates it; default: every leader
       #- traefik_consul:               # a Traefik service, through Traefik's Consul provider
           #service: pg-main
           #protocol: tcp               # or http, https
@@ -427,6 +490,7 @@ groups:                                # failover groups, each with one lease an
           #token_file: /etc/quorate/consul-signposts.token
           #ca: /etc/quorate/consul-ca.pem   # and the other TLS keys, as for the http check
           #timeout: 2s
+          #site: dfw                   # only a leader in this site updates it; default: every leader
       #- traefik_file:                 # the same through a file on the leader's host, or in a directory that all hosts share
           #service: pg-main
           #protocol: tcp
@@ -434,6 +498,7 @@ groups:                                # failover groups, each with one lease an
           #path: /etc/traefik/dynamic/pg-main.yaml   # a dedicated file; it must contain nothing else
           #load_balancer: {}           # additional load balancer settings for this service
           #timeout: 2s
+          #site: dfw                   # only a leader in this site updates it; default: every leader
       # written:end
       #- hook:                         # custom commands (argument lists, no shell); each may run more than once
           #on_elected: [/usr/local/bin/up]      # once the service accepts writes and all client routing points here; hooks receive
@@ -611,7 +676,7 @@ gates:                                 # conditions that a deployment, a CI job 
       #headers_file: /etc/quorate/ops.headers   # `Name: value` lines
       #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check
     #proxy: http://proxy.example.test:3128   # HTTP proxy for this channel; can contain USER:PASSWORD@
-    #events: [group.*, leader.changed, check.changed, gate.changed, remediation.asks, remediation.ended, notification.failed]
+    #events: [group.*, leader.changed, check.changed, gate.changed, remediation.asks, remediation.ended, job.failed, notification.failed]
     #after: 10s                         # report a write outage after this long, and other conditions after six times as long
     #repeat: 4h                         # interval between reminders while a condition lasts
     #at_most: {messages: 20, within: 1h}   # rate limit per node; notifications over it are combined into one

@@ -77,7 +77,7 @@ FAST = (
     Tier("contract", min(CORES + 3, 6)),
     Tier("simulation", CORES, is_patient=True),
 )
-_WITH_SERVERS = (*FAST, Tier("integration", 4), Tier("lab", 2))
+_WITH_SERVERS = (*FAST, Tier("integration", 4, also=("forecasts",)), Tier("lab", 2))
 DEFAULT = tuple(replace(tier, markers="not extended") for tier in _WITH_SERVERS)
 ALL = (
     *_WITH_SERVERS,

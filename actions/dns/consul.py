@@ -35,6 +35,8 @@ class ConsulOptions(DnsOptions, ConsulAccess):
     """Options for a service and a prepared query in Consul's catalogue: NAME.query.consul and NAME.service.consul."""
 
     provider: Literal["consul"]
+    site: str | None = None
+    """Only a leader in this site updates it. Default: every leader."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +67,7 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
     token: secret               # prefer token_file
     token_file: /etc/quorate/consul-dns.token   # or CONSUL_HTTP_TOKEN; needs write on node quorate, service and query NAME
     ca: /etc/quorate/tls/ca.pem # and the other TLS keys, as for the http check
+    site: dfw                   # only a leader in this site updates it; default: every leader
 """
 
     def __init__(self, options: ConsulOptions) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import Annotated, Self
 
@@ -33,6 +34,26 @@ def _address(text: str) -> str:
     return parsed(ip_address, text, "expected an IP address, such as 192.0.2.11 or 2001:db8::11")
 
 
+def is_alias(targets: tuple[str, ...]) -> bool:
+    """Whether these targets contain a host name, which makes a CNAME record. No top-level domain is a number."""
+    return any(":" not in each and not each.rpartition(".")[2].isdigit() for each in targets)
+
+
+def _target(text: str) -> str:
+    with suppress(ValueError):
+        return _address(text)
+    with suppress(ValueError):
+        if "." in (name := _domain(text)) and is_alias((name,)):
+            return name
+    raise ValueError("expected an IP address or a fully qualified host name, such as 192.0.2.11 or lb.example.test")
+
+
+def _one_alias(targets: tuple[str, ...]) -> tuple[str, ...]:
+    if len(targets) > 1 and is_alias(targets):
+        raise ValueError("expected either IP addresses or one host name, because a CNAME record cannot share its name with other records")
+    return targets
+
+
 def _seconds(written: object) -> object:
     """`5s` and `1m`, as durations are written elsewhere: to resolvers it is a plain number."""
     matched = re.fullmatch(r"([0-9]{1,6})([smh])", written, re.ASCII) if isinstance(written, str) else None
@@ -57,7 +78,7 @@ def endpoint(text: str, default_port: int = 53) -> tuple[str, int]:
 
 Domain = Annotated[str, AfterValidator(_domain)]
 HostName = Annotated[str, AfterValidator(_host_name)]
-Address = Annotated[str, AfterValidator(_address)]
+Targets = Annotated[tuple[Annotated[str, AfterValidator(_target)], ...], Field(min_length=1, max_length=8), AfterValidator(_one_alias)]
 Server = Annotated[str, AfterValidator(_server)]
 
 
@@ -72,8 +93,8 @@ class DnsOptions(BaseModel):
     """The record name relative to the zone, such as db, or a list of names. Use @ for the zone apex."""
     ttl: Annotated[int, BeforeValidator(_seconds), Field(ge=1, le=86400)] = 5
     """The TTL of the records in seconds. Clients may take this much longer to find a new leader."""
-    addresses: Mapping[str, Annotated[tuple[Address, ...], Field(min_length=1, max_length=8)]] = {}
-    """The IPv4 and IPv6 addresses at which clients reach each node. Defaults to the node's `address` in `nodes`."""
+    addresses: Mapping[str, Targets] = {}
+    """For each member or site, the IP addresses that clients use, or one host name for a CNAME. Default: the member's `address`."""
 
     @property
     def names(self) -> tuple[str, ...]:

@@ -14,7 +14,7 @@ from pydantic import BaseModel, Field
 from actions.base import ActionError
 from actions.dns.http_api import HttpApi
 from actions.dns.options import ZonedOptions
-from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, normal
+from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, as_written, normal
 from actions.proxies.options import BaseUrl
 from actions.secret_file import secret_of
 from agent.toolkit.option_types import AbsolutePath
@@ -108,6 +108,5 @@ def _rrset(change: Change) -> dict[str, object]:
     rrset: dict[str, object] = {"name": f"{change.place.name}.", "type": change.place.type.value}
     if change.after is None:
         return {**rrset, "changetype": "DELETE"}
-    written = [f'"{value}"' if change.place.type is RecordType.TXT else value for value in sorted(change.after.values)]
-    records = [{"content": content, "disabled": False} for content in written]
+    records = [{"content": content, "disabled": False} for content in as_written(change.place.type, change.after)]
     return {**rrset, "changetype": "REPLACE", "ttl": change.after.ttl, "records": records}

@@ -1,6 +1,6 @@
 """Update records with dynamic updates (RFC 2136) signed with TSIG, the only protocol here with a true compare-and-set.
 
-One message contains the records that were read (as prerequisites) and their replacements, and the primary server applies it atomically. The
+One message contains the epoch that was read (as a prerequisite) and the new records, and the primary server applies it atomically. The
 update is complete when every authoritative server returns the new records.
 """
 
@@ -39,7 +39,8 @@ class Rfc2136(DnsEndpoint[Rfc2136Options]):
     name: db                    # relative to the zone, or a list such as [db, db-rw]; @ is the zone apex
     zone: example.test
     ttl: 5                      # the TTL of the records, in seconds
-    addresses: {pg1: [192.0.2.11, "2001:db8::11"]}   # IPv4 and IPv6 addresses by node; default: the address in `nodes`
+    addresses:                  # by member, or by site if the group has `sites`; default: the member's address in `nodes`
+      pg1: [192.0.2.11, "2001:db8::11"]   # IP addresses, or one host name for a CNAME: [lb.example.test]
     server: 192.0.2.53          # the zone's primary, with :PORT if it is not 53
     tsig_file: /etc/quorate/tsig.key   # from tsig-keygen; the key must be allowed to update NAME and _quorate.NAME (TXT)
     secondaries: [192.0.2.54]   # must serve a change before it is complete; default: the zone's NS records

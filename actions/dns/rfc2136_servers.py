@@ -19,7 +19,7 @@ import dns.update
 from actions.base import ActionError
 from actions.dns.options import endpoint
 from actions.dns.rfc2136 import Rfc2136Options
-from actions.dns.zone import Change, Contested, Found, Place, Records, RecordType, ServerRecords, normal
+from actions.dns.zone import Change, Contested, Found, Place, Records, RecordType, ServerRecords, as_written, normal
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.names import addresses_of
 from agent.toolkit.secrets import read_small_file
@@ -32,6 +32,8 @@ KEY_FILE = re.compile(r'key\s+"?([^\s"{]+)"?\s*\{(.*?)\}', re.DOTALL)
 LONG_NAMES = {"hmac-md5": "hmac-md5.sig-alg.reg.int"}
 """What servers call an algorithm whose key file has a shorter name."""
 CHANGED_MEANWHILE = frozenset({dns.rcode.NXRRSET, dns.rcode.YXRRSET, dns.rcode.NXDOMAIN, dns.rcode.YXDOMAIN})
+NOT_BESIDE_A_CNAME = ("TXT", "MX", "SRV", "CAA", "HTTPS", "SSHFP")
+"""If a name has one of these, a server ignores a new CNAME record, but still deletes the addresses. So their absence is a prerequisite."""
 REFUSALS = {
     dns.rcode.REFUSED: "refused the update: the key may not change these names (BIND: update-policy)",
     dns.rcode.NOTAUTH: "is not authoritative for this zone, or rejected the key",
@@ -108,27 +110,24 @@ class ZoneServers:
     # ------------------------------------------------------------------ changing
 
     async def write(self, changes: tuple[Change, ...]) -> None:
-        """Have the primary make all changes or none. `Contested` when something else stands there than was read."""
+        """Have the primary make all changes or none. Raises `Contested` if the epoch's record has changed since it was read."""
         update = dns.update.UpdateMessage(self._zone, keyring=self._keyring())
         for change in changes:
-            self._put(update, change)
+            _put(update, change)
         answer = await _exchange(self._primary, update, UPDATE_WITHIN_S)
         if answer.rcode() in CHANGED_MEANWHILE:
+            for name in (change.place.name for change in changes if _adds_alias(change)):
+                await self._refuse_other_records(name)
             raise Contested
         if answer.rcode() != dns.rcode.NOERROR:
             why = REFUSALS.get(answer.rcode(), f"rejected the update: {dns.rcode.to_text(answer.rcode())}")
             raise ActionError(f"{self._options.server} {why}")
 
-    def _put(self, update: dns.update.UpdateMessage, change: Change) -> None:
-        """What was read has to stand there still; then it is replaced."""
-        name, kind = dns.name.from_text(change.place.name), change.place.type.value
-        if change.before is None:
-            update.absent(name, kind)
-        else:
-            update.present(name, kind, *_as_written(change.place.type, change.before))
-        update.delete(name, kind)
-        if change.after is not None:
-            update.add(name, change.after.ttl, kind, *_as_written(change.place.type, change.after))
+    async def _refuse_other_records(self, name: str) -> None:
+        for kind in map(dns.rdatatype.from_text, NOT_BESIDE_A_CNAME):
+            answer = await self._ask(self._primary, owner := dns.name.from_text(name), kind)
+            if answer.get_rrset(answer.answer, owner, dns.rdataclass.IN, kind) is not None:
+                raise ActionError(f"{name} cannot be a CNAME because it has {kind.name} records; delete them, or use IP addresses")
 
     def _keyring(self) -> dict[dns.name.Name, dns.tsig.Key] | None:
         path = self._options.tsig_file
@@ -158,8 +157,22 @@ class ZoneServers:
         return keys
 
 
-def _as_written(kind: RecordType, records: Records) -> list[str]:
-    return [f'"{value}"' if kind is RecordType.TXT else value for value in sorted(records.values)]
+def _adds_alias(change: Change) -> bool:
+    return change.place.type is RecordType.CNAME and change.after is not None
+
+
+def _put(update: dns.update.UpdateMessage, change: Change) -> None:
+    """Add one replacement. Only the epoch's record is compared, because the other answers may have come from a wildcard."""
+    name, kind = dns.name.from_text(change.place.name), change.place.type
+    if kind is RecordType.TXT and change.before is not None:
+        update.present(name, kind.value, *as_written(kind, change.before))
+    elif kind is RecordType.TXT:
+        update.absent(name, kind.value)
+    for other in NOT_BESIDE_A_CNAME if _adds_alias(change) else ():
+        update.absent(name, other)
+    update.delete(name, kind.value)
+    if change.after is not None:
+        update.add(name, change.after.ttl, kind.value, *as_written(kind, change.after))
 
 
 async def _address_of_host(host: str) -> str:

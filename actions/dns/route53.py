@@ -10,7 +10,7 @@ from typing import Annotated, ClassVar, Literal, Self
 from pydantic import BaseModel, Field, model_validator
 
 from actions.dns.options import ZonedOptions
-from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, normal
+from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, as_written, normal
 from actions.proxies.options import BaseUrl
 
 
@@ -75,8 +75,9 @@ class Route53(DnsEndpoint[Route53Options]):
         for each in said["ResourceRecordSets"]:
             is_it = each["Name"].rstrip(".").lower() == place.name and each["Type"] == place.type
             if is_it and each.get("SetIdentifier") == self._identifier(place):
-                values = frozenset(normal(place.type, record["Value"]) for record in each.get("ResourceRecords", ()))
-                return Records(values, each.get("TTL", 0), (each.get("HealthCheckId", ""),))
+                written = [record["Value"] for record in each.get("ResourceRecords", ())]
+                values = frozenset(normal(place.type, value) for value in written)
+                return Records(values, each.get("TTL", 0), (each.get("HealthCheckId", ""), *written))
         return None
 
     async def close(self) -> None:
@@ -100,12 +101,12 @@ class Route53(DnsEndpoint[Route53Options]):
         )
 
     def _record_set(self, place: Place, records: Records, health_check: str) -> dict[str, object]:
-        written = [f'"{value}"' if place.type is RecordType.TXT else value for value in sorted(records.values)]
+        values = records.identities[1:] or as_written(place.type, records)  # a deletion must repeat the spelling that was read
         plain: dict[str, object] = {
             "Name": f"{place.name}.",
             "Type": place.type.value,
             "TTL": records.ttl,
-            "ResourceRecords": [{"Value": v} for v in written],
+            "ResourceRecords": [{"Value": value} for value in values],
         }
         identifier = self._identifier(place)
         if identifier is None:

@@ -1,8 +1,9 @@
 """Provider-independent logic for a DNS name that points to the leader: the desired records, the difference, and who may update them.
 
-Next to the address records, a TXT record stores the epoch and node of the last update: `_quorate.db.example.test TXT "7 pg1"`. Every change
-includes it and states the values that were read, so if the provider supports compare-and-set, an old leader's change fails completely.
-Otherwise the record is read immediately before. A partial change shows as a difference, and the next update completes it.
+A name has either address records or a CNAME record. A TXT record below it stores the epoch and node of the last update:
+`_quorate.db.example.test TXT "7 pg1"`. Every change includes it and states the value that was read, so if the provider supports
+compare-and-set, an old leader's change fails completely. Otherwise the record is read immediately before.
+A partial change shows as a difference, and the next update completes it.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from ipaddress import ip_address
 from typing import NamedTuple, TypeVar
 
 from actions.base import ActionError, Guard
-from actions.dns.options import DnsOptions, ZonedOptions
+from actions.dns.options import DnsOptions, ZonedOptions, is_alias
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Overtaken
 
 ZonedOptionsT = TypeVar("ZonedOptionsT", bound=ZonedOptions)
@@ -30,7 +31,11 @@ class RecordType(StrEnum):
 
     A = "A"
     AAAA = "AAAA"
+    CNAME = "CNAME"
     TXT = "TXT"
+
+
+TARGET_TYPES = (RecordType.A, RecordType.AAAA, RecordType.CNAME)
 
 
 class Place(NamedTuple):
@@ -45,13 +50,13 @@ class Place(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Records:
-    """The records of one record set. TXT values have no quotes."""
+    """The records of one record set. TXT values have no quotes, and host names no final dot."""
 
     values: frozenset[str]
     ttl: int
     """Seconds."""
     identities: tuple[str, ...] = field(default=(), compare=False)
-    """What else the provider has to be told to take them away: their ids, the health check that hangs on them."""
+    """What else the provider needs to delete them: their IDs, or their health check and their exact spelling."""
 
     def __str__(self) -> str:
         return ", ".join(sorted(self.values))
@@ -103,8 +108,11 @@ class DnsEndpoint(LeaderEndpoint[ZonedOptionsT]):
 
     async def update(self, leader: Leader, guard: Guard) -> None:
         wanted = self._wanted(leader)
-        found = await self.read(tuple(wanted))
+        others = [place for name in self._options.full_names for kind in TARGET_TYPES if (place := Place(name, kind)) not in wanted]
+        found = await self.read((*others, *wanted))
         self._refuse_older(leader, found)
+        if self._mark in found or any(map(is_alias, self._options.addresses.values())):  # otherwise a CNAME may be a wildcard's
+            wanted = {**dict.fromkeys(others), **wanted}  # deletions first, because a CNAME cannot share its name
         changes = tuple(Change(place, found.get(place), records) for place, records in wanted.items() if found.get(place) != records)
         if not changes:
             return
@@ -127,10 +135,10 @@ class DnsEndpoint(LeaderEndpoint[ZonedOptionsT]):
 
     @abc.abstractmethod
     async def write(self, changes: tuple[Change, ...]) -> None:
-        """Apply the changes, atomically if possible. Raises `Contested` if it detects that the records changed after they were read."""
+        """Apply the changes in order and atomically. Raises `Contested` if it detects that the records changed after they were read."""
 
     def _wanted(self, leader: Leader) -> dict[Place, Records | None]:
-        """What has to stand at each place for clients to reach this leader; None: nothing."""
+        """The record sets that lead clients to this leader. None means that the set must not exist."""
         addresses, ttl = addresses_of(self._options, leader), self._options.ttl
         wanted: dict[Place, Records | None] = {
             Place(name, kind): Records(values, ttl) if values else None
@@ -150,10 +158,12 @@ class DnsEndpoint(LeaderEndpoint[ZonedOptionsT]):
 
 
 def addresses_of(options: DnsOptions, leader: Leader) -> dict[RecordType, frozenset[str]]:
-    """Where clients reach the leader, by type of record. Raises ActionError when that is a name and no address."""
-    given = options.addresses.get(leader.node, (leader.address,))
+    """The leader's targets by record type. Raises ActionError if none is configured and the node's own address is a host name."""
+    given = options.addresses.get(leader.node) or options.addresses.get(leader.site or "", ())
+    if is_alias(given):
+        return {RecordType.CNAME: frozenset(given)}
     try:
-        parsed = [ip_address(each) for each in given]
+        parsed = [ip_address(each) for each in given or (leader.address,)]
     except ValueError:
         raise ActionError(f"the address of {leader.node} is a host name; list its IP address in `addresses`") from None
     by_version = ((RecordType.A, 4), (RecordType.AAAA, 6))
@@ -191,5 +201,13 @@ def grouped(pairs: Iterable[tuple[Place, str, int, str]]) -> Found:
 
 
 def normal(kind: RecordType, value: str) -> str:
-    """A value as it is compared: addresses in their shortest form, text without its quotes."""
+    """A value as it is compared: addresses in their shortest form, host names in lower case without the final dot, text without quotes."""
+    if kind is RecordType.CNAME:
+        return value.removesuffix(".").lower()
     return value.replace('" "', "").strip('"') if kind is RecordType.TXT else str(ip_address(value))
+
+
+def as_written(kind: RecordType, records: Records) -> list[str]:
+    """The values in the syntax of a zone file."""
+    form = {RecordType.TXT: '"{}"', RecordType.CNAME: "{}."}.get(kind, "{}")
+    return [form.format(value) for value in sorted(records.values)]

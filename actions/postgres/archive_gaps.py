@@ -7,13 +7,18 @@ primary had not archived yet never are.
 The new primary still has these files, the unused numbers as placeholders. They are marked .ready, and Postgres's own archiver sends them.
 An archive_command may refuse a file that the archive already has, and would then be stuck on it. So restore_command is asked first, and
 a waiting file that the archive has is withdrawn. Without a working restore_command only placeholders are sent, and WAL is not verified.
+
+A group with `backups` has no restore_command. Its repositories are listed instead, and `send_again` gets the names that they lack.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import signal
+import sys
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -21,6 +26,7 @@ from actions.base import ActionError
 from actions.ownership import created
 from actions.postgres import files
 from actions.postgres.archive import MAX_TIMELINES, archived_size, configured_restore_command
+from actions.postgres.archive_history import History, segment_number
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.process import processes_of, signal_member, title_of
 from actions.postgres.session import PostgresSession
@@ -29,6 +35,7 @@ COPY_LABEL = "quorate member"
 """The label of base backups that rebuild a member. They are not kept, so they close no gap."""
 MAX_SEGMENTS = 256
 """How far back one pass looks."""
+SEGMENT_NAME = re.compile(r"[0-9A-F]{24}")
 ARCHIVER = """
 SELECT current_setting('archive_mode') <> 'off', coalesce(last_failed_wal, ''),
   (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_segment_size')
@@ -148,7 +155,7 @@ class _Audit:
         return await asyncio.to_thread((self._wal / name).is_file)
 
     def _status(self, name: str, status: str) -> Path:
-        return self._wal / "archive_status" / f"{name}.{status}"
+        return _status_file(self._instance.data_dir, name, status)
 
     async def _has_status(self, name: str, status: str) -> bool:
         return await asyncio.to_thread(self._status(name, status).exists)
@@ -156,16 +163,67 @@ class _Audit:
     async def _send(self, name: str) -> None:
         """A file that has been archived since the archive was asked is withdrawn by the next pass."""
         if name not in self.gaps.pending:
-            await asyncio.to_thread(self._mark_ready, name)
+            await asyncio.to_thread(_mark_ready, self._instance.data_dir, name)
             self.gaps.pending.append(name)
-
-    def _mark_ready(self, name: str) -> None:
-        with created(self._status(name, "ready"), self._instance.data_dir.stat(), anew=False):
-            self._status(name, "done").unlink(missing_ok=True)
 
     async def _withdraw(self, name: str) -> None:
         with contextlib.suppress(FileNotFoundError):
             await asyncio.to_thread(self._status(name, "ready").rename, self._status(name, "done"))
+
+
+def send_again(data_dir: Path, names: Iterable[str]) -> tuple[str, ...]:
+    """Make a primary's archiver send these files, and return those that it does not have. The archive must accept duplicates."""
+    absent, is_changed = [], False
+    try:
+        for name in names:
+            if not (data_dir / "pg_wal" / name).is_file():
+                absent.append(name)
+            elif not _status_file(data_dir, name, "ready").exists():
+                _mark_ready(data_dir, name)
+                is_changed = True
+    except OSError as error:
+        raise ActionError(f"cannot repair the WAL archive: {error}") from error
+    if is_changed:
+        _wake_archiver(data_dir)
+    return tuple(absent)
+
+
+def complete_files(data_dir: Path, names: Iterable[str], history: History, replayed_lsn: int) -> list[Path]:
+    """The complete WAL segments among `names` on a member that is not the primary, oldest first.
+
+    A file with the right name may be half received, or recycled. It is complete if this member was the primary and left it for the
+    archiver, or if it has replayed the segment to its end.
+    """
+    found = []
+    for name in sorted(filter(SEGMENT_NAME.fullmatch, names)):
+        path = data_dir / "pg_wal" / name
+        with contextlib.suppress(OSError, ZeroDivisionError):
+            size = path.stat().st_size
+            number = segment_number(name, size)
+            is_replayed = history.segment(number, size) == name and (number + 1) * size <= replayed_lsn
+            with path.open("rb") as file:
+                page_address = int.from_bytes(file.read(16)[8:], sys.byteorder)
+            if page_address == number * size and (is_replayed or _status_file(data_dir, name, "ready").exists()):
+                found.append(path)
+    return found
+
+
+def waiting_since_wall_s(data_dir: Path) -> float | None:
+    """When the oldest file that the archiver has yet to send became ready."""
+    times = []
+    for name in sorted(files.waiting_for_archive(data_dir))[:MAX_SEGMENTS]:
+        with contextlib.suppress(OSError):
+            times.append(_status_file(data_dir, name, "ready").stat().st_mtime)
+    return min(times, default=None)
+
+
+def _status_file(data_dir: Path, name: str, status: str) -> Path:
+    return data_dir / "pg_wal" / "archive_status" / f"{name}.{status}"
+
+
+def _mark_ready(data_dir: Path, name: str) -> None:
+    with created(_status_file(data_dir, name, "ready"), data_dir.stat(), anew=False):
+        _status_file(data_dir, name, "done").unlink(missing_ok=True)
 
 
 def _wake_archiver(data_dir: Path) -> None:

@@ -136,8 +136,12 @@ def write_role_settings(data_dir: Path, settings: Mapping[str, str]) -> None:
     unknown = set(settings) - set(ROLE_SETTINGS)
     assert not unknown, f"not quorate's to set: {unknown}"
     kept = [line for line in read_auto_conf(data_dir) if _setting(line)[0] not in settings]
-    ours = [f"{name} = '{_quote(value)}'" for name, value in settings.items()]
+    ours = [setting_line(name, value) for name, value in settings.items()]
     write_auto_conf(data_dir, [*kept, *ours])
+
+
+def setting_line(name: str, value: str) -> str:
+    return f"{name} = '{_quote(value)}'"
 
 
 def read_auto_conf(data_dir: Path) -> list[str]:

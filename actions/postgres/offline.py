@@ -31,6 +31,7 @@ FLOORS: Mapping[str, str] = {
     "max_locks_per_transaction": "max_locks_per_xact setting",
 }
 """What a standby must not have lower than its data's primary had, and what pg_controldata calls it."""
+WAL_SETTINGS = ("wal_level", "wal_log_hints", "track_commit_timestamp")
 
 
 class ControlState(StrEnum):
@@ -63,6 +64,8 @@ class OfflineFacts:
     """The least that a standby of this data must be set to."""
     is_in_backup: bool = False
     """Recovery from a base backup or a rewind has begun, and has not reached consistency."""
+    wal_settings: Mapping[str, str] = field(default_factory=dict)
+    """What the primary of this data recorded in its WAL. A promotion with other values would discard commit timestamps, for example."""
 
     @property
     def initialised(self) -> bool:
@@ -90,7 +93,7 @@ async def read_setting(instance: PostgresInstance, name: str) -> str:
     done = await run(instance, "postgres", "-D", str(instance.data_dir), "-C", name, *config, timeout_s=CONTROLDATA_S)
     if done.code != 0:
         raise ActionError(f"cannot read the Postgres configuration: {done.last_words}")
-    return done.said.strip()
+    return done.said.removesuffix("\n").rpartition("\n")[2].strip()  # it may log a notice first
 
 
 async def too_low(instance: PostgresInstance) -> dict[str, int]:
@@ -127,7 +130,8 @@ def parse_controldata(text: str, data_dir: Path) -> OfflineFacts:
         end = record_end(data_dir, timelines[0], checkpoint, segment_bytes, page_bytes)
     floors = {name: int(fields[words]) for name, words in FLOORS.items() if fields.get(words, "").isdigit()}
     is_in_backup = fields.get("Backup start location", "0/0") != "0/0"
-    return OfflineFacts(state, system, max(timelines), checkpoint, max(end, recovered), timelines[0], redo, floors, is_in_backup)
+    recorded = {name: fields[f"{name} setting"] for name in WAL_SETTINGS if f"{name} setting" in fields}
+    return OfflineFacts(state, system, max(timelines), checkpoint, max(end, recovered), timelines[0], redo, floors, is_in_backup, recorded)
 
 
 def record_end(data_dir: Path, timeline: int, lsn: int, segment_bytes: int, page_bytes: int) -> int:

@@ -68,12 +68,12 @@ def _is_empty(path: Path) -> bool:
     return False
 
 
-def leftovers(program: str, argument: Path) -> tuple[int, ...]:
+def leftovers(program: str, argument: Path | str) -> tuple[int, ...]:
     """Processes of `program` that were called with `argument`: an earlier agent, killed in the middle, may have left one."""
     return tuple(pid for pid in all_pids() if _was_called(pid, program, str(argument)))
 
 
-async def end_leftovers(program: str, argument: Path) -> None:
+async def end_leftovers(program: str, argument: Path | str) -> None:
     """SIGKILL them, so that two of them never write to one folder. The caller keeps the deadline."""
     while pids := leftovers(program, argument):
         for pid in pids:

@@ -7,7 +7,8 @@ the WAL that pg_rewind must read.
 A base backup is completed in a separate directory. Only then are the old files removed, the control file first, and the new ones moved in,
 the control file's directory last. All of this uses renames within one file system, so the data directory itself (mount point, owner and
 mode) stays, and an interrupted swap can be resumed. If the disk cannot hold two copies, the old data is removed first, but only if it is
-provably redundant (see `Copy._is_redundant`) or an operator has asked for that.
+provably redundant (see `Copy._is_redundant`) or an operator has asked for that. The data that a restore replaces is never
+removed (see replaced_data.py).
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from psycopg.sql import SQL, Identifier
 from actions.base import ActionError, Guard, ReinitRequired
 from actions.instance import Login
 from actions.ownership import give_path
-from actions.postgres import files, keep, places
+from actions.postgres import files, keep, places, replaced_data
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive_gaps import COPY_LABEL
 from actions.postgres.commands import KEPT_BYTES, Finished, run
@@ -314,6 +315,7 @@ class Copy(_Rejoin):
         await asyncio.to_thread(shutil.rmtree, staging_folder(data_dir), ignore_errors=True)
         place = backup_place(data_dir)
         free = shutil.disk_usage(place).free
+        may_discard = may_discard and not await asyncio.to_thread(replaced_data.is_protected, data_dir)
         if free >= needed:
             return may_discard and self._deletes_first
         shortage = f"not enough disk space for a base backup in {place}: {size_text(free)} free, {size_text(needed)} needed"
@@ -373,15 +375,15 @@ class Copy(_Rejoin):
 
 def tables_bytes(data_dir: Path) -> int:
     """The size of the default tablespace. Blocks for long if there are many files."""
-    return _bytes_of((data_dir / "base").glob("*/*"))
+    return bytes_of((data_dir / "base").glob("*/*"))
 
 
 def _wal_bytes(data_dir: Path) -> int:
     """The size of the WAL, unless it has a directory of its own."""
-    return 0 if (data_dir / places.WAL).is_symlink() else _bytes_of((data_dir / places.WAL).glob("*"))
+    return 0 if (data_dir / places.WAL).is_symlink() else bytes_of((data_dir / places.WAL).glob("*"))
 
 
-def _bytes_of(paths: Iterable[Path]) -> int:
+def bytes_of(paths: Iterable[Path]) -> int:
     total = 0
     for path in paths:
         with contextlib.suppress(OSError):  # the server may still be running
@@ -458,8 +460,9 @@ def swap(data_dir: Path) -> None:
     if not (staging / COMPLETE).is_file():
         raise ActionError(f"the base backup in {staging} is incomplete, so the old data was not removed")
     if not (staging / MOVING).exists():
-        _remove_old(data_dir, staging)
+        (replaced_data.set_aside if replaced_data.is_protected(data_dir) else _remove_old)(data_dir, staging)
         files.write_durably(staging / MOVING, b"")
+    replaced_data.release(data_dir)
     waiting = {entry.name for entry in staging.iterdir()} - {COMPLETE, MOVING, "global"}
     for name in sorted(waiting):
         (staging / name).rename(data_dir / name)

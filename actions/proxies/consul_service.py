@@ -55,6 +55,7 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
     token_file: /etc/quorate/consul-signposts.token   # config/consul/signposts.hcl lists the permissions
     ca: /etc/quorate/consul-ca.pem   # and the other TLS keys, as for the http check
     timeout: 2s                 # a server that does not respond in time is retried at the next poll
+    site: dfw                   # only a leader in this site updates it; default: every leader
 """
 
     def __init__(self, options: ConsulServiceOptions) -> None:

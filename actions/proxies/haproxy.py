@@ -90,6 +90,7 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
     weight: 100                 # the leader's weight; default: the weight in HAProxy's configuration
     close_sessions: true        # disconnect the clients of the other servers, so that they reconnect to the leader
     timeout: 2s
+    site: dfw                   # only a leader in this site updates it; default: every leader
 """
 
     @property

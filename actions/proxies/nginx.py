@@ -119,6 +119,7 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
     port: 5432
     settings: {}                # additional directives for the upstream, such as {keepalive: "16"} with block: http
     timeout: 2s
+    site: dfw                   # only a leader in this site updates it; default: every leader
 """
 
     def __init__(self, options: NginxOptions) -> None:

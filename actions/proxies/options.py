@@ -64,6 +64,8 @@ class EndpointOptions(BaseModel):
 
     timeout: Duration = 2.0
     """The timeout for each server. One that does not respond in time is retried at the next poll."""
+    site: str | None = None
+    """Only a leader in this site updates it. Default: every leader."""
 
 
 class ConsulAccess(TlsOptions):

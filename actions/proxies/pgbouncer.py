@@ -115,6 +115,7 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
     port: 5432
     patience: 3s                # how long a transaction may continue on the old leader; at most 5s
     timeout: 2s
+    site: dfw                   # only a leader in this site updates it; default: every leader
 """
 
     def __init__(self, options: PgBouncerOptions) -> None:

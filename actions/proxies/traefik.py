@@ -91,6 +91,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
     token_file: /etc/quorate/consul-signposts.token
     ca: /etc/quorate/consul-ca.pem   # and the other TLS keys, as for the http check
     timeout: 2s
+    site: dfw                   # only a leader in this site updates it; default: every leader
 """
 
     def __init__(self, options: TraefikConsulOptions) -> None:
@@ -183,6 +184,7 @@ class TraefikFileEndpoint(LeaderEndpoint[TraefikFileOptions]):
     path: /etc/traefik/dynamic/pg-main.yaml   # a dedicated file; it must contain nothing else
     load_balancer: {}           # additional load balancer settings for this service
     timeout: 2s
+    site: dfw                   # only a leader in this site updates it; default: every leader
 """
 
     def __init__(self, options: TraefikFileOptions) -> None:

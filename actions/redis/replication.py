@@ -45,7 +45,7 @@ async def remember(data_dir: Path, line: Line) -> None:
             await asyncio.to_thread(files.note_line, data_dir, line)
 
 
-async def _setting(session: RedisSession, name: str) -> str:
+async def setting(session: RedisSession, name: str) -> str:
     """Empty: it is not set, or may not be read."""
     answer = await session.do("CONFIG", "GET", name)
     return str(answer[1]) if isinstance(answer, list) and len(answer) > 1 else ""
@@ -53,7 +53,7 @@ async def _setting(session: RedisSession, name: str) -> str:
 
 async def published(session: RedisSession) -> Line | None:
     """Its replication id of this moment, and which timeline that is; None: it is no master, or says nothing."""
-    found = _SAID.search(await _setting(session, TITLE))
+    found = _SAID.search(await setting(session, TITLE))
     info = await session.info()
     if found is None or info["role"] != "master":
         return None
@@ -245,8 +245,8 @@ class Promote(RedisAction[Line]):
         needed, lag_s = self.instance.min_replicas, self.instance.min_replicas_max_lag_s
         own_fence = () if needed is None else ("min-replicas-to-write", needed, "min-replicas-max-lag", lag_s)
         await session.do("CONFIG", "SET", *own_fence, "repl-backlog-ttl", 0)
-        if info["aof_enabled"] == "0" and not await _setting(session, "save"):  # it would come back with the data of before, as if of now
-            await asyncio.to_thread(files.put_aside, self.instance.data_dir / await _setting(session, "dbfilename"))
+        if info["aof_enabled"] == "0" and not await setting(session, "save"):  # it would come back with the data of before, as if of now
+            await asyncio.to_thread(files.put_aside, self.instance.data_dir / await setting(session, "dbfilename"))
         line = await self._begin_timeline(session, info["master_replid"], int(info["master_repl_offset"]))
         await asyncio.to_thread(files.note_role, self.instance.data_dir, files.LEADER, server)
         guard.permit()

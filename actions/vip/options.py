@@ -96,6 +96,8 @@ class VipOptions(BaseModel):
     """The IPv4 or IPv6 address with its prefix, or a list of addresses that move together."""
     interface: Annotated[str, AfterValidator(_interface_name)] | None = None
     """The network interface. Defaults to the one that has an address in the same network."""
+    site: str | None = None
+    """Only a leader in this site assigns the address. Default: every leader."""
 
     @property
     def addresses(self) -> tuple[IPv4Interface | IPv6Interface, ...]:

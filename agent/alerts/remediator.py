@@ -18,14 +18,25 @@ from agent.alerts.alertmanagers import ask_open_alerts
 from agent.alerts.intake import calls_in_turns
 from agent.alerts.steps import take_step
 from agent.configuration.model import Configuration
-from agent.configuration.remediations import AGENT, ALL, Alerts, Remediation, Step, limits_of, places_of, remediation_specs, way_of
+from agent.configuration.remediations import (
+    AGENT,
+    ALL,
+    Alerts,
+    Remediation,
+    Step,
+    action_of,
+    limits_of,
+    places_of,
+    remediation_specs,
+    way_of,
+)
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.health_report import ReportedCheck
 from agent.coordination.remediation_runs import FOLDER, MAX_SENTENCE, KeptRun, StoredPast, StoredRun, pause_in, runs_in, writing
 from agent.decision.alert_calls import MatchedAlerts
 from agent.decision.event_kind import EventKind
-from agent.decision.remediation import Evidence, Limits, PastRun, RemediationInput, RemediationSpec, Run, Verdict, judge
-from agent.decision.remediation_turn import turn_of
+from agent.decision.remediation import Evidence, Limits, Mode, PastRun, RemediationInput, RemediationSpec, Run, Verdict, judge
+from agent.decision.remediation_turn import Turn, turn_of
 from agent.decision.transaction import Operation, Verb
 from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
@@ -78,6 +89,8 @@ class Remediator:
         self._places: Mapping[str, frozenset[str]] = {}
         self.dated: dict[str, Instant] = {}
         """When this node first saw a run, or a run's next step: it counts by no other clock."""
+        self._reviewed: dict[Where, str] = {}
+        """The dry runs whose alerts had stopped firing when the mode changed."""
         self._steps: dict[Where, asyncio.Task[None]] = {}
         self._life: asyncio.Task[None] | None = None
 
@@ -126,6 +139,7 @@ class Remediator:
         self.status = remediations_status(runs, pause)
         self._note_times(runs)
         await self._forget(runs)
+        await self._repeat_dry_runs(runs)
         mine = {where: kept for where, kept in runs.items() if kept.run.end is None and where[0] in self._specs}
         if not mine:
             return False
@@ -153,6 +167,38 @@ class Remediator:
             left = tuple(past for past in kept.run.past if observer_elapsed_s(self.dated[past.identity], now) < longest_s)
             if left != kept.run.past and kept.run.end is not None:
                 await self._write(where, replace(kept.run, past=left), kept.index)
+
+    async def _repeat_dry_runs(self, runs: Mapping[Where, KeptRun]) -> None:
+        """Open a new run for each dry run whose remediation has left that mode and whose alert is still firing.
+
+        Alertmanager would resend the alert only after its repeat_interval. Only the node that ended the dry run does this, so that nodes
+        with different files do not open and end runs in a loop.
+        """
+        due = {
+            where: kept
+            for where, kept in runs.items()
+            if kept.run.end is Verdict.TELL
+            and where[0] in self._specs
+            and self._specs[where[0]].mode is not Mode.DRY_RUN
+            and self._reviewed.get(where) != kept.run.identity
+            and self._turn(where, kept.run, self._gates.living()).node == self._node
+        }
+        if not due or (calls := await self._open_calls()) is None:
+            return
+        for (name, node), kept in due.items():
+            if (alert := calls[0].wanted.get((name, node))) is None:
+                self._reviewed[name, node] = kept.run.identity
+                continue
+            run = StoredRun(self._clock.nonce(), alert, self._clock.wall_s(), past=kept.run.past)
+            if await self._write((name, node), run, kept.index):
+                sentence = f"alert {alert} is still firing after the dry run, and triggered remediation {name} for {node}"
+                self._tell(EventKind.REMEDIATION_CALLED, (name, node), sentence, run)
+
+    def _turn(self, where: Where, run: StoredRun, living: frozenset[str]) -> Turn:
+        steps = self._given[where[0]].steps
+        way = way_of(steps[run.next_step]) if run.next_step < len(steps) else None
+        group = None if way is None else steps[run.next_step].switchover
+        return turn_of(way, where[1], living if group is None else living & self._able.get(group, frozenset()))
 
     async def _open_calls(self) -> tuple[MatchedAlerts, MatchedAlerts] | None:
         """What open alerts call for, and what silenced ones do; None: no Alertmanager answers."""
@@ -186,24 +232,26 @@ class Remediator:
         name, node = where
         run, steps = kept.run, self._given[name].steps
         step = steps[run.next_step] if run.next_step < len(steps) else None
-        way = None if step is None else way_of(step)
-        group = None if way is None else steps[run.next_step].switchover
-        turn = turn_of(way, node, living if group is None else living & self._able.get(group, frozenset()))
+        turn = self._turn(where, run, living)
         if turn.node != self._node:
             return
         if turn.is_passed_over:
-            self._tell(EventKind.REMEDIATION_STEP, where, f"did not {_action(step)} because {node} is unreachable (alert {run.alert})", run)
+            self._tell(
+                EventKind.REMEDIATION_STEP, where, f"did not {action_of(step)} because {node} is unreachable (alert {run.alert})", run
+            )
             await self._write(where, _after_step(run, f"step skipped because {node} was unreachable"), kept.index)
             return
         verdict, why = judge(self._situation(where, kept, runs, living, calls))
         if verdict is Verdict.BEGIN:
             await self._begin(where, kept, snapshot, f"{why}; approved by {run.approved_by}" if run.approved_by else why)
         elif verdict is Verdict.ASK:
-            if not run.is_asking and await self._write(where, replace(run, is_asking=True, sentence=why), kept.index):
-                sentence = f"approval needed to {_action(step)} for {node} (remediation {name}, alert {run.alert})"
+            plan = ", then if necessary ".join(map(action_of, steps[run.next_step :]))
+            asking = replace(run, is_asking=True, sentence=f"waiting for approval to {plan}"[:MAX_SENTENCE])
+            if asking != run and await self._write(where, asking, kept.index):
+                sentence = f"approval needed to {plan} for {node} (remediation {name}, alert {run.alert})"
                 self._tell(EventKind.REMEDIATION_ASKS, where, sentence, run)
         elif verdict is not Verdict.WAIT:
-            sentence = f"would {_action(step)} now, but the mode is dry_run" if verdict is Verdict.TELL else why
+            sentence = f"would {action_of(step)} now, but the mode is dry_run" if verdict is Verdict.TELL else why
             await self._end(where, kept, verdict, sentence)
 
     def _situation(
@@ -308,16 +356,3 @@ def _marks(run: StoredRun) -> tuple[str, ...]:
 
 def _after_step(run: StoredRun, sentence: str) -> StoredRun:
     return replace(run, next_step=run.next_step + 1, taken_by="", sentence=sentence[:MAX_SENTENCE])
-
-
-def _action(step: Step | None) -> str:
-    """The step as a verb phrase for messages. It omits arguments and URLs, which may contain secrets."""
-    if step is None:
-        return "run a step"
-    if step.restart is not None:
-        return f"restart {step.restart.unit or f'container {step.restart.container}'}"
-    if step.command is not None:
-        return f"run {step.command.run[0]}"
-    if step.switchover is not None:
-        return "switch over all groups" if step.switchover == ALL else f"switch over group {step.switchover}"
-    return "call the webhook"

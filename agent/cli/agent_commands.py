@@ -47,7 +47,7 @@ def demo(
     ] = None,
     output: OutputOption = Output.TABLE,
     *,
-    watch: Annotated[bool, typer.Option("--watch", help="Keep the group running afterwards and print the address of the web UI.")] = False,
+    watch: Annotated[bool, typer.Option("--watch", help="Keep the group running afterwards, for the web UI and for drills.")] = False,
 ) -> None:
     """Demonstrate a failover on this machine.
 

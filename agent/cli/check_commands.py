@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import UTC, datetime
 from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated
 
@@ -10,11 +11,13 @@ import typer
 
 from agent.cli.options import DEFAULT_FILE, ConfigOption, NodeOption, console, load_configuration, note, own_node, say, say_json
 from agent.toolkit.errors import UsageError
+from agent.toolkit.words import size_text, without_controls
 
 if TYPE_CHECKING:
     from agent.configuration.model import Configuration
     from agent.monitoring.scheduler import ScheduledCheck
-    from checks.base import Result
+    from checks.base import Result, Unit
+    from checks.measuring import Measured
 
 MAX_AT_ONCE = 32
 GRACE_S = 1.0
@@ -40,7 +43,7 @@ def check(
     node: NodeOption = None,
     output: Annotated[CheckOutput, typer.Option("--output", "-o", help="Output format.")] = CheckOutput.TABLE,
 ) -> None:
-    """Run this node's checks once, without an agent.
+    """Run this node's checks once, without an agent. The causes and measurements of named checks are shown too.
 
     Exit codes: 0 healthy, 1 degraded, 2 unhealthy, 3 unknown.
 
@@ -51,12 +54,14 @@ def check(
     configuration = load_configuration(config)
     here = own_node(configuration, node)
     only = _known(configuration, here, names or [])
-    ran = asyncio.run(_run_all(catalogue_of(configuration, here, only)))
+    ran = asyncio.run(_run_all(catalogue_of(configuration.in_site(configuration.nodes[here].site), here, only)))
     {CheckOutput.TABLE: _show_table, CheckOutput.JSON: _show_json, CheckOutput.NAGIOS: _show_nagios}[output](ran)
+    if names and output is CheckOutput.TABLE:
+        _show_details(ran)
     raise typer.Exit(EXIT_CODES[_worst_status(ran)])
 
 
-Ran = list[tuple["ScheduledCheck", "Result"]]
+Ran = list[tuple["ScheduledCheck", "Result", "Measured"]]
 
 
 def _known(configuration: Configuration, node: str, names: list[str]) -> frozenset[str] | None:
@@ -75,15 +80,15 @@ async def _run_all(checks: tuple[ScheduledCheck, ...]) -> Ran:
     """All at once, a bounded number at a time; in the order of their names."""
     at_once = asyncio.Semaphore(MAX_AT_ONCE)
 
-    async def run(scheduled: ScheduledCheck) -> Result:
+    async def run(scheduled: ScheduledCheck) -> tuple[Result, Measured]:
         async with at_once:
             return await _run(scheduled)
 
     results = await asyncio.gather(*(run(scheduled) for scheduled in checks))
-    return list(zip(checks, results, strict=True))
+    return [(scheduled, *outcome) for scheduled, outcome in zip(checks, results, strict=True)]
 
 
-async def _run(scheduled: ScheduledCheck) -> Result:
+async def _run(scheduled: ScheduledCheck) -> tuple[Result, Measured]:
     from agent.monitoring.probing import Prober  # noqa: PLC0415 - slow; only when a command runs
     from agent.toolkit.secrets import hide_secrets  # noqa: PLC0415 - the same
     from checks.base import Check, Result, Status  # noqa: PLC0415 - the same
@@ -96,8 +101,9 @@ async def _run(scheduled: ScheduledCheck) -> Result:
     if outcome.bug is not None:
         note(f"check {scheduled.name} raised an exception:\n{hide_secrets(outcome.bug.traceback)}")
     if outcome.timed_out:
-        return Result(Status.UNKNOWN, f"the check did not finish within {scheduled.timeout_s + GRACE_S:g} s", scheduled.timeout_s)
-    return outcome.result
+        words = f"the check did not finish within {scheduled.timeout_s + GRACE_S:g} s"
+        return Result(Status.UNKNOWN, words, scheduled.timeout_s, causes=("timeout",)), outcome.measured
+    return outcome.result, outcome.measured
 
 
 # ------------------------------------------------------------------ printing
@@ -110,7 +116,7 @@ _PLUGIN_WORDS = {"healthy": "OK", "degraded": "WARNING", "unhealthy": "CRITICAL"
 
 
 def _worst_status(ran: Ran) -> str:
-    return max((result.status.value for _, result in ran), key=_WORSE.index, default="unknown")
+    return max((result.status.value for _, result, _ in ran), key=_WORSE.index, default="unknown")
 
 
 def _show_table(ran: Ran) -> None:
@@ -120,7 +126,7 @@ def _show_table(ran: Ran) -> None:
     from agent.cli.status_view import COLOURS  # noqa: PLC0415 - it imports the above
 
     table = Table("Check", "Type", "Level", "Status", "ms", "Message", box=None, pad_edge=False)
-    for scheduled, result in ran:
+    for scheduled, result, _ in ran:
         status = Text(result.status.value, COLOURS[result.status.value])
         milliseconds = f"{result.latency_s * 1000:.1f}"
         kind = scheduled.check.kind
@@ -129,6 +135,31 @@ def _show_table(ran: Ran) -> None:
         console().print(table)
     else:
         say("no checks are configured for this node")
+
+
+def _show_details(ran: Ran) -> None:
+    for scheduled, result, measured in ran:
+        described = {each.metric: each for each in measured.descriptions}
+        rows = [("causes", ", ".join(result.causes))] if result.causes else []
+        for sample in measured.samples:
+            title = described[sample.metric].title + (f" ({', '.join(sample.labels.values())})" if sample.labels else "")
+            rows.append((without_controls(title), _value_text(sample.value, described[sample.metric].unit)))
+        if rows:
+            width = max(len(title) for title, _ in rows)
+            say("")
+            say(f"{scheduled.name}:")
+            for title, value in rows:
+                say(f"  {title:<{width}}  {value}")
+
+
+def _value_text(value: float, unit: Unit) -> str:
+    if unit == "bytes" and 0 <= value < 2**63:
+        return size_text(round(value))
+    if unit == "ratio":
+        return f"{value:.1%}"
+    if unit == "timestamp_seconds" and 0 <= value < 2**37:  # until the year 6325
+        return f"{datetime.fromtimestamp(value, UTC):%Y-%m-%d %H:%M:%S} UTC"
+    return f"{round(value, 4):.15g}{' s' if unit == 'seconds' else ''}"
 
 
 def _show_json(ran: Ran) -> None:
@@ -141,8 +172,10 @@ def _show_json(ran: Ran) -> None:
             "sentence": result.sentence,
             "latency_s": result.latency_s,
             "facts": result.facts,
+            "causes": result.causes,
+            "measurements": measured.samples,
         }
-        for scheduled, result in ran
+        for scheduled, result, measured in ran
     ]
     say_json({"status": _worst_status(ran), "checks": checks})
 
@@ -150,11 +183,11 @@ def _show_json(ran: Ran) -> None:
 def _show_nagios(ran: Ran) -> None:
     """`SERVICE STATUS - text | performance data`, then a line for each check."""
     worst = _worst_status(ran)
-    bad = [f"{s.name}: {_bare(r.sentence)}" for s, r in ran if r.status.value != "healthy"]
+    bad = [f"{s.name}: {_bare(r.sentence)}" for s, r, _ in ran if r.status.value != "healthy"]
     text = "; ".join(bad) or (f"{len(ran)} healthy" if ran else "no checks are configured for this node")
-    data = " ".join(f"'{s.name}'={r.latency_s:.6f}s;;;0;{s.timeout_s:g}" for s, r in ran)
+    data = " ".join(f"'{s.name}'={r.latency_s:.6f}s;;;0;{s.timeout_s:g}" for s, r, _ in ran)
     say(f"QUORATE {_PLUGIN_WORDS[worst]} - {text}" + (f" | {data}" if data else ""))
-    for scheduled, result in ran:
+    for scheduled, result, _ in ran:
         say(f"{_PLUGIN_WORDS[result.status.value]}: {scheduled.name}: {_bare(result.sentence)}")
 
 

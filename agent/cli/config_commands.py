@@ -6,6 +6,7 @@ Errors in the file are raised as ConfigurationError; `main` prints them and exit
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
 from enum import StrEnum
@@ -18,6 +19,7 @@ import yaml
 from agent.cli.options import DEFAULT_FILE, note, own_node, say, say_json
 from agent.configuration.cautions import cautions, cautions_of_words
 from agent.configuration.engine_section import seen_from
+from agent.configuration.group_spec import consul_sites, has_sites
 from agent.configuration.loader import load, read
 from agent.configuration.model import Configuration
 from agent.configuration.schema import schema as schema_of_file
@@ -26,13 +28,15 @@ from agent.configuration.this_host import lacking, unready
 from agent.engines.contract import Findings
 from agent.engines.parts import parts_of
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
+from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, UsageError
 
 app = typer.Typer(help="Validate or show the configuration.", no_args_is_help=True)
 
-File = Annotated[
-    Path, typer.Argument(envvar="QUORATE_CONFIG", metavar="FILE", help="The configuration file.", show_default=str(DEFAULT_FILE))
+FileArgument = Annotated[
+    Path | None,
+    typer.Argument(metavar="FILE", help=f"The configuration file (default: QUORATE_CONFIG or {DEFAULT_FILE}).", show_default=False),
 ]
+FileOption = Annotated[Path | None, typer.Option("--config", "-c", metavar="FILE", help="The same as FILE.", show_default=False)]
 
 
 class Output(StrEnum):
@@ -44,7 +48,8 @@ class Output(StrEnum):
 
 @app.command()
 def check(
-    file: File = DEFAULT_FILE,
+    file: FileArgument = None,
+    config: FileOption = None,
     node: Annotated[
         str | None,
         typer.Option(
@@ -55,7 +60,8 @@ def check(
     """Validate the configuration file.
 
     Prints one line per error, and exits 0 if the file is valid, otherwise 78. Valid but risky settings, such as a missing peer key (no
-    failsafe mode), are warnings on standard error. Without --node no other file is opened, so any host can validate the file.
+    failsafe mode), are warnings on standard error. Without --node no other file is opened, so any host can validate the file. If
+    groups span sites, it also says what the loss of each site would mean.
 
     With --node, run it as root or as the agent's user. It then warns about obstacles to the first start, such as a port in use or a missing
     program or privilege. It logs in with each role to each member's running database (a failure on another member is a warning), and
@@ -65,11 +71,14 @@ def check(
     """
     from agent.configuration.notification_files import missing_package, unreadable  # noqa: PLC0415 - with a client library
 
+    file = _chosen(file, config)
     configuration, document = read(file, os.environ)
     own = None if node is None else own_node(configuration, node)
     here = () if own is None else (*unready(configuration, own), *unreadable(configuration))
     for caution in (*cautions(configuration), *cautions_of_words(document), *missing_package(configuration), *here):
         note(f"{file}: warning: {caution}")
+    if has_sites(configuration):
+        _report_sites(file, configuration, asks_consul=own is not None)
     if own is not None:
         if missing := lacking(configuration, own):
             raise ConfigurationError(missing)
@@ -81,6 +90,37 @@ def check(
     say(f"{file} is valid ({_summary(configuration)})")
 
 
+def _report_sites(file: Path, configuration: Configuration, *, asks_consul: bool) -> None:
+    from agent.configuration import site_loss  # noqa: PLC0415 - only for a file that has sites
+
+    servers = asyncio.run(_consul_servers(configuration)) if asks_consul and not consul_sites(configuration) else ()
+    hosts, what = servers or site_loss.configured_servers(configuration), "Consul servers" if servers else "URLs of Consul"
+    for caution in (*site_loss.site_cautions(configuration), *site_loss.server_cautions(configuration, hosts, what)):
+        note(f"{file}: warning: {caution}")
+    for line in site_loss.site_losses(configuration, hosts):
+        say(line)
+
+
+async def _consul_servers(configuration: Configuration) -> tuple[str, ...]:
+    """None if Consul does not answer, which `_ask_consul` reports."""
+    from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - only where Consul is configured
+    from agent.wiring import open_coordinator  # noqa: PLC0415 - the same
+
+    with contextlib.suppress(CoordinationError, ConfigurationError):
+        coordinator = await open_coordinator(configuration, SystemClock())
+        try:
+            return await coordinator.servers() if isinstance(coordinator, ConsulCoordinator) else ()
+        finally:
+            await coordinator.close()
+    return ()
+
+
+def _chosen(argument: Path | None, option: Path | None) -> Path:
+    if argument is not None and option is not None and argument != option:
+        raise UsageError(f"two configuration files were given, {argument} and {option}; specify only one")
+    return argument or option or Path(os.environ.get("QUORATE_CONFIG") or DEFAULT_FILE)
+
+
 def _ask_servers(configuration: Configuration, node: str) -> Findings:
     """Of Consul, and of all groups that this node is a member of."""
     groups = [name for name, group in configuration.groups.items() if node in group.members and not group.is_led_elsewhere]
@@ -88,29 +128,31 @@ def _ask_servers(configuration: Configuration, node: str) -> Findings:
 
     async def ask() -> list[Findings]:
         """One after another, because a group's check may change the effective user."""
-        consul = await _ask_consul(configuration, node)
-        return [consul, *[await judge(configuration, name, node) for name, judge in judges.items() if judge is not None]]
+        consuls = [await _ask_consul(configuration, node, site) for site in consul_sites(configuration) or (None,)]
+        return [*consuls, *[await judge(configuration, name, node) for name, judge in judges.items() if judge is not None]]
 
     found = asyncio.run(ask())
     return Findings(tuple(fault for each in found for fault in each.faults), tuple(caution for each in found for caution in each.cautions))
 
 
-async def _ask_consul(configuration: Configuration, node: str) -> Findings:
+async def _ask_consul(configuration: Configuration, node: str, site: str | None) -> Findings:
     """A denied token is a fault. A Consul that does not answer is a caution, because an agent starts without it."""
     if configuration.coordination.consul is None:
         return Findings()
     from agent.coordination.consul.permissions import check_permissions  # noqa: PLC0415 - only where Consul is configured
     from agent.wiring import open_coordinator  # noqa: PLC0415 - the same
 
-    coordinator = await open_coordinator(configuration, SystemClock())
+    key = "coordination.consul" if site is None else f"coordination.consul.sites.{site}"
+    only = configuration.coordination.model_copy(update={"consul": configuration.coordination.consul.in_site(site)})
+    coordinator = await open_coordinator(configuration.model_copy(update={"coordination": only}), SystemClock())
     try:
         for name, group in configuration.groups.items():
             if not group.is_led_elsewhere and (node in group.members or node in group.witnesses):
                 await check_permissions(coordinator, name, node)
     except CoordinationRefused as error:
-        return Findings(faults=(f"coordination.consul: {error}. Use a valid ACL token with the policy in config/consul/policy.hcl",))
+        return Findings(faults=(f"{key}: {error}. Use a valid ACL token with the policy in config/consul/policy.hcl",))
     except CoordinationError as error:
-        return Findings(cautions=(f"coordination.consul: {error}",))
+        return Findings(cautions=(f"{key}: {error}",))
     finally:
         await coordinator.close()
     return Findings()
@@ -129,7 +171,8 @@ def schema() -> None:
 
 @app.command()
 def show(
-    file: File = DEFAULT_FILE,
+    file: FileArgument = None,
+    config: FileOption = None,
     output: Annotated[Output, typer.Option("--output", "-o", help="Output format.")] = Output.YAML,
 ) -> None:
     """Print the effective configuration.
@@ -138,7 +181,7 @@ def show(
 
     Example: quorate config show --output json /etc/quorate/quorate.yaml
     """
-    tree = shown(load(file, os.environ))
+    tree = shown(load(_chosen(file, config), os.environ))
     if output is Output.JSON:
         say_json(tree)
     else:

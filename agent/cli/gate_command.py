@@ -15,7 +15,7 @@ import typer
 from agent.cli.options import Asked, NobodyAnswered, Output, Refused, asking, note, refuse_unknown, say, say_json
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
-from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
+from agent.toolkit.instant import observer_elapsed_s, remaining_s
 
 if TYPE_CHECKING:
     from agent.cli.api_client import ApiClient
@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 
 POLL_S = 1.0
 STILL_S = 60.0
-"""After so long without news it is said again that the gate is not open: CI ends a job that says nothing."""
+"""A line is printed after this long without a change, because CI systems end a silent job."""
+GATE, UNREACHABLE = "", "unreachable"
+"""The gate's own key among the states of its needs, and its state while no agent answers."""
 CLOSED = 503
 EXIT_CODES = {"open": 0, "closed": 1, "unknown": 3}
 
@@ -42,7 +44,7 @@ def gate(
 ) -> None:
     """Show whether a gate is open, and what blocks it.
 
-    Exit codes: 0 open, 1 closed, 3 unknown. With --wait, progress goes to standard error.
+    Exit codes: 0 open, 1 closed, 3 unknown. With --wait, each change is one line on standard error.
 
     Example: quorate gate ha --wait 75m && terragrunt apply
     """
@@ -77,33 +79,45 @@ def _ask(client: ApiClient, name: str) -> GateStatus:
 
 
 def _wait(client: ApiClient, name: str, wait_s: float) -> GateStatus:
-    """Ask until it is open or the time is over, and say what changes. Raises NobodyAnswered when nobody could tell at the end."""
-    clock = SystemClock()
-    began, said, told = clock.now(), "", Instant(0, 0)
-    end = began.after(wait_s)
-    while True:
-        found, trouble = None, None
-        try:
-            found = _ask(client, name)
-            news = found.state + "".join(need.name + need.state for need in found.needs if need.blocks)
-        except NobodyAnswered as error:
-            trouble, news = error, str(error)
-        now = clock.now()
-        if found is not None and (found.is_open or remaining_s(end, now) <= 0):
-            return found
-        if trouble is not None and remaining_s(end, now) <= 0:
-            raise trouble
-        if news != said or observer_elapsed_s(told, now) >= STILL_S:
-            said, told = news, now
-            _progress(found, str(trouble), clock.wall_s(), observer_elapsed_s(began, now))
-        time.sleep(min(POLL_S, remaining_s(end, now)))
-
-
-def _progress(found: GateStatus | None, trouble: str, wall_s: float, waited_s: float) -> None:
+    """Poll until the gate is open or the time is up, and print one line per change. Raises NobodyAnswered if the last poll failed."""
     from agent.reporting.status import lasting  # noqa: PLC0415 - slow; only when a command runs
 
-    for line in [trouble] if found is None else gate_lines(found, wall_s):
-        note(f"{lasting(waited_s):>6}  {line}")
+    clock = SystemClock()
+    began = printed = clock.now()
+    end = began.after(wait_s)
+    states: dict[str, str] = {}
+    while True:
+        try:
+            found = _ask(client, name)
+            if found.is_open or remaining_s(end, clock.now()) <= 0:
+                return found
+            lines = [*_changes(found, states)]
+        except NobodyAnswered as error:
+            if remaining_s(end, clock.now()) <= 0:
+                raise
+            lines = [] if states.get(GATE) == UNREACHABLE else [str(error)]
+            states[GATE] = UNREACHABLE
+        now = clock.now()
+        if not lines and observer_elapsed_s(printed, now) >= STILL_S:
+            lines = [f"still waiting for gate {name}"]
+        for line in lines:
+            printed = now
+            note(f"{lasting(observer_elapsed_s(began, now)):>6}  {line}")
+        time.sleep(max(0.0, min(POLL_S, remaining_s(end, now))))
+
+
+def _changes(found: GateStatus, states: dict[str, str]) -> Iterator[str]:
+    """One line for the gate and for each need whose state differs from that in `states`, which is updated."""
+    from agent.reporting.gate_status import RERUN, health_text  # noqa: PLC0415 - slow; only when a command runs
+
+    if states.get(GATE) != found.state:
+        states[GATE] = found.state
+        yield f"gate {found.name} is {found.state}: {found.sentence}"
+    for need in found.needs:
+        if (need.blocks or need.name in states) and states.get(need.name) != need.state:
+            states[need.name] = need.state
+            todo = f". {need.todo}" if need.blocks and need.todo and not need.todo.startswith(RERUN) else ""
+            yield f"  {need.name} is {health_text(need.state)}: {need.sentence}{todo}"
 
 
 def gate_lines(found: GateStatus, wall_s: float) -> Iterator[str]:

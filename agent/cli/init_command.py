@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from agent.cli.options import DEFAULT_FILE, ConfigOption, GroupArgument, NodeOption, load_configuration, note, own_node, refuse_unknown, say
-from agent.toolkit.errors import ConfigurationError
+from agent.cli.restore_options import RepoOption, TimelineOption, TimeOption, target_of
+from agent.toolkit.errors import ConfigurationError, UsageError
 from agent.toolkit.words import clean
 
 if TYPE_CHECKING:
@@ -67,6 +68,7 @@ def init(
     """
     from agent.setup import assembly, here  # noqa: PLC0415 - pydantic and a client library; --help does without
     from agent.setup.reading import name_of  # noqa: PLC0415 - the same
+    from agent.setup.whole_files import put_file  # noqa: PLC0415 - the same
 
     wishes = assembly.InitOptions(
         node=node or name_of(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
@@ -88,7 +90,7 @@ def init(
     for_consul = _for_consul(draft, consul_config, consul_policy)  # what it refuses, it refuses before anything is written
     is_whole = _write(draft, output, _agents_user(draft, server))
     for file, text in for_consul.items():
-        _put(file, text, 0o644)
+        say(put_file(file, text, 0o644))
     if isinstance(server, here.RunningPostgres):
         _prepare_postgres(draft, output.absolute().parent, server, apply=apply)
     elif apply and any(group["engine"] == "postgres" for group in draft.groups().values()):
@@ -98,11 +100,25 @@ def init(
 
 
 @app.command()
-def create(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None:
+def create(
+    group: GroupArgument,
+    config: ConfigOption = DEFAULT_FILE,
+    node: NodeOption = None,
+    *,
+    from_backup: Annotated[
+        bool, typer.Option("--from-backup", help="Restore the group's backup instead of creating an empty database.")
+    ] = False,
+    to: TimeOption = None,
+    repo: RepoOption = None,
+    timeline: TimelineOption = None,
+) -> None:
     """Initialise the database of a new PostgreSQL group.
 
     Also creates quorate's roles. It is safe to run on every member before each start of the agent, as in a sidecar. Only the first member
     creates a database, and only if the group was never bootstrapped and all other agents report that they have no data.
+
+    After the loss of all hosts, run it with --from-backup on the first member. Without --to, everything in the WAL archive is restored.
+    For Redis, run it on one member before its agent is started, to restore a snapshot.
 
     Example: quorate create pg-main
     """
@@ -111,10 +127,24 @@ def create(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: Node
     from agent.configuration.engine_section import seen_from  # noqa: PLC0415 - the same
     from agent.setup import first_postgres  # noqa: PLC0415 - the same
 
+    target_wall_s = target_of(to)
+    if not from_backup and (to, repo, timeline) != (None, None, None):
+        raise UsageError("--to, --repo and --timeline apply only with --from-backup")
     configuration = load_configuration(config)
     refuse_unknown("group", group, configuration.groups)
     name = own_node(configuration, node)
-    say(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, note)))
+    if not from_backup:
+        say(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, note)))
+        return
+    from agent.setup.from_backup import Request  # noqa: PLC0415 - the same
+
+    if configuration.groups[group].engine == "redis":
+        from agent.setup.redis_from_backup import create  # noqa: PLC0415 - the same
+    else:
+        from agent.setup.from_backup import create  # noqa: PLC0415 - the same
+
+    for line in asyncio.run(create(seen_from(configuration, name), group, name, Request(target_wall_s, repo, timeline), note)).splitlines():
+        say(line)
 
 
 def _report(draft: Draft) -> None:
@@ -158,21 +188,11 @@ def _agents_user(draft: Draft, server: Server | None) -> int | None:
         return None
 
 
-def _put(file: Path, text: str, mode: int) -> None:
-    from agent.setup.whole_files import put_whole  # noqa: PLC0415 - --help does without
-
-    if os.access(file, os.R_OK) and file.is_file() and file.read_bytes() == text.encode():
-        say(f"{file} is unchanged")
-        return
-    copy = put_whole(file, text, mode=mode)
-    say(f"wrote {file}" + (f" (backup of the previous version: {copy})" if copy is not None else ""))
-
-
 def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
     """Write the secrets, then the file that refers to them. Return whether the configuration is complete."""
     from agent.configuration.loader import parse  # noqa: PLC0415 - pydantic
     from agent.setup.page import page  # noqa: PLC0415 - the same
-    from agent.setup.whole_files import owned_by, put_whole  # noqa: PLC0415 - the same
+    from agent.setup.whole_files import owned_by, put_file, put_whole  # noqa: PLC0415 - the same
 
     text, folder = page(draft.keys), output.absolute().parent
     made = [path for path in (folder, output) if not path.exists()]
@@ -183,7 +203,7 @@ def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
             made.append(path)
         elif path.read_bytes().rstrip(b"\r\n") != secret.encode():
             note(f"{path} already exists with different content and was not changed")
-    _put(output, text, 0o640)
+    say(put_file(output, text, 0o640))
     owned_by(owner_uid, made)
     problems = [*draft.problems]
     try:

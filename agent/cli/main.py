@@ -25,6 +25,10 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     "gate_command": ("gate", "ha-status"),
     "operator_commands": ("switchover", "pause", "resume", "restart", "leave"),
     "override_commands": ("failover", "recover", "reinit"),
+    "backup_commands": ("backup",),
+    "drill_command": ("drill",),
+    "job_commands": ("job",),
+    "restore_command": ("restore",),
     "remediation_commands": ("remediation",),
     "notify_command": ("notify",),
     "check_commands": ("check",),
@@ -34,9 +38,16 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     "agent_commands": ("agent", "watchdog", "demo"),
     "config_commands": ("config",),
     "init_command": ("init", "create"),
+    "files_command": ("files",),
 }
 """Which file has which commands, in the order of the help."""
-GROUPS = {"config_commands": "config", "remediation_commands": "remediation", "notify_command": "notify"}
+GROUPS = {
+    "backup_commands": "backup",
+    "job_commands": "job",
+    "config_commands": "config",
+    "remediation_commands": "remediation",
+    "notify_command": "notify",
+}
 """Files whose commands stand below a word of their own."""
 OK = 0
 NO = 1

@@ -16,7 +16,6 @@ import os
 import socket
 import sys
 import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
@@ -42,6 +41,7 @@ app = typer.Typer()
 
 ReasonOption = Annotated[str, typer.Option("--reason", "-r", metavar="TEXT", help="Reason, recorded with your user name.")]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
+DetachOption = Annotated[bool, typer.Option("--detach", help="Return as soon as the job has started.")]
 NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return as soon as the request is submitted.")]
 
 
@@ -194,7 +194,7 @@ def _report(order: IntentRequest, output: Output, identity: str, ended: StoredIn
         raise typer.Exit(1)
 
 
-@asking(app, prints=False)
+@asking(app)
 def restart(
     group: GroupArgument,
     member: Annotated[str | None, typer.Argument(metavar="[MEMBER]", help="Member to restart (default: this node).")] = None,
@@ -202,6 +202,7 @@ def restart(
     *,
     asked: Asked,
     yes: YesOption = False,
+    detach: DetachOption = False,
 ) -> None:
     """Restart a member's service.
 
@@ -210,39 +211,20 @@ def restart(
 
     Example: quorate restart pg-main pg2 --reason "max_connections"
     """
+    from agent.cli.job_progress import JobCommand, client_for  # noqa: PLC0415 - it imports this module
+
     configuration = asked.configuration()
-    refuse_unknown("group", group, configuration.groups)
+    client = client_for(asked, configuration, group)
     name = member or own_node(configuration, asked.node)
-    if name not in configuration.groups[group].members:
-        raise UsageError(f"{name} is not a member of {group}; members: {', '.join(sorted(configuration.groups[group].members))}")
-    client = asked.client(configuration)
+    refuse_stranger(configuration, group, name, "")
     seen = _status(client, group)
-    if seen.paused:
-        raise Refused(f"{group} is paused. Restart the service manually; it keeps its role")
-    if seen.leader == name:
-        question = f"{name} is the leader of {group}. Switch over to another member first?"
-        order = IntentRequest("switchover", group, None, reason, question, yes=yes, wait=True)
-        carry_out(order, configuration, asked)
-    there = client.only(name)
-    _await(there, group, lambda status: is_streaming(status, name), f"{name} to become a streaming standby")
-    there.post(f"/api/v1/groups/{group}/restart", {"who": who(), "why": reason})
-    note(f"restarting the service on {name}")
-    _await(there, group, lambda status: not status.restart_wanted and is_streaming(status, name), f"{name} to stream again")
-    say(f"done: the service on {name} was restarted and is streaming again")
-
-
-def is_streaming(status: GroupStatus, name: str) -> bool:
-    return any(member.name == name and member.state.value == "standby" and member.receiving for member in status.members)
-
-
-def _await(client: ApiClient, group: str, condition: Callable[[GroupStatus], bool], what: str) -> None:
-    """Poll until it is so. Raises NobodyAnswered after WAIT_S."""
-    clock = SystemClock()
-    end = clock.now().after(WAIT_S)
-    while not condition(_status(client, group)):
-        if has_passed(end, clock.now()):
-            raise NobodyAnswered(f"timed out after {WAIT_S:.0f} s waiting for {what}. See: quorate status {group}")
-        time.sleep(POLL_S)
+    is_leader = seen.leader == name and not seen.paused
+    if is_leader:
+        for warning in seen.warnings:
+            note(f"warning: {warning}")
+        if not yes and sys.stdin.isatty() and not agrees(f"{name} is the leader of {group}. Switch over to another member first?"):
+            raise Refused("cancelled")
+    JobCommand(client, group, "restart", {"member": name, "switchover": is_leader}, asked.output).run(reason, detach=detach)
 
 
 @asking(app, prints=False)

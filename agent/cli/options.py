@@ -52,7 +52,8 @@ class NobodyAnswered(QuorateError):
 
 ConfigOption = Annotated[Path, typer.Option("--config", "-c", envvar="QUORATE_CONFIG", metavar="FILE", help="The configuration file.")]
 NodeOption = Annotated[
-    str | None, typer.Option("--node", metavar="NODE", help="This node (default: QUORATE_NODE or the host name).", show_default=False)
+    str | None,
+    typer.Option("--node", metavar="NODE", help="This node (default: QUORATE_NODE, the only node, or the host name).", show_default=False),
 ]
 OutputOption = Annotated[Output, typer.Option("--output", "-o", help="Output format.")]
 TokenOption = Annotated[

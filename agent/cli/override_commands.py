@@ -29,6 +29,10 @@ app = typer.Typer()
 
 ToOption = Annotated[str, typer.Option("--to", metavar="NODE", help="Member to promote.", show_default=False)]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Print the plan and change nothing.")]
+AssumeDownOption = Annotated[
+    list[str] | None,
+    typer.Option("--assume-down", metavar="NODES", help="Comma-separated nodes that you know to be down.", show_default=False),
+]
 AcceptOption = Annotated[bool, typer.Option("--accept-data-loss", help="With --yes, confirm a plan that may lose data.")]
 
 
@@ -81,10 +85,7 @@ def recover(
     reason: ReasonOption = "",
     *,
     asked: Asked,
-    assume_down: Annotated[
-        list[str] | None,
-        typer.Option("--assume-down", metavar="NODES", help="Comma-separated nodes that you know to be down.", show_default=False),
-    ] = None,
+    assume_down: AssumeDownOption = None,
     restored: Annotated[bool, typer.Option("--restored", help="The member's data was restored, and replaces all other data.")] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 
 from agent.cli.api_client import ApiClient
 from agent.cli.main import CANNOT_TELL, INTERRUPTED, NO, OK
-from agent.cli.operator_commands import POLL_S, WAIT_S, is_streaming, who
+from agent.cli.operator_commands import POLL_S, WAIT_S, who
 from agent.cli.options import NobodyAnswered, Refused, note
 from agent.decision.command import IntentOutcome
 from agent.decision.order import ABANDONED_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
 from agent.decision.view import RebuildProgress, RefusalCause, ServiceState
-from agent.reporting.group_status import UNHEARD
+from agent.reporting.group_status import UNHEARD, is_streaming
 from agent.reporting.orders import percent_of, progress_text
 from agent.reporting.status import GroupStatus, MemberStatus, OrderStatus
 from agent.reporting.verdict import error_line

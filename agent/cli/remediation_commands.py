@@ -14,6 +14,8 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 
 if TYPE_CHECKING:
+    from agent.cli.api_client import ApiClient
+    from agent.configuration.model import Configuration
     from agent.decision.alert_message import AlertMessage
     from agent.reporting.status import RemediationStatus
 
@@ -24,13 +26,12 @@ app = typer.Typer(help="Manage automatic remediation of alerts.", no_args_is_hel
 def list_runs(*, asked: Asked) -> None:
     """List the latest run of each remediation on each node.
 
-    Unfinished runs come first.
+    Unfinished runs come first. A run that needs approval is followed by its steps, as this host's configuration defines them.
 
     Example: quorate remediation list
     """
-    from agent.reporting.status import RemediationStatus  # noqa: PLC0415 - slow; only when a command runs
-
-    runs = asked.client(asked.configuration()).read(tuple[RemediationStatus, ...], "/api/v1/remediations")
+    configuration = asked.configuration()
+    runs = _runs(asked.client(configuration))
     if asked.output is Output.JSON:
         say_json(runs)
     elif not runs:
@@ -38,6 +39,25 @@ def list_runs(*, asked: Asked) -> None:
     else:
         for run in runs:
             say(line_of(run, SystemClock().wall_s()))
+            if run.state == "asks":
+                _say_steps(configuration, run)
+
+
+def _runs(client: ApiClient) -> tuple[RemediationStatus, ...]:
+    from agent.reporting.status import RemediationStatus  # noqa: PLC0415 - slow; only when a command runs
+
+    return client.read(tuple[RemediationStatus, ...], "/api/v1/remediations")
+
+
+def _say_steps(configuration: Configuration, run: RemediationStatus) -> None:
+    """Print the remaining steps with their arguments, which the agents do not publish. One approval covers all of them."""
+    from agent.configuration.remediations import action_of  # noqa: PLC0415 - slow; only when a command runs
+    from agent.toolkit.secrets import hide_secrets  # noqa: PLC0415 - the same
+
+    remediation = configuration.remediations.get(run.remediation)
+    for number, step in enumerate(() if remediation is None else remediation.steps, 1):
+        if number > run.steps_taken:
+            say(f"  step {number} for {run.node}: {hide_secrets(action_of(step, in_full=True))}")
 
 
 def line_of(run: RemediationStatus, wall_s: float) -> str:
@@ -58,14 +78,19 @@ def approve(
 ) -> None:
     """Approve a run that is waiting for approval.
 
-    All conditions are checked again before it acts.
+    Prints the approved steps, which `list` shows beforehand. All conditions are checked again before each step.
 
     Example: quorate remediation approve 6d3f520c6d00bf23
     """
     if not run.isalnum():
         raise UsageError(f"{run!r} is not a valid run ID. See: quorate remediation list")
-    asked.client(asked.configuration()).post(f"/api/v1/remediations/{run}/approve", {"who": who()})
+    configuration = asked.configuration()
+    client = asked.client(configuration)
+    found = [each for each in _runs(client) if each.identity == run]
+    client.post(f"/api/v1/remediations/{run}/approve", {"who": who()})
     say("approved")
+    for each in found:
+        _say_steps(configuration, each)
 
 
 @asking(app, prints=False)

@@ -29,12 +29,13 @@ def status(
     asked: Asked,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh every second until Ctrl-C.")] = False,
     details: Annotated[bool, typer.Option("--details", "-d", help="Also show the epoch, lease, votes, fencing and all checks.")] = False,
-    check: Annotated[bool, typer.Option("--check", help="Print one line per group, and exit like a Nagios plugin.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Print one line per group or problem, and exit like a Nagios plugin.")] = False,
 ) -> None:
     """Show the health of each group and what to do.
 
-    Also lists members, gates, and checks that are not healthy. With --check the exit code is 0 if all groups are healthy, 1 if one is
-    degraded or paused, 2 during a write outage, and 3 if the state is unknown.
+    Also lists members, gates, and checks that are not healthy. With --check the exit code is 0 if everything is healthy, 1 for a
+    warning such as a degraded group or a closed gate, 2 for a write outage or an unhealthy critical check, and 3 if a state is unknown.
+    With GROUP, only that group counts.
 
     Example: quorate status pg-main --watch
     """
@@ -55,9 +56,12 @@ def status(
 
 def _check(document: StatusDocument, group: str | None, output: Output) -> int:
     """For a script or a monitoring system: the exit codes that their plugins have."""
-    from agent.reporting.status import EXIT_CODES, worst_of  # noqa: PLC0415 - slow; only when a command runs
+    from agent.reporting.check_verdicts import backup_verdict  # noqa: PLC0415 - slow; only when a command runs
+    from agent.reporting.status import EXIT_CODES, worst_of  # noqa: PLC0415 - the same
 
-    verdicts = [each.verdict for each in document.groups if group in (None, each.name) and each.verdict is not None]
+    of_group = tuple(each.verdict for each in document.groups if each.name == group and each.verdict is not None)
+    of_backups = tuple(filter(None, (backup_verdict(each) for each in document.backups if each.group == group)))
+    verdicts = document.verdicts if group is None else (*of_group, *of_backups)
     if output is Output.JSON:
         say_json(verdicts)
     else:

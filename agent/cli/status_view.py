@@ -13,7 +13,9 @@ from agent.coordination.history import LED_ANEW, PAUSES, WITHOUT_DOWNTIME, Histo
 from agent.decision.explain import NO_CANDIDATE, PAUSED, Blocker
 from agent.decision.group import FenceLayer
 from agent.decision.view import ServiceState, VipState
+from agent.reporting.backup_status import BackupStatus
 from agent.reporting.group_status import DIVERGED, UNHEARD
+from agent.reporting.job_status import JobOutcome, JobsStatus
 from agent.reporting.orders import progress_text
 from agent.reporting.status import (
     CheckStatus,
@@ -61,6 +63,7 @@ def render(
     for group in (group for group in document.groups if only in (None, group.name)):
         pause = _pause((histories or {}).get(group.name, ()), document.wall_s) if group.paused else ""
         parts += [*([Text("")] if parts else []), *_group(group, columns, pause, details=details)]
+        parts += [*_backups(document.backups, group.name), *_jobs(document.jobs, group.name, document.wall_s)]
     if only is None and document.gates:
         parts += [*([Text("")] if parts else []), _gates(document)]
     if only is None and document.ha is not None:
@@ -357,6 +360,28 @@ def _others(nodes: Iterable[OtherNode]) -> Iterator[RenderableType]:
                 f"! {check.name} on {node.name} has been {check.status} for {lasting(check.for_s)}: {check.sentence}{age}",
                 COLOURS.get(check.status, ""),
             )
+
+
+def _backups(statuses: Iterable[BackupStatus], group: str) -> Iterable[RenderableType]:
+    for each in (each for each in statuses if each.group == group):
+        if each.status == "healthy":
+            yield Text(f"backups: {each.sentence}")
+        else:
+            yield Text(f"! backups are {each.status}: {each.sentence}", "red" if each.status == "unhealthy" else "yellow")
+
+
+def _jobs(jobs: JobsStatus, group: str, wall_s: float) -> Iterable[RenderableType]:
+    """The group's open job, and the backups and drills that have failed or are overdue."""
+    for job in (job for job in jobs.open if job.subject == group):
+        since = lasting(max(0.0, wall_s - job.started_wall_s))
+        yield Text(
+            f"* {job.kind} running for {since}: {job.activity}. See: quorate job show {job.identity}", "yellow" if job.question else ""
+        )
+    for each in (each for each in jobs.kinds if each.subject == group and each.needs_attention):
+        if each.has_failed and each.last is not None and each.last.outcome is JobOutcome.FAILED:
+            yield Text(f"! the last {each.kind} failed: {each.last.sentence}. See: quorate job show {each.last.identity}", "yellow")
+        else:
+            yield Text(f"! the {each.kind} is not succeeding. See: quorate job list {group} --kind {each.kind}", "yellow")
 
 
 def _remediations(told: RemediationsStatus | None, wall_s: float) -> Iterable[RenderableType]:

@@ -10,12 +10,17 @@ import functools
 from collections.abc import Mapping
 
 from agent.configuration.document import Path, Problem, Spot
-from agent.configuration.model import CheckEntry
+from agent.configuration.engine_section import instance_of
+from agent.configuration.gates import checks_needed
+from agent.configuration.model import CheckEntry, Configuration
+from agent.configuration.remediations import checks_asked
 from agent.configuration.validation import Section, validate
 from agent.configuration.wording import nearest
+from agent.decision.severity import Severity
 from agent.toolkit.errors import ConfigurationError
 from checks.base import AnyCheck, CheckOptions, Level
-from checks.loading import KindUnavailable, known_kinds, load_kind
+from checks.default_level import DefaultLevelOptions
+from checks.loading import KindUnavailable, is_plugin, known_kinds, load_kind
 
 loaded_kind = functools.cache(load_kind)
 """Each kind is looked for among the installed packages once, not once for each of its checks."""
@@ -49,7 +54,12 @@ def judge_options(name: str, entry: CheckEntry, spots: Mapping[Path, Spot]) -> t
         kind = loaded_kind(entry.type)
     except KindUnavailable as error:
         return None, [Problem((*base, "type"), " ".join(str(error).split()))]
-    judged = validate(kind.options_model, entry.others, Section(spots, base, tuple(CheckEntry.model_fields)))
+    keys = entry.others
+    if "severity" in kind.options_model.model_fields and "severity" in entry.model_fields_set:
+        keys["severity"] = entry.severity
+    elif entry.severity not in tuple(Severity):
+        return None, [Problem((*base, "severity"), f"expected one of {', '.join(Severity)}")]
+    judged = validate(kind.options_model, keys, Section(spots, base, tuple(CheckEntry.model_fields)))
     problems = [*_level(base, entry, kind), *judged.problems]
     if judged.model is not None and not problems:
         entry.keep_options(judged.model)
@@ -57,7 +67,7 @@ def judge_options(name: str, entry: CheckEntry, spots: Mapping[Path, Spot]) -> t
 
 
 def _level(base: Path, entry: CheckEntry, kind: type[AnyCheck]) -> list[Problem]:
-    if entry.level in kind.levels:
+    if entry.level in kind.levels or _takes_default_level(entry):
         return []
     levels = " or ".join(level.value for level in Level if level in kind.levels)
     return [
@@ -67,3 +77,41 @@ def _level(base: Path, entry: CheckEntry, kind: type[AnyCheck]) -> list[Problem]
             ((*base, "level"), (*base, "type")),
         )
     ]
+
+
+def _takes_default_level(entry: CheckEntry) -> bool:
+    return "level" not in entry.model_fields_set and not is_plugin(entry.type)
+
+
+def with_default_levels(configuration: Configuration) -> Configuration:
+    """A valid configuration in which each built-in check without `level` has its type's default.
+
+    A check that can cause an action gets its type's lowest level instead, so that no failover or closed gate depends on a default.
+    """
+    acting = _acting_checks(configuration)
+    checks = {
+        name: _with_level(entry, is_acting=name in acting) for name, entry in configuration.checks.items() if _takes_default_level(entry)
+    }
+    return configuration.model_copy(update={"checks": configuration.checks | checks})
+
+
+def _with_level(entry: CheckEntry, *, is_acting: bool) -> CheckEntry:
+    kind = loaded_kind(entry.type)
+    level = next(level for level in Level if level in kind.levels) if is_acting else kind.default_level
+    entry = entry.model_copy(update={"level": level})
+    if isinstance(entry.options, DefaultLevelOptions) and not is_acting:
+        entry.keep_options(entry.options.at_default_level())
+    return entry
+
+
+def _acting_checks(configuration: Configuration) -> set[str]:
+    """The checks that a service group, a gate or a remediation uses, and all that these require."""
+    groups = configuration.groups.values()
+    pending = [name for group in groups for node in group.members for name in instance_of(group, node).judged_by]
+    pending += [*checks_needed(configuration), *checks_asked(configuration)]
+    acting: set[str] = set()
+    while pending:
+        if (name := pending.pop()) not in acting:
+            acting.add(name)
+            pending += configuration.checks[name].requires
+    return acting

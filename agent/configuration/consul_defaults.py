@@ -1,7 +1,8 @@
 """Fills in the connection settings of Consul checks and Consul routing from `coordination.consul`. Pure.
 
 An entry without `url` inherits the URL, the token and the TLS keys. One that names a URL of the coordinator inherits only the TLS keys,
-because it may rely on Consul's default token. Any other URL inherits nothing, so the token never reaches another server.
+because it may rely on Consul's default token. Any other URL inherits nothing, so the token never reaches another server. If each site has
+its own Consul, an entry without `url` uses that of the node's site.
 """
 
 from __future__ import annotations
@@ -10,45 +11,53 @@ import copy
 from collections.abc import Iterator, Mapping
 
 from agent.configuration.document import Tree
-from agent.configuration.model import Consul
+from agent.configuration.model import Consul, ConsulConnection
 from agent.configuration.validation import Section, validate
 
 Entry = dict[str, Tree]
 
 
-def with_consul_defaults(values: Entry, environment: Mapping[str, str]) -> Entry:
-    """A copy of the file's values with the defaults. If `coordination.consul` is invalid, nothing is inherited."""
+def with_consul_defaults(values: Entry, environment: Mapping[str, str], site: str | None = None) -> Entry:
+    """A copy of the file's values with the defaults for a node of `site`, or else of the first site.
+
+    If `coordination.consul` is invalid, nothing is inherited.
+    """
     coordination = _section(values, "coordination")
     validated = validate(Consul, _section(coordination, "consul"), Section({}))
     consul = validated.model
-    if "consul" not in coordination or consul is None or validated.problems or not consul.urls:
+    if "consul" not in coordination or consul is None or validated.problems:
+        return values
+    consuls = [consul.in_site(each) for each in sorted(consul.sites or [""], key=lambda each: each != site)]
+    if not all(each.urls for each in consuls):
         return values
     values = copy.deepcopy(values)
     for check in _section(values, "checks").values():
         if isinstance(check, dict) and _is_consul(check.get("type")):
-            _inherit(check, consul, consul.urls[0])
+            _inherit(check, consuls, consuls[0].urls[0])
     for routing in _routing_entries(values):
         for kind in ("consul_service", "traefik_consul", "dns"):
             entry = _section(routing, kind)
             if kind != "dns" or _is_consul(entry.get("provider")):
                 has_token = kind == "dns" and bool(environment.get("CONSUL_HTTP_TOKEN"))
-                _inherit(entry, consul, list(consul.urls), has_token=has_token)
+                _inherit(entry, consuls, list(consuls[0].urls), has_token=has_token)
     return values
 
 
-def _inherit(entry: Entry, consul: Consul, url: Tree, *, has_token: bool = False) -> None:
+def _inherit(entry: Entry, consuls: list[ConsulConnection], url: Tree, *, has_token: bool = False) -> None:
+    """The first of `consuls` is the node's own."""
     if "url" not in entry:
-        entry["url"] = url
+        entry["url"], own = url, consuls[0]
         if not has_token:
-            token = None if consul.token is None or consul.token_file is not None else consul.token.get_secret_value()
-            _default(entry, token=token, token_file=consul.token_file)
-    own = entry["url"]
-    if all(isinstance(each, str) and each.rstrip("/") in consul.urls for each in (own if isinstance(own, list) else [own])):
-        if not consul.verify and "ca" not in entry:
-            entry.setdefault("verify", False)
-        _default(entry, ca=consul.ca or consul.ca_file)
-        _default(entry, cert=consul.cert, key=consul.key)
-        _default(entry, tls_server_name=consul.tls_server_name)
+            token = None if own.token is None or own.token_file is not None else own.token.get_secret_value()
+            _default(entry, token=token, token_file=own.token_file)
+    urls = entry["url"] if isinstance(entry["url"], list) else [entry["url"]]
+    for consul in consuls:
+        if all(isinstance(each, str) and each.rstrip("/") in consul.urls for each in urls):
+            if not consul.verify and "ca" not in entry:
+                entry.setdefault("verify", False)
+            _default(entry, ca=consul.ca or consul.ca_file)
+            _default(entry, cert=consul.cert, key=consul.key)
+            _default(entry, tls_server_name=consul.tls_server_name)
 
 
 def _default(entry: Entry, **together: object) -> None:

@@ -77,8 +77,10 @@ KEY = "published_port"
 def seen_from(configuration: Configuration, node: str) -> Configuration:
     """The configuration as this node needs it: the `port` of every other member is the one that it is reached by.
 
-    Another host reaches the ports of containers, and those behind translated addresses, under another number.
+    Another host reaches the ports of containers, and those behind translated addresses, under another number. What inherits its Consul
+    connection has that of the node's site.
     """
+    configuration = configuration.in_site(configuration.nodes[node].site if node in configuration.nodes else None)
     groups = {name: _seen(group, node) if _publishes(group) else group for name, group in configuration.groups.items()}
     return configuration.model_copy(update={"groups": groups})
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import NamedTuple
 
-from actions.dns.options import DnsOptions, ZonedOptions
+from actions.dns.options import APEX, DnsOptions, ZonedOptions, is_alias
 from actions.vip.options import GatewayOptions, KeepalivedVipOptions, NetlinkVipOptions, Vip
 from agent.configuration.address import host_and_port, is_number
 from agent.configuration.document import Path, Problem
@@ -19,6 +19,7 @@ from agent.decision.command import HookRole
 
 MOST_VIPS = 16
 """As many as the watchdog takes off."""
+NEEDS_SITES = "routing by site requires a `sites` section in the group; `sites: {}` selects its defaults"
 
 
 def hook_roles(group: Group) -> frozenset[HookRole]:
@@ -45,16 +46,40 @@ def vips_of(group: Group) -> tuple[OneVip, ...]:
     return tuple(OneVip(str(address), entry) for entry in entries for address in entry.addresses)
 
 
+def site_in(configuration: Configuration, group: Group, node: str) -> str | None:
+    """The site of a node as far as the group is concerned: None unless the group has `sites`."""
+    entry = configuration.nodes.get(node)
+    return None if group.sites is None or entry is None else entry.site
+
+
+def applies_in(site: str | None, options: object) -> bool:
+    """Whether a leader in this site maintains the VIP, proxy or name that has these options."""
+    return getattr(options, "site", None) in (None, site)
+
+
 def turned_by(dns: DnsOptions) -> tuple[str, ...]:
     """The names that are turned, as nobody else may turn them."""
     return dns.full_names if isinstance(dns, ZonedOptions) else tuple(f"{name}.query.consul" for name in dns.names)
 
 
+class _Claims:
+    """The names, files and routes that entries use. Entries of different sites never run on the same node, so they may share them."""
+
+    def __init__(self) -> None:
+        self._sites: dict[object, set[str | None]] = {}
+
+    def claim(self, thing: object, site: str | None) -> bool:
+        """Record the use, and return whether it is free of conflicts."""
+        sites = self._sites.setdefault(thing, set())
+        is_free = not sites or (site is not None and sites.isdisjoint((None, site)))
+        sites.add(site)
+        return is_free
+
+
 def judge_followers(configuration: Configuration) -> Iterator[Problem]:
     """All problems of what follows the leaders."""
     raised: dict[str, str] = {}
-    taken: set[object] = set()
-    turned: set[tuple[str, str]] = set()
+    claims = _Claims()
     for name, group in configuration.groups.items():
         at: Path = ("groups", name, "follows_leader")
         if len(vips_of(group)) > MOST_VIPS:
@@ -66,11 +91,25 @@ def judge_followers(configuration: Configuration) -> Iterator[Problem]:
                 yield Problem((*at, place), f"expected exactly one of {one_of}; use a separate list entry for each")
             if follower.vip is not None:
                 yield from _vip((*at, place, "vip"), name, follower.vip, configuration, raised)
-                yield from _beside_the_vip((*at, place, "vip"), follower.vip, taken)
+                yield from _beside_the_vip((*at, place, "vip"), follower.vip, claims)
             if follower.hook is not None:
                 yield from _hook((*at, place, "hook"), follower.hook)
             if follower.dns is not None:
-                yield from _dns((*at, place, "dns"), group, follower.dns, configuration, turned)
+                yield from _dns((*at, place, "dns"), group, follower.dns, configuration, claims)
+            for kind in kinds:
+                yield from _site((*at, place, kind), group, getattr(follower, kind), configuration)
+
+
+def _sites_of_members(configuration: Configuration, group: Group) -> list[str]:
+    return sorted({site for node in group.members if node in configuration.nodes and (site := configuration.nodes[node].site)})
+
+
+def _site(at: Path, group: Group, options: object, configuration: Configuration) -> Iterator[Problem]:
+    site, sites = getattr(options, "site", None), _sites_of_members(configuration, group)
+    if site is not None and group.sites is None:
+        yield Problem((*at, "site"), NEEDS_SITES)
+    elif site not in (None, *sites):
+        yield Problem((*at, "site"), f"no member of this group is in site {site}{nearest(str(site), sites)}")
 
 
 def _hook(at: Path, hook: Hook) -> Iterator[Problem]:
@@ -82,20 +121,37 @@ def _hook(at: Path, hook: Hook) -> Iterator[Problem]:
             yield Problem((*at, f"on_{role.value}", 0), "expected an absolute path to the program")
 
 
-def _dns(at: Path, group: Group, dns: DnsOptions, configuration: Configuration, turned: set[tuple[str, str]]) -> Iterator[Problem]:
-    """A name follows one leader, and there has to be an address for whoever leads."""
+def _dns(at: Path, group: Group, dns: DnsOptions, configuration: Configuration, claims: _Claims) -> Iterator[Problem]:
+    """A name follows one leader, and every member needs a target."""
     for name in turned_by(dns):
-        if (dns.provider, name) in turned:
+        if not claims.claim((dns.provider, name), getattr(dns, "site", None)):
             yield Problem((*at, "name"), f"{name} is already used by another dns entry; a DNS name can follow only one leader")
-        turned.add((dns.provider, name))
-    for node in dns.addresses:
-        if node not in group.members:
-            yield Problem((*at, "addresses", node), f"{node} is not a member of this group{nearest(node, group.members)}")
+    for key, targets in dns.addresses.items():
+        if problem := _why_no_key(key, group, _sites_of_members(configuration, group)) or _why_no_alias(dns, targets):
+            yield Problem((*at, "addresses", key), problem)
     for node in group.members:
         entry = configuration.nodes.get(node)
-        if entry is not None and node not in dns.addresses and not is_number(entry.address):
+        if entry is not None and dns.addresses.keys().isdisjoint((node, entry.site)) and not is_number(entry.address):
             sentence = f"the address of node {node} is a host name; list its IP addresses as addresses: {{{node}: [...]}}"
             yield Problem(at, sentence, (at, ("nodes", node)))
+
+
+def _why_no_key(key: str, group: Group, sites: list[str]) -> str:
+    if key in group.members:
+        return ""
+    if group.sites is None:
+        return NEEDS_SITES if key in sites else f"{key} is not a member of this group{nearest(key, group.members)}"
+    return "" if key in sites else f"{key} is neither a member of this group nor the site of one{nearest(key, [*group.members, *sites])}"
+
+
+def _why_no_alias(dns: DnsOptions, targets: tuple[str, ...]) -> str:
+    if not is_alias(targets):
+        return ""
+    if not isinstance(dns, ZonedOptions):
+        return f"a host name makes a CNAME record, which the provider {dns.provider} does not have; use IP addresses"
+    if APEX in dns.names:
+        return f"a host name makes a CNAME record, which the zone apex ({APEX}) cannot have; use IP addresses, or a name such as www"
+    return f"{targets[0]} would be a CNAME for itself; use the host name that it should point to" if targets[0] in dns.full_names else ""
 
 
 def _vip(at: Path, group: str, vip: Vip, configuration: Configuration, raised: dict[str, str]) -> Iterator[Problem]:
@@ -115,16 +171,13 @@ def _vip(at: Path, group: str, vip: Vip, configuration: Configuration, raised: d
                     break
 
 
-def _beside_the_vip(at: Path, vip: Vip, taken: set[object]) -> Iterator[Problem]:
+def _beside_the_vip(at: Path, vip: Vip, claims: _Claims) -> Iterator[Problem]:
     """What two VIPs cannot share. One node may lead several groups, so it holds for the whole file."""
-    if isinstance(vip, KeepalivedVipOptions):
-        if vip.track_file in taken:
-            yield Problem((*at, "track_file"), "another VIP already uses this file; each VIP needs its own")
-        taken.add(vip.track_file)
+    if isinstance(vip, KeepalivedVipOptions) and not claims.claim(vip.track_file, vip.site):
+        yield Problem((*at, "track_file"), "another VIP already uses this file; each VIP needs its own")
     for place, route in enumerate(vip.routes if isinstance(vip, NetlinkVipOptions) else ()):
-        if _place_of(route) in taken:
+        if not claims.claim(_place_of(route), vip.site):
             yield Problem((*at, "routes", place), "another VIP already has this route; give one of them a different metric or table")
-        taken.add(_place_of(route))
 
 
 def _place_of(route: GatewayOptions) -> object:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING, Annotated
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
@@ -77,11 +77,21 @@ def check_of(need: str) -> str:
     return need.partition("/")[0]
 
 
+def checks_needed(configuration: Configuration) -> frozenset[str]:
+    """The checks that any gate needs."""
+    return frozenset(check_of(need) for gate in configuration.gates.values() for _, need in _named((), gate))
+
+
 # ------------------------------------------------------------------ for the core
 
 
-def gate_specs(configuration: Configuration) -> tuple[GateSpec, ...]:
-    """Every gate by name. Where `ha` is off, its gate leaves out what it would need of the secondary cloudspace."""
+def gate_specs(configuration: Configuration, nodes: Collection[str] | None = None) -> tuple[GateSpec, ...]:
+    """Every gate by name. Where `ha` is off, its gate leaves out what it would need of the secondary cloudspace.
+
+    With `nodes`, only their check results count.
+    """
+    if nodes is not None:
+        configuration = configuration.model_copy(update={"nodes": {name: configuration.nodes[name] for name in nodes}})
     return tuple(
         GateSpec(name, _needs(configuration, gate.needs, _left_out(configuration, name)), gate.hold, gate.allow_degraded)
         for name, gate in sorted(configuration.gates.items())
@@ -116,7 +126,7 @@ def _alternatives(choice: Choice) -> tuple[Alternative, ...]:
 def _nodes(configuration: Configuration, need: str) -> tuple[str, ...]:
     """Who runs its check."""
     entry = configuration.checks[check_of(need)]
-    return tuple(sorted(configuration.nodes if entry.on is None else entry.on))
+    return tuple(sorted(node for node in configuration.nodes if entry.on is None or node in entry.on))
 
 
 # ------------------------------------------------------------------ what is wrong

@@ -8,7 +8,7 @@ from agent.configuration.engine_section import instance_of
 from agent.configuration.followers import hook_roles
 from agent.configuration.model import Configuration, Group
 from agent.configuration.wording import nearest
-from agent.decision.group import FenceLayer, GroupSpec
+from agent.decision.group import FenceLayer, GroupSpec, Sites
 from agent.decision.lease import Terms
 from agent.toolkit.errors import ConfigurationError, UsageError
 
@@ -23,7 +23,7 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
     if group_name not in configuration.groups:
         raise UsageError(f"unknown group {group_name}{nearest(group_name, configuration.groups) or _list(configuration.groups)}")
     group, absence = configuration.groups[group_name], failsafe_absence(configuration, group_name)
-    return GroupSpec(
+    spec = GroupSpec(
         name=group_name,
         engine=group.engine,
         members=group.candidacies,
@@ -47,7 +47,33 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
         dns_ttl_s=float(max((follower.dns.ttl for follower in group.follows_leader if follower.dns is not None), default=0)),
         failsafe=not absence,
         failsafe_absence=absence,
+        sites=_sites_of(configuration, group),
     )
+    return spec.with_active_site(group.sites.first if group.sites is not None and consul_sites(configuration) else None)
+
+
+def consul_sites(configuration: Configuration) -> tuple[str, ...]:
+    """The two sites, if each has its own Consul cluster."""
+    consul = configuration.coordination.consul
+    return () if consul is None else tuple(sorted(consul.sites or ()))
+
+
+def has_sites(configuration: Configuration) -> bool:
+    """Whether the sites of the nodes are more than labels."""
+    return bool(consul_sites(configuration)) or any(group.sites is not None for group in configuration.groups.values())
+
+
+def nodes_sharing_coordinator(configuration: Configuration, node: str) -> tuple[str, ...]:
+    """The nodes whose check results reach this one, including itself: all of them, or those of its site if that has its own Consul."""
+    own = configuration.nodes[node].site
+    return tuple(name for name, other in configuration.nodes.items() if other.site == own or not consul_sites(configuration))
+
+
+def _sites_of(configuration: Configuration, group: Group) -> Sites | None:
+    if group.sites is None:
+        return None
+    of = {name: configuration.nodes[name].site or "" for name in (*group.members, *group.witnesses)}
+    return Sites(of, group.sites.sync_standby, group.sites.failover_delay)
 
 
 def failsafe_absence(configuration: Configuration, group_name: str) -> str:
@@ -67,9 +93,10 @@ def required_fences_of(group: Group) -> frozenset[FenceLayer]:
 
 
 def node_named(configuration: Configuration, given: str | None, environment: Mapping[str, str], hostname: str) -> str:
-    """This node's name: `given` (--node), else QUORATE_NODE, else the host name: whole, up to its first dot, or with - for each dot.
+    """This node's name: `given` (--node), else QUORATE_NODE, else the file's only node, else the host name.
 
-    Raises UsageError when `given` is no node, ConfigurationError when the other two are none; both name the nearest.
+    The host name matches whole, up to its first dot, or with - for each dot. Raises UsageError if `given` is unknown, and
+    ConfigurationError if the variable or the host name is.
     """
     if given is not None:
         if given not in configuration.nodes:
@@ -80,6 +107,8 @@ def node_named(configuration: Configuration, given: str | None, environment: Map
         if named not in configuration.nodes:
             raise ConfigurationError((f"unknown node {named} in {NODE_VARIABLE}{_hint(named, configuration)}",))
         return named
+    if len(configuration.nodes) == 1:
+        return next(iter(configuration.nodes))
     small = hostname.lower()
     for candidate in (hostname, small, small.partition(".")[0], small.replace(".", "-")):
         if candidate in configuration.nodes:

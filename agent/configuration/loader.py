@@ -12,9 +12,11 @@ import stat
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from agent.configuration.check_kinds import with_default_levels
 from agent.configuration.consul_defaults import with_consul_defaults
-from agent.configuration.document import Document, Problem, UnreadableDocument, dotted, read_document
+from agent.configuration.document import Document, Problem, Tree, UnreadableDocument, dotted, read_document
 from agent.configuration.document import Path as Place
+from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
 from agent.configuration.references import judge
 from agent.configuration.validation import Section, validate
@@ -46,8 +48,18 @@ def _judged(text: str, name: str, environment: Mapping[str, str], *, skip_plugin
         document = read_document(text, environment)
     except UnreadableDocument as error:
         raise ConfigurationError((f"{name}:{error.line}: {error.sentence}",)) from None
-    validated = validate(Configuration, with_consul_defaults(document.values, environment), Section(document.spots))
-    filled = document.unsaid.intersection(validated.filled)
+    values = with_consul_defaults(document.values, environment)
+    configuration = _valid(values, name, document, skip_plugins=skip_plugins)
+    for site in consul_sites(configuration):
+        if (there := with_consul_defaults(document.values, environment, site)) != values:
+            configuration.keep_for_site(site, _valid(there, name, document, skip_plugins=skip_plugins))
+    return configuration, document
+
+
+def _valid(values: dict[str, Tree], name: str, document: Document, *, skip_plugins: bool) -> Configuration:
+    validated = validate(Configuration, values, Section(document.spots))
+    bare_sites = {path for path in document.unsaid if path[::2] == ("groups", "sites") and len(path) == 3}
+    filled = document.unsaid.intersection(validated.filled) | bare_sites
     said_nothing = document.blanks - filled
     blanks = Places(said_nothing)
     problems = [problem for problem in document.problems if problem.path not in filled]
@@ -57,7 +69,7 @@ def _judged(text: str, name: str, environment: Mapping[str, str], *, skip_plugin
         problems += [problem for problem in judge(validated.model, document, skip_plugins=skip_plugins) if not _is_void(problem, spoiled)]
     if problems or validated.model is None:
         raise ConfigurationError(lines_of(name, document, problems))
-    return validated.model, document
+    return with_default_levels(validated.model)
 
 
 def read_text(path: Path, errors: str = "strict") -> str:

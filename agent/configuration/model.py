@@ -19,17 +19,21 @@ from pydantic import (
     ConfigDict,
     Field,
     PrivateAttr,
+    WithJsonSchema,
 )
 
 from actions.vip.options import Vip
 from agent.configuration.address import host_and_port
+from agent.configuration.backups import Backups
 from agent.configuration.document import Tree
+from agent.configuration.drills import Drills, Objectives
 from agent.configuration.follower_kinds import Dns, with_proxies
 from agent.configuration.gates import Gate, Ha
 from agent.configuration.notifications import Channel
 from agent.configuration.remediations import Alerts, Remediation
 from agent.configuration.section import SHOWN_SECRET, Name, Secret, Section
-from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash
+from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash, SyncStandby
+from agent.decision.severity import Severity
 from agent.toolkit.hosts import is_host
 from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrNever, Size
 from agent.toolkit.tls import Tls
@@ -83,8 +87,8 @@ class OpenSection(Section):
         yield from ((name, SHOWN_SECRET) for name in self.others)
 
 
-class Consul(TlsOptions):
-    """Connection to Consul, which stores the leases and the shared state."""
+class ConsulConnection(TlsOptions):
+    """Connection to one Consul cluster."""
 
     url: ConsulUrl | tuple[ConsulUrl, ...] = "http://127.0.0.1:8500"
     """URL of a Consul agent or server. With a list, the next URL is tried when one does not respond."""
@@ -104,6 +108,22 @@ class Consul(TlsOptions):
     @property
     def urls(self) -> tuple[str, ...]:
         return (self.url,) if isinstance(self.url, str) else self.url
+
+
+class Consul(ConsulConnection):
+    """Connection to Consul, which stores the leases and the shared state."""
+
+    sites: Annotated[dict[Text, ConsulConnection], Field(min_length=2, max_length=2)] | None = None
+    """For two sites that each have their own Consul cluster: the connection to each, by site. Missing keys are taken from this section."""
+
+    def in_site(self, site: str | None) -> ConsulConnection:
+        """The connection that the nodes of this site use."""
+        if self.sites is None or site not in self.sites:
+            return self
+        own = self.sites[site]
+        given = {key: getattr(own, key) for key in own.model_fields_set}
+        replaced = {key: None for keys in (("token", "token_file"), ("ca", "ca_file")) if given.keys() & keys for key in keys}
+        return self.model_copy(update={**replaced, **given, "sites": None})
 
 
 class Local(Section):
@@ -165,7 +185,7 @@ class Node(Section):
     listen: HostPort | None = None
     """HOST:PORT to listen on, if it differs from `api` (for example in a container)."""
     site: Text | None = None
-    """Location of the node. Informational only."""
+    """Region or data centre of the node. It affects only the groups that have `sites`."""
     watchdog: WatchdogDevice | None = None
     """Watchdog device that can reset the host. Default: none."""
 
@@ -192,8 +212,8 @@ class CheckEntry(OpenSection):
 
     type: Annotated[Name, BeforeValidator(_lower)]
     """Check type: built in, or the name of a plugin."""
-    level: Level = Level.LIVENESS
-    """Depth of the check: liveness, readiness or deep."""
+    level: Level = Field(default_factory=lambda: Level.LIVENESS)  # a factory keeps this placeholder out of the schema
+    """Depth of the check: liveness, readiness or deep. The default depends on the type (docs/checks.md)."""
     on: tuple[Name, ...] | None = None
     """Nodes that run the check. Default: all nodes."""
     every: Duration | None = None
@@ -206,6 +226,9 @@ class CheckEntry(OpenSection):
     """Consecutive failed runs before the check is unhealthy. Default: `defaults.fall`."""
     requires: tuple[Name, ...] = ()
     """Checks that this one depends on. While one of them is unhealthy, this check is unknown."""
+    # Validated with the type's options, because a plugin may have an option of this name from before the key existed.
+    severity: Annotated[Any, WithJsonSchema({"type": "string", "enum": [each.value for each in Severity]})] = Severity.CRITICAL.value
+    """Severity of its alerts and notifications: critical, warning or info. A degraded or unknown check is at most a warning."""
     _options: CheckOptions | None = PrivateAttr(None)
 
     @property
@@ -316,6 +339,22 @@ class FollowsLeaderEntry(Section):
     """A DNS name."""
 
 
+class GroupSites(Section):
+    """Makes a group aware of the `site` of its nodes. An empty section selects the defaults."""
+
+    first: Text | None = None
+    """With `coordination.consul.sites`: the site in which the group is bootstrapped. It has no effect after the group has moved."""
+    sync_standby: SyncStandby = SyncStandby.SAME_SITE
+    """With one Consul cluster: the preferred site of the synchronous standby. other_site loses no write with a site, but slows commits."""
+    failover_delay: Duration = 60.0
+    """With one Consul cluster: how long the members of other sites wait before they take an expired lease."""
+
+
+def _or_defaults(given: GroupSites | None) -> GroupSites:
+    """A key without a value is an empty section. The default of a missing key is not validated."""
+    return given or GroupSites()
+
+
 SYNC_TIMEOUT_S = 3.0
 
 
@@ -348,10 +387,18 @@ class Group(Section):
     """What happens to a member with writes that the leader lacks. rejoin: they are discarded. hold: it is read-only until `reinit`."""
     cooldown: Duration = 60.0
     """Minimum time between forced takeovers. It doubles with each further one within an hour."""
+    sites: Annotated[GroupSites | None, AfterValidator(_or_defaults)] = None
+    """Settings for a group that spans sites. Default: the sites of its nodes are ignored."""
     remote_fence: RemoteFence | None = None
     """How to fence an old primary from another host. Default: no remote fencing."""
     follows_leader: tuple[FollowsLeaderEntry, ...] = ()
     """Client routing (VIPs, DNS records, proxies) and hooks that follow the leader."""
+    backups: Backups | None = None
+    """Scheduled backups. Default: none."""
+    objectives: Objectives = Objectives()
+    """Recovery objectives (RTO and RPO)."""
+    drills: Drills | None = None
+    """Settings and schedules of drills. Default: drills run only by command."""
     postgres: EngineSection | None = None
     """Settings for engine postgres. Each member can override them."""
     redis: EngineSection | None = None
@@ -408,3 +455,11 @@ class Configuration(Section):
     """Notification channels and heartbeats, by name."""
     ha: Ha | None = None
     """A primary and a secondary Kubernetes cluster (cloudspace) for `quorate ha-status`. Default: none."""
+    _by_site: dict[str, Configuration] = PrivateAttr(default_factory=dict)
+
+    def in_site(self, site: str | None) -> Configuration:
+        """The configuration in which the checks and client routing that inherit their Consul connection have that of this site."""
+        return self._by_site.get(site or "", self)
+
+    def keep_for_site(self, site: str, configuration: Configuration) -> None:
+        self._by_site[site] = configuration

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 DEFAULT_EVENTS = (
     *("group.*", "leader.changed", "check.changed", "gate.changed"),
-    *("remediation.asks", "remediation.ended", "notification.failed"),
+    *("remediation.asks", "remediation.ended", "job.failed", "notification.failed"),
 )
 
 

@@ -10,14 +10,16 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from agent.configuration.address import is_number
+from agent.configuration.backup_references import backup_problems
 from agent.configuration.check_kinds import judge_options
 from agent.configuration.document import Document, Path, Problem
+from agent.configuration.drill_references import judge_drills
 from agent.configuration.engine_section import merged_section
 from agent.configuration.followers import judge_followers
 from agent.configuration.gates import judge_gates
-from agent.configuration.group_spec import NO_KEY, failsafe_absence
+from agent.configuration.group_spec import NO_KEY, failsafe_absence, has_sites
 from agent.configuration.instances import INSTANCES, Instance
-from agent.configuration.model import Configuration, Consul, Group, Node
+from agent.configuration.model import Configuration, ConsulConnection, Group, Node
 from agent.configuration.notifications import judge_notifications
 from agent.configuration.remediations import judge_remediations
 from agent.configuration.remote_fence import judge_remote_fences
@@ -47,11 +49,21 @@ def judge(configuration: Configuration, document: Document, *, skip_plugins: boo
         *judge_followers(configuration),
         *judge_failsafe(configuration),
         *judge_remote_fences(configuration),
+        *backup_problems(configuration),
         *judge_devices(configuration),
         *judge_gates(configuration, document),
         *judge_remediations(configuration, document),
         *judge_notifications(configuration),
+        *judge_drills(configuration, document),
+        *_sites(configuration, document),
     ]
+
+
+def _sites(configuration: Configuration, document: Document) -> Iterator[Problem]:
+    if has_sites(configuration):
+        from agent.configuration.site_references import site_problems  # noqa: PLC0415 - only for a file that has sites
+
+        yield from site_problems(configuration, document)
 
 
 # ------------------------------------------------------------------ coordination and nodes
@@ -61,6 +73,11 @@ def _coordination(configuration: Configuration) -> Iterator[Problem]:
     given = configuration.coordination
     if given.consul is not None and given.local is not None:
         yield Problem(("coordination",), "consul and local are mutually exclusive; set exactly one of them")
+    elif given.consul is not None and given.consul.sites:
+        for site, own in given.consul.sites.items():
+            for problem in _consul((), given.consul.in_site(site)):
+                base = ("coordination", "consul", *(("sites", site) if problem.path[0] in own.model_fields_set else ()))
+                yield Problem((*base, *problem.path), problem.sentence, (("coordination",),))
     elif given.consul is not None:
         yield from _consul(("coordination", "consul"), given.consul)
     elif given.local is None:
@@ -68,7 +85,7 @@ def _coordination(configuration: Configuration) -> Iterator[Problem]:
         yield Problem(("coordination",), sentence)
 
 
-def _consul(base: Path, consul: Consul) -> Iterator[Problem]:
+def _consul(base: Path, consul: ConsulConnection) -> Iterator[Problem]:
     if not consul.urls:
         yield Problem((*base, "url"), "the list is empty; remove the key to use http://127.0.0.1:8500")
         return
@@ -86,7 +103,7 @@ def _consul(base: Path, consul: Consul) -> Iterator[Problem]:
     if all(url.startswith("http:") for url in consul.urls):
         for name in ("ca", "ca_file", "cert", "key"):
             if getattr(consul, name) is not None:
-                yield Problem((*base, name), "this key requires an https URL", ((*base, "url"),))
+                yield Problem((*base, name), "this key requires an https URL", ((*base, "url"), (*base, "sites")))
 
 
 def _api_addresses(configuration: Configuration) -> Iterator[Problem]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
@@ -194,6 +195,19 @@ def way_of(step: Step) -> StepKind | None:
     """What it does; None: nothing, or several things."""
     given = [way for way in StepKind if getattr(step, way.value) is not None]
     return given[0] if len(given) == 1 else None
+
+
+def action_of(step: Step | None, *, in_full: bool = False) -> str:
+    """The step as a verb phrase. Arguments and URLs may contain secrets, so `in_full` is only for a user who can read the file."""
+    if step is None:
+        return "run a step"
+    if step.restart is not None:
+        return f"restart {step.restart.unit or f'container {step.restart.container}'}"
+    if step.command is not None:
+        return f"run {shlex.join(step.command.run) if in_full else step.command.run[0]}"
+    if step.switchover is not None:
+        return "switch over all groups" if step.switchover == ALL else f"switch over group {step.switchover}"
+    return f"send {step.webhook.method} {step.webhook.url}" if in_full and step.webhook is not None else "call the webhook"
 
 
 def checks_asked(configuration: Configuration) -> frozenset[str]:

@@ -16,6 +16,8 @@ OF_A_GROUP: Mapping[str, Callable[[Group], object]] = {
     "fence of a group": lambda group: group.fence,
     "follows_leader of a group": lambda group: group.follows_leader,
     "remote_fence of a group": lambda group: group.remote_fence,
+    "backups.clone of a group": lambda group: group.backups.pgbackrest if group.backups and group.backups.clone == "backup" else None,
+    "sites.first of a group": lambda group: group.sites and group.sites.first,
     "members of a group": lambda group: (group.members.keys(), group.witnesses),
 }
 

@@ -8,6 +8,7 @@ from pydantic import BaseModel
 
 from agent.configuration.document import Tree
 from agent.configuration.engine_section import instance_of
+from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import CheckEntry, Configuration, Defaults, Group, Member
 from agent.configuration.references import OWNERS_KEYS, PREFERENCES, STANDBY_KEYS
 from agent.configuration.secrets import masked
@@ -19,7 +20,10 @@ def shown(configuration: Configuration) -> Shown:
     """A tree of plain values with the file's own keys. Each member shows its whole engine section, so the group's own is left out."""
     tree = _dump(configuration)
     tree["checks"] = {name: _check(entry, configuration.defaults) for name, entry in configuration.checks.items()}
-    tree["groups"] = {name: _group(group) for name, group in configuration.groups.items()}
+    consul, has_two_consuls = configuration.coordination.consul, bool(consul_sites(configuration))
+    tree["groups"] = {name: _group(group, has_two_consuls=has_two_consuls) for name, group in configuration.groups.items()}
+    if consul is not None and consul.sites:
+        tree["coordination"] = {"consul": {"sites": {site: _dump(consul.in_site(site)) for site in consul.sites}}}
     return cast("Shown", masked(tree))
 
 
@@ -29,13 +33,14 @@ def _check(entry: CheckEntry, defaults: Defaults) -> Shown:
     return {"type": entry.type, "level": entry.level.value, **_dump(defaults), **own, **options}
 
 
-def _group(group: Group) -> Shown:
+def _group(group: Group, *, has_two_consuls: bool) -> Shown:
     owners = {*OWNERS_KEYS, *PREFERENCES, *STANDBY_KEYS} if group.is_led_elsewhere else set()
     members: Shown = {
         name: {**_without(owners, {key: getattr(member, key) for key in Member.model_fields}), **_dump(instance_of(group, name))}
         for name, member in group.members.items()
     }
-    return {**_without({group.engine, *owners}, _dump(group)), "members": members}
+    sites: Shown = {"sites": {"first": group.sites.first}} if group.sites is not None and has_two_consuls else {}
+    return {**_without({group.engine, *owners}, _dump(group)), "members": members, **sites}
 
 
 def _without(keys: set[str], tree: Shown) -> Shown:

@@ -72,7 +72,7 @@ def _is_there(user: str) -> bool:
 
 def parts_of(configuration: Configuration, node: str) -> Iterator[tuple[Place, Tree]]:
     """The parts of the configuration that this node reads, and their places."""
-    tree = cast("dict[str, dict[str, dict[str, Tree]]]", shown(configuration))
+    tree = cast("dict[str, dict[str, dict[str, Tree]]]", shown(configuration.in_site(configuration.nodes[node].site)))
     yield ("coordination",), cast("Tree", tree["coordination"])
     yield ("api",), cast("Tree", tree["api"])
     for name, check in tree["checks"].items():

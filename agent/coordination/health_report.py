@@ -37,6 +37,8 @@ class ReportedCheck:
     status: Status
     for_s: float
     sentence: str = ""
+    severity: str = ""
+    causes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,9 +72,13 @@ class NodeHealthReport:
     """Those that a gate needs, and parts of them."""
     cloudspaces: Mapping[str, ReportedCloudspace] = field(default_factory=dict)
     ill: Mapping[str, ReportedCheck] = field(default_factory=dict)
-    """Those that are not healthy, for people; MOST_ILL at most."""
+    """Those that are not healthy, for people: the MOST_ILL most urgent."""
     healthy_checks: int = 0
     version: str = ""
+    wants_overviews: bool = False
+    """This node's web UI is open in a browser."""
+    publishes_overview: bool = False
+    """Its overview in the coordinator is being kept up to date."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ from agent.coordination.values import encode
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
+from agent.toolkit.instant import Instant
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.waiting import wait_for_event
 
@@ -26,6 +27,12 @@ TRY_AGAIN_S = 1.0
 STOP_S = 1.0
 
 Own = Callable[[], NodeHealthReport]
+
+
+def is_current(received: ReceivedHealthReport, now: Instant) -> bool:
+    """Whether the report is recent enough to count."""
+    age_s = received.age_s(now)
+    return age_s is not None and age_s < SILENT_AFTER_S
 
 
 class HealthReportExchange:

@@ -1,4 +1,4 @@
-"""Parses Alertmanager's webhook payload (version 4). Unknown fields are ignored and missing ones are empty. Pure.
+"""Parses Alertmanager's webhook payload (version 4), and Grafana's (version 1), which has the same fields. Others are ignored. Pure.
 
 An alert is a hint, not evidence. Its texts are never interpreted, and never truncated, because that could change what they match.
 """
@@ -57,9 +57,9 @@ def parse_message(body: bytes) -> AlertMessage:
     if not isinstance(given, list):
         raise BadMessage("expected an Alertmanager webhook payload (an object with `alerts`)")
     version = said.get("version")
-    if version not in ("4", 4, None):
+    if version not in ("4", 4, "1", 1, None):
         shown = "a list or an object" if isinstance(version, list | dict) else clean(str(version), 20)
-        raise BadMessage(f"expected version 4 of the Alertmanager webhook payload, not {shown}")
+        raise BadMessage(f"expected version 4 of the Alertmanager webhook payload or version 1 of Grafana's, not {shown}")
     if len(given) > MOST_ALERTS:
         raise BadMessage(f"the payload has {len(given):,} alerts; expected at most {MOST_ALERTS:,}")
     return AlertMessage(tuple(map(_alert, given)), bool(said.get("truncatedAlerts")))

@@ -1,6 +1,7 @@
 """Ranks the failover candidates. Pure: every member computes the same order from the published positions, and the lease decides.
 
-The order is by timeline, LSN, priority and name. A member that is not eligible is listed with the reason, for `status` and `explain`.
+The order is by site (the last leader's first), timeline, LSN, priority and name. A member that is not eligible is listed with the reason,
+for `status` and `explain`.
 """
 
 from __future__ import annotations
@@ -61,6 +62,11 @@ class Ranking:
     objections: Mapping[str, Objection]
 
     @property
+    def eligible_soon(self) -> tuple[str, ...]:
+        """The candidates, and the members that only have to report their final position."""
+        return (*self.order, *(name for name, each in sorted(self.objections.items()) if each.kind is Kind.NOT_FINAL))
+
+    @property
     def rejected(self) -> Mapping[str, str]:
         """The sentences alone."""
         return {name: objection.sentence for name, objection in self.objections.items()}
@@ -90,7 +96,7 @@ def _ranked(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberV
     final |= {member.name: waits_for_a_reload(member, eligible, best.lsn, record) for member in eligible}
     gave_up = record.holder if record.state is LeaseState.VACATED else None
     in_vain = {n: _tried_in_vain(members[n], record) if gave_up and engine.has_data else 0 for n in group.members if not final[n]}
-    order = sorted(in_vain, key=lambda n: (in_vain[n], n == gave_up, _sort_key(n, members[n], group.members[n])))
+    order = sorted(in_vain, key=lambda n: (in_vain[n], n == gave_up, _sort_key(members[n], group, record)))
     return Ranking(tuple(order), {n: reason for n, reason in final.items() if reason is not None})
 
 
@@ -125,7 +131,7 @@ def prospects(
             reasons[name] = _lost_data(members[name], record)
         if not reasons[name]:
             reasons[name] = _too_far_behind(max(_position(members[name]).lsn, flushed.get(name, 0)), end, group, record)
-    order = sorted((n for n in group.members if not reasons[n]), key=lambda n: _sort_key(n, members[n], group.members[n]))
+    order = sorted((n for n in group.members if not reasons[n]), key=lambda n: _sort_key(members[n], group, record))
     return Ranking(tuple(order), {n: reason for n, reason in reasons.items() if reason is not None})
 
 
@@ -221,6 +227,8 @@ def why_never(name: str, group: GroupSpec, record: LeaseRecord | None, member: M
     A replay delay does not count against the last leader, which has only its own WAL to replay and may have the only complete copy.
     """
     candidacy = group.members[name]
+    if candidacy.is_in_standby_site:
+        return f"in the standby site {group.site_of(name)}"
     if not candidacy.may_lead:
         return "configured with nofailover or priority 0"
     if member is not None and member.replays_late and (record is None or record.holder != name):
@@ -237,7 +245,8 @@ def lasting_objection(
     member = replace(members[name], problem="", replays_late=False)
     is_undated = member.position is not None and member.position.timeline == 0
     record = replace(record, sync_set=None, promotions=() if is_undated else record.promotions)
-    objection = _objection(name, replace(group, members={**group.members, name: Candidacy()}), record, {name: member}, engine, now)
+    candidacy = Candidacy(is_in_standby_site=group.members[name].is_in_standby_site)
+    objection = _objection(name, replace(group, members={**group.members, name: candidacy}), record, {name: member}, engine, now)
     return "" if objection is None else objection.sentence
 
 
@@ -302,6 +311,6 @@ def _position(member: MemberView) -> Position:
     return member.position or EMPTY
 
 
-def _sort_key(name: str, member: MemberView, candidacy: Candidacy) -> tuple[int, int, int, str]:
-    position = _position(member)
-    return (-position.timeline, -position.lsn, -candidacy.priority, name)
+def _sort_key(member: MemberView, group: GroupSpec, record: LeaseRecord) -> tuple[bool, int, int, int, str]:
+    position, name = _position(member), member.name
+    return (group.are_apart(name, record.holder), -position.timeline, -position.lsn, -group.members[name].priority, name)

@@ -299,6 +299,13 @@ class ConsentToRecovery(Command, resource=Resource.ORDER):
 
 
 @dataclass(frozen=True, slots=True)
+class MoveToSite(Command, resource=Resource.LEASE):
+    """Give up any lease, and use the coordinator of this site from now on."""
+
+    site: str
+
+
+@dataclass(frozen=True, slots=True)
 class FinishOrder(Command, resource=Resource.ORDER):
     """Record the result of an order and close it."""
 

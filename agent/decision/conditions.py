@@ -60,7 +60,7 @@ def key_is_lost(ctx: Context) -> bool:
 def may_form(ctx: Context) -> bool:
     """The own word, too, must still be true at this moment."""
     ready = ctx.never_formed and ctx.view.coordination.session is not None and (not ctx.may_be_writable or runs_already(ctx))
-    ready = ready and not ctx.is_shutting_down
+    ready = ready and not ctx.is_shutting_down and ctx.is_site_active
     return ready and first_to_form(ctx) and ctx.may_try(FormGroup) and not safeguards.missing_before_promotion(ctx)
 
 
@@ -76,12 +76,26 @@ def renewal_is_due(ctx: Context) -> bool:
     sent = ctx.tenure.last_sent
     if ctx.tenure.index == 0:
         return False  # known from the disk alone: nothing to build upon before the lease is read
-    if cannot_be_ended(ctx):
+    if cannot_be_ended(ctx) or must_let_lapse(ctx):
         return False
     due = sent is None or holder_elapsed_s(sent, ctx.now) >= ctx.group.renew_s
     if due and not _was_just_refused(ctx):
         return True
     return not ctx.tenure.attempts and ctx.may_try(RenewLease) and records.wanted_record(ctx) != ctx.tenure.record
+
+
+def must_let_lapse(ctx: Context) -> bool:
+    """The other site may be recovered soon, so a promotion that is still in progress has to be fenced by the end of the lease."""
+    if ctx.is_site_active or paused(ctx):
+        return False
+    return not (ctx.state is ServiceState.PRIMARY or (ctx.state is ServiceState.UNKNOWN and safeguards.has_led(ctx)))
+
+
+def awaits_site(ctx: Context) -> bool:
+    """There is no primary, and none may be promoted before the other site is heard from."""
+    if ctx.is_site_active or ctx.record is None or paused(ctx) or ctx.view.node not in ctx.group.voters:
+        return False
+    return must_let_lapse(ctx) if ctx.is_holder_by_record else ctx.was_given_up or ctx.is_expired
 
 
 def renewal_is_late(ctx: Context) -> bool:
@@ -107,7 +121,7 @@ def commits_nothing(ctx: Context) -> bool:
 def must_ask(ctx: Context) -> bool:
     """The lease is this node's and alive, nothing commits, and a round is due. Not for a service that nobody can use for too long."""
     tenure = ctx.tenure
-    if tenure is None or not ctx.group.failsafe or not ctx.has_time or tenure.vacating or cannot_be_ended(ctx):
+    if tenure is None or not ctx.group.failsafe or not ctx.has_time or tenure.vacating or cannot_be_ended(ctx) or must_let_lapse(ctx):
         return False
     if ctx.is_suspended and ctx.is_disarmed:
         return False  # in a pause, a deadline matters only while the watchdog is still armed
@@ -197,8 +211,8 @@ def _may_have_run_before(ctx: Context) -> bool:
 
 
 def is_crashed(ctx: Context) -> bool:
-    """The first process is gone, others are left. In its own pause the operator's hands are on it."""
-    starting = ctx.in_flight(StartService)
+    """The main process has exited and others remain. A start and a rejoin pass through this state, and so may an operator in a pause."""
+    starting = ctx.in_flight(StartService) or ctx.in_flight(RejoinService)
     crashed = ctx.state is ServiceState.CRASHED and not starting and not (paused(ctx) and ctx.is_holder_by_record)
     return crashed and _may_fence_again(ctx)
 

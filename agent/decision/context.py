@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.decision import acknowledged, candidate, cooldown, divergence, durability, failsafe, quorum, veto
+from agent.decision import acknowledged, candidate, cooldown, divergence, durability, failsafe, quorum, sites, veto
 from agent.decision.candidate import Ranking
 from agent.decision.command import Command, FenceService, PromoteService, Resource
 from agent.decision.cooldown import Hold
@@ -14,7 +14,7 @@ from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import MAX_DEBTS, CountedVote, Debt, LeaseRecord, LeaseState, Override, Tenure, is_expired, is_same_boot
 from agent.decision.memory import Memory
 from agent.decision.once import once
-from agent.decision.order import Divergence, OpenOrder, OrderKind
+from agent.decision.order import Divergence, OpenOrder
 from agent.decision.veto import Veto
 from agent.decision.view import Intent, IntentKind, MemberView, ServiceState, View
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
@@ -35,7 +35,7 @@ WITHOUT_MEMORY = frozenset(
         *("is_blind", "deadline", "is_suspended", "has_time", "is_bound", "missing_fences", "is_expired", "has_stood_still"),
         *("votes", "calls", "hold", "vetoes", "ranking", "prospects", "rejoin", "loss"),
         *("is_member", "never_formed", "is_live", "is_late", "is_holder_by_record", "is_led_by_other", "may_be_writable", "is_called"),
-        *("own_receipt_due", "lease_silence_s", "diverged", "recovery"),
+        *("own_receipt_due", "lease_silence_s", "diverged", "recovery", "is_site_active"),
     }
 )
 """What can be said of a context whatever its memory is (a test holds them to it)."""
@@ -237,11 +237,12 @@ class Context:
 
     @once
     def recovery(self) -> OpenOrder | None:
-        """The open recovery that this node takes part in. It is obsolete once its epoch has begun in another way."""
-        for found in self.view.orders:
-            if found.order.request.kind is OrderKind.RECOVER and self.view.highest_epoch < found.order.epoch + found.order.keeps_primary:
-                return found
-        return None
+        return self.view.recovery
+
+    @once
+    def is_site_active(self) -> bool:
+        """Whether a member may take the lease and be promoted, as far as the other site is concerned."""
+        return sites.is_active(self.view, self.now)
 
     # -------------------------------------------------------------- the vacancy
 

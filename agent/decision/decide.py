@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from agent.decision import explain, rules, stale_clients, timers
+from agent.decision import explain, rules, sites, stale_clients, timers
 from agent.decision.command import Command, Resource
 from agent.decision.context import Context
 from agent.decision.diagnosis import diagnose
@@ -54,7 +54,7 @@ class Decision:
 
 def decide(memory: Memory, view: View, engine: Engine, now: Instant) -> Decision:
     """Decide once, by the rules of this kind of service. Total: any view gets a decision."""
-    ctx = Context(view, memory, engine, now)
+    ctx = Context(sites.for_decision(view, now), memory, engine, now)
     ctx = ctx.with_memory(_remember(ctx))
     situation = diagnose(ctx)
     if situation is not ctx.memory.situation or ctx.memory.situation_since is None:

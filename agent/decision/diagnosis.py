@@ -63,6 +63,7 @@ _TABLE: tuple[tuple[Situation, Callable[[Context], bool]], ...] = (
     (Situation.WENT_BACK, lambda c: c.view.coordination.went_back or (c.is_restored and not _is_primary(c))),
     (Situation.STRAY_PRIMARY, lambda c: conditions.is_stray(c) and not (c.never_formed and (unheard(c) or runs_already(c)))),
     (Situation.BLIND, lambda c: c.is_blind and c.tenure is None),
+    (Situation.AWAITING_SITE, conditions.awaits_site),
     (Situation.CRASHED, _has_crashed),
     (Situation.HUNG, lambda c: _leads(c) and c.state is ServiceState.HUNG),
     (Situation.UNFENCED, conditions.is_unfenced),

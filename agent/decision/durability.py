@@ -30,7 +30,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
-from agent.decision.group import Durability, GroupSpec
+from agent.decision.group import Durability, GroupSpec, SyncStandby
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import MemberView, RefusalCause, Replica, ServiceState, ServiceView
 from agent.toolkit.instant import Instant, holder_elapsed_s
@@ -47,6 +47,8 @@ class SyncPlan:
 
 NOTED_S = 1.0
 """A silence below this is an ordinary commit on a busy machine."""
+SETTLED_S = 30.0
+"""How long a standby in the preferred site must have streamed before it replaces a synchronous standby elsewhere."""
 UNANSWERED = (ServiceState.HUNG, ServiceState.UNKNOWN)
 NO_STANDBY = "no standby"
 """A name that no node can have. Commits that wait for it wait until it is replaced by a standby's name."""
@@ -123,11 +125,13 @@ def _plan_async(record: LeaseRecord, service: ServiceView) -> SyncPlan:
 
 
 def _plan_kept(group: GroupSpec, holder: str, wanted: tuple[str, ...], service: ServiceView, missing: Instant | None) -> SyncPlan:
-    """The set has a standby. It shrinks, record first, if that one is given up or has nosync, or may not lead while another one may."""
+    """The set has a standby. It shrinks, record first, if that one is given up or has nosync, or if another one is more suitable."""
     if _gives_up(group, holder, service, missing) or _has_nosync(group, wanted):
         return SyncPlan(record_set=(), record_changes=True)
     may_lead = any(name in group.members and group.members[name].may_lead for name in wanted)
-    if not may_lead and best_replica(group, holder, service) is not None:
+    best = best_replica(group, holder, service)
+    is_misplaced = not any(is_preferred(group, holder, name) for name in wanted)
+    if best is not None and (not may_lead or (is_misplaced and _is_settled(group, holder, best, service))):
         return SyncPlan(record_set=(), record_changes=True)
     return SyncPlan(names=wanted if service.sync_names != wanted else None)
 
@@ -163,10 +167,24 @@ def _plan_alone(group: GroupSpec, service: ServiceView, missing: Instant | None)
 
 
 def best_replica(group: GroupSpec, holder: str, service: ServiceView) -> Replica | None:
-    """The live streaming member to wait for: the one already waited for, else by priority, then by flushed LSN, then by name."""
-    eligible = _live_candidates(group, holder, service)
-    key = {r.name: (r.name not in service.sync_names, -group.members[r.name].priority, -r.flushed_lsn, r.name) for r in eligible}
-    return min(eligible, key=lambda r: key[r.name], default=None)
+    """The live streaming member to wait for. The one that is already waited for gives way only to one in the preferred site."""
+
+    def rank(r: Replica) -> tuple[object, ...]:
+        is_settled, is_new = _is_settled(group, holder, r, service), r.name not in service.sync_names
+        return not is_settled, is_new, not is_preferred(group, holder, r.name), -group.members[r.name].priority, -r.flushed_lsn, r.name
+
+    return min(_live_candidates(group, holder, service), key=rank, default=None)
+
+
+def is_preferred(group: GroupSpec, holder: str, name: str) -> bool:
+    """Whether this member is in a site that `sync_standby` asks for."""
+    if group.sites is None or group.active_site is not None:
+        return False
+    return group.are_apart(holder, name) is (group.sites.sync_standby is SyncStandby.OTHER_SITE)
+
+
+def _is_settled(group: GroupSpec, holder: str, replica: Replica, service: ServiceView) -> bool:
+    return is_preferred(group, holder, replica.name) and silence_s(replica.streams_since, service) >= SETTLED_S
 
 
 def _live_candidates(group: GroupSpec, holder: str, service: ServiceView) -> list[Replica]:
@@ -196,6 +214,8 @@ def _judged(replica: Replica, before: ServiceView, seen: ServiceView, now: Insta
     """
     owes = seen.position is not None and replica.flushed_lsn < seen.position.lsn
     known = next((r for r in before.replicas if (r.name, r.sender) == (replica.name, replica.sender)), None)
+    streams_since = None if not replica.streaming else (known and known.streams_since) or now
+    replica = replace(replica, streams_since=streams_since)
     if known is None:
         return replace(replica, owes=owes, heard=now if knew or not owes else None)
     answered = (known.reply, known.flushed_lsn) != (replica.reply, replica.flushed_lsn)

@@ -55,6 +55,12 @@ class EventKind(StrEnum):
     REMEDIATION_PAUSED = "remediation.paused"
     """All of them."""
     REMEDIATION_RESUMED = "remediation.resumed"
+    JOB_STARTED = "job.started"
+    JOB_STEP = "job.step"
+    JOB_TAKEN_OVER = "job.taken_over"
+    JOB_ENDED = "job.ended"
+    JOB_FAILED = "job.failed"
+    """Follows `job.ended` if the job has failed, is undecided or was skipped."""
 
 
 class ConditionKind(StrEnum):

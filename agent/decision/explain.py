@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from agent.decision.candidate import Kind, Ranking
+from agent.decision.conditions import awaits_site
 from agent.decision.context import Context
 from agent.decision.lease import LeaseRecord
 from agent.decision.quorum import is_fresh
 from agent.decision.safeguards import missing_before_promotion
 from agent.decision.situation import Situation
-from agent.decision.succession import runs_already, silent_on_their_word, undecided, unheard
+from agent.decision.succession import runs_already, silent_on_their_word, site_delay_s, undecided, unheard
 from agent.decision.view import ServiceState
 
 
@@ -35,6 +36,8 @@ class Blocker(StrEnum):
     DEBTS = "debts"
     COOLDOWN = "cooldown"
     LOSS = "loss"
+    AWAITING_SITE = "awaiting_site"
+    SITE_DELAY = "site_delay"
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,8 +78,7 @@ def outlook(ctx: Context) -> Outlook:
         reason = Reason(Blocker.NO_LEASE, _no_lease(ctx))
         return Outlook(possible=False, heirs=(), blocking=(reason.sentence,), rejected=(), reasons=(reason,))
     ranking = _ranking(ctx, ctx.record)
-    on_their_way = (name for name, objection in sorted(ranking.objections.items()) if objection.kind is Kind.NOT_FINAL)
-    heirs = ranking.order or tuple(on_their_way)
+    heirs = ranking.order or ranking.eligible_soon
     reasons = (*_of_the_group(ctx, ranking, heirs), *_of_members(ranking, heirs), *_of_this_node(ctx, heirs))
     blocking = tuple(reason.sentence for reason in reasons if reason.stops)
     return Outlook(not blocking, heirs, blocking, tuple(sorted(ranking.rejected.items())), reasons)
@@ -96,6 +98,8 @@ def _no_lease(ctx: Context) -> str:
     absent = unheard(ctx)
     if absent:
         return f"bootstrap is waiting for the agents of all members (unreachable: {', '.join(absent)})"
+    if ctx.view.standby_site is not None and not ctx.is_site_active:
+        return f"bootstrap is waiting for the coordinator of site {ctx.view.standby_site.name}"
     if runs_already(ctx) and (late := silent_on_their_word(ctx)):
         return f"bootstrap is waiting for all other members to run as standbys (not ready: {', '.join(late)})"
     return undecided(ctx) or "the group is being bootstrapped"
@@ -121,6 +125,7 @@ def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Ite
             Reason(Blocker.WENT_BACK, "the coordinator's data went back in time, as after a restore"),
         ),
         (record.paused, Reason(Blocker.PAUSED, PAUSED)),
+        (awaits_site(ctx), Reason(Blocker.AWAITING_SITE, Situation.AWAITING_SITE.sentence)),
         (not heirs, Reason(Blocker.NO_HEIR, _nobody(ranking))),
         (len(voters) < record.votes_needed, Reason(Blocker.TOO_FEW_VOTERS, few)),
         (bool(ctx.vetoes) and not ctx.is_restored, Reason(Blocker.VETO, f"risk of split brain: {seen}")),
@@ -131,6 +136,8 @@ def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Ite
         yield Reason(
             Blocker.DEBTS, f"promotion waits until {waited_for} confirms that it is fenced, or its lease must have expired", stops=False
         )
+    if heirs and ctx.group.sites is not None and (delay_s := site_delay_s(ctx, heirs[0])):
+        yield Reason(Blocker.SITE_DELAY, f"{heirs[0]} is in another site, and waits {delay_s:.0f} s for a free lease", stops=False)
     if ctx.hold is not None:
         yield Reason(Blocker.COOLDOWN, f"forced takeover is suspended: {ctx.hold.sentence}", stops=False)
 

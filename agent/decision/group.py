@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from agent.decision.command import HookRole
@@ -35,6 +35,27 @@ class FenceLayer(StrEnum):
     WATCHDOG = "watchdog"
 
 
+class SyncStandby(StrEnum):
+    """The site that is preferred for the synchronous standby, relative to the leader's."""
+
+    SAME_SITE = "same_site"
+    OTHER_SITE = "other_site"
+
+
+@dataclass(frozen=True, slots=True)
+class Sites:
+    """The sites of a group. `of` has the site of each member and witness."""
+
+    of: Mapping[str, str]
+    sync_standby: SyncStandby = SyncStandby.SAME_SITE
+    failover_delay_s: float = 0.0
+    active: str | None = None
+    """If each of two sites has its own coordinator, the site whose coordinator has the lease. None: all sites share one."""
+
+    def nodes_in(self, site: str | None) -> tuple[str, ...]:
+        return tuple(sorted(node for node, its_site in self.of.items() if its_site == site))
+
+
 @dataclass(frozen=True, slots=True)
 class Candidacy:
     """The roles that a member may have. With priority 0 or `nofailover` it is never promoted."""
@@ -43,10 +64,11 @@ class Candidacy:
     nofailover: bool = False
     nosync: bool = False
     noloadbalance: bool = False
+    is_in_standby_site: bool = False
 
     @property
     def may_lead(self) -> bool:
-        return self.priority > 0 and not self.nofailover
+        return self.priority > 0 and not self.nofailover and not self.is_in_standby_site
 
     @property
     def may_be_synchronous(self) -> bool:
@@ -91,6 +113,7 @@ class GroupSpec:
     """Whether commits always need a standby (`sync_timeout: never`). After `sync_timeout_s` a silent one is only ever replaced."""
     dns_ttl_s: float = 0.0
     """The longest TTL of the DNS records that follow the leader."""
+    sites: Sites | None = None
 
     @once
     def shared(self) -> str:
@@ -99,6 +122,31 @@ class GroupSpec:
         return f"{self.engine}/{self.durability.value}/{len(self.voters)} voters/{who}"
 
     @once
-    def voters(self) -> tuple[str, ...]:
-        """All who observe and vote: members and witnesses, sorted."""
+    def nodes(self) -> tuple[str, ...]:
+        """The members and witnesses, sorted."""
         return tuple(sorted({*self.members, *self.witnesses}))
+
+    @once
+    def voters(self) -> tuple[str, ...]:
+        """The nodes that vote, sorted. Those of a standby site do not."""
+        return tuple(node for node in self.nodes if self.active_site in (None, self.site_of(node)))
+
+    @property
+    def active_site(self) -> str | None:
+        """None unless each of two sites has its own coordinator."""
+        return None if self.sites is None else self.sites.active
+
+    def site_of(self, node: str) -> str | None:
+        """None in a group without sites, in which all nodes therefore count as one site."""
+        return None if self.sites is None else self.sites.of.get(node)
+
+    def are_apart(self, node: str, other: str) -> bool:
+        """Whether they are known to be in different sites."""
+        return len({self.site_of(node), self.site_of(other)} - {None}) > 1
+
+    def with_active_site(self, site: str | None) -> GroupSpec:
+        """The group while its lease is in this site's coordinator."""
+        if self.sites is None or site is None:
+            return self
+        members = {name: replace(each, is_in_standby_site=self.site_of(name) != site) for name, each in self.members.items()}
+        return replace(self, members=members, sites=replace(self.sites, active=site))

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 
-from agent.decision import order_checks
+from agent.decision import order_checks, sites
+from agent.decision.conditions import awaits_site
 from agent.decision.context import Context
 from agent.decision.divergence import EMPTY
+from agent.decision.group import Candidacy
 from agent.decision.lease import LeaseRecord
 from agent.decision.order import OrderKind, OrderRequest
 from agent.decision.order_checks import reachable
-from agent.decision.order_plan import OrderPlan, has_the_newest_data, plan
+from agent.decision.order_plan import OrderPlan, for_order, has_the_newest_data, plan
 from agent.decision.succession import undecided
 from agent.decision.view import MemberView, ServiceState
 from agent.toolkit.instant import observer_elapsed_s
@@ -22,22 +25,65 @@ class Advice:
 
     words: str
     plan: OrderPlan
+    command: str = ""
+    """The command for all groups, if a whole site is assumed down."""
 
 
 def advice(ctx: Context, wall_s: float) -> Advice | None:
     """None while the group is well or is recovering by itself, and while an order is open."""
-    since = ctx.view.coordination.since
-    if ctx.is_blind or ctx.view.orders or since is None or observer_elapsed_s(since, ctx.now) < ctx.group.terms.takeover_wait_s:
+    if ctx.view.standby_site is not None and ctx.is_blind:
+        ctx = _from_the_other_site(ctx)
+    since, wait_s = ctx.view.coordination.since, ctx.group.terms.takeover_wait_s
+    if ctx.is_blind or sites.current_orders(ctx.view, ctx.now) or since is None or observer_elapsed_s(since, ctx.now) < wait_s:
         return None
-    found = _for_the_group(ctx) or _for_a_member(ctx)
-    return None if found is None else Advice(found[0], plan(ctx, found[1], wall_s))
+    found = _for_the_standby_site(ctx) if ctx.view.is_of_standby_site else _for_the_group(ctx) or _for_a_member(ctx)
+    return None if found is None else Advice(found[0], plan(ctx, found[1], wall_s), _site_command(ctx, found[1]))
+
+
+def best_in_site(ctx: Context, site: str) -> str | None:
+    """The member to promote in this site; None: no member there is reachable and has data."""
+    ctx = Context(sites.with_all_heartbeats(ctx.view, ctx.now), ctx.memory, ctx.engine, ctx.now)
+    members = {name: replace(each, is_in_standby_site=False) for name, each in ctx.group.members.items() if ctx.group.site_of(name) == site}
+    has_primary = order_checks.running_primary(ctx) is not None
+    return _best_member(ctx, {name: each for name, each in members.items() if each.may_lead or not has_primary})
+
+
+def _from_the_other_site(ctx: Context) -> Context:
+    member = next((name for name in ctx.group.members if name not in ctx.group.voters), "")
+    return for_order(ctx, OrderRequest(OrderKind.RECOVER, member))
+
+
+def _silent(ctx: Context) -> tuple[str, ...]:
+    return tuple(name for name in order_checks.known_nodes(ctx) if name not in reachable(ctx))
+
+
+def _for_the_standby_site(ctx: Context) -> tuple[str, OrderRequest] | None:
+    """The active site's coordinator does not answer."""
+    assert ctx.view.standby_site is not None
+    lost, silent, best = ctx.view.standby_site, _silent(ctx), best_in_site(ctx, ctx.group.active_site or "")
+    answered = lost.coordination.answered
+    if best is None or (answered is not None and observer_elapsed_s(answered, ctx.now) < ctx.group.terms.takeover_wait_s):
+        return None
+    if order_checks.running_primary(ctx) is not None or any(order_checks.is_seen_as_primary(ctx, name) for name in silent):
+        return None
+    words = f"If site {lost.name} is lost, and not only the link to it, promote {best} in site {ctx.group.active_site}"
+    return words, OrderRequest(OrderKind.RECOVER, best, silent)
+
+
+def _site_command(ctx: Context, request: OrderRequest) -> str:
+    lost = sorted({ctx.group.site_of(name) or "" for name in request.assume_down})
+    if ctx.group.sites is None or request.restored or not lost:
+        return ""
+    is_whole = {*request.assume_down} == {name for site in lost for name in ctx.group.sites.nodes_in(site)}
+    return f"quorate recover --site {ctx.group.site_of(request.node)} --assume-down {','.join(lost)}" if is_whole else ""
 
 
 def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
-    record, best = ctx.record, _best_member(ctx)
+    local = {name: each for name, each in ctx.group.members.items() if not each.is_in_standby_site}
+    record, best = ctx.record, _best_member(ctx, local) or _best_member(ctx, ctx.group.members)
     if best is None or (ctx.never_formed and not undecided(ctx)):
         return None
-    silent = tuple(name for name in order_checks.known_nodes(ctx) if name not in reachable(ctx))
+    silent = _silent(ctx)
     recover = OrderRequest(OrderKind.RECOVER, best, silent)
     hosts = "the hosts are" if len(silent) > 1 else "the host is"
     if_lost = f"If {', '.join(silent)} cannot be brought back, make sure that {hosts} powered off, then promote {best}"
@@ -53,6 +99,8 @@ def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
             words = f"To make the restored data on {restored} the group's data"
             return words, OrderRequest(OrderKind.RECOVER, restored, silent, restored=True)
         return (if_lost, recover) if record.holder in silent and if_lost else None
+    if (other := ctx.view.standby_site) is not None and awaits_site(ctx) and not sites.is_reachable(ctx.view, ctx.now):
+        return f"If site {other.name} stays unreachable, make sure that it has no primary, then promote {best}", recover
     fails_to_start = ctx.view.members[best].state is ServiceState.DOWN and bool(ctx.view.members[best].last_error)
     if fails_to_start or not _is_stuck(ctx, record):
         return None
@@ -68,24 +116,24 @@ def _is_stuck(ctx: Context, record: LeaseRecord) -> bool:
     if record.is_vacant or ctx.is_expired:
         voters = [name for name in record.voters if name != record.holder and name in reachable(ctx)]
         lacks_voters = not ctx.has_heard_the_others if record.is_vacant else len(voters) < record.votes_needed
-        return lacks_voters or (not order_checks.eligible_soon(ctx) and (ctx.is_vacancy or record.holder in reachable(ctx)))
+        return lacks_voters or (not ctx.ranking.eligible_soon and (ctx.is_vacancy or record.holder in reachable(ctx)))
     holder, seen = reachable(ctx).get(record.holder), ctx.view.observation
     since = ctx.memory.unwritable_since or (seen.since if seen is not None and seen.writable is False else None)
     is_overdue = since is not None and observer_elapsed_s(since, ctx.now) >= ctx.group.restart_timeout_s
     return holder is not None and (is_overdue or bool(holder.problem)) and not ctx.prospects.order
 
 
-def _best_member(ctx: Context) -> str | None:
+def _best_member(ctx: Context, among: Mapping[str, Candidacy]) -> str | None:
     """The one with the most data, among those that are likely to start."""
 
     def merit(member: MemberView) -> tuple[object, ...]:
         works = member.state in (ServiceState.PRIMARY, ServiceState.STANDBY) or not member.last_error
-        is_newest, candidacy = has_the_newest_data(ctx, member), ctx.group.members[member.name]
+        is_newest, candidacy = has_the_newest_data(ctx, member), among[member.name]
         position, is_standby = member.position or EMPTY, member.state is ServiceState.STANDBY
         is_sync = ctx.record is not None and member.name in (ctx.record.sync_set or ())
         return works, member.diverged is None, is_newest, position, is_standby, is_sync, candidacy.may_lead, candidacy.priority
 
-    members = (member for name, member in reachable(ctx).items() if name in ctx.group.members and not member.pending_restore)
+    members = (member for name, member in reachable(ctx).items() if name in among and not member.pending_restore)
     best = max((m for m in members if m.recollection is None or not m.recollection.is_empty), key=merit, default=None)
     return None if best is None else best.name
 

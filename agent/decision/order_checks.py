@@ -10,7 +10,6 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from agent.decision import candidate
-from agent.decision.candidate import Kind
 from agent.decision.context import Context
 from agent.decision.lease import LeaseState, is_of_a_newer_version
 from agent.decision.order import SILENCE_S, OrderRequest, Recollection
@@ -61,6 +60,8 @@ def common_refusal(ctx: Context, node: str) -> str:
     name, entry, nodes = ctx.group.name, ctx.view.lease.entry, reachable(ctx)
     if node not in ctx.group.members:
         return f"{node} is not a member of {name}; members: {', '.join(sorted(ctx.group.members))}"
+    if ctx.is_blind and ctx.group.active_site is not None:
+        return f"{ctx.view.node} cannot reach the coordinator of site {ctx.group.active_site}. Restore the connection, or use another host"
     if ctx.is_blind:
         return (
             f"{ctx.view.node} cannot reach the coordinator. Restore the connection. If Consul is permanently lost, configure a new, empty"
@@ -106,13 +107,8 @@ def lease_is_not_free(ctx: Context, node: str) -> str:
     return ""
 
 
-def eligible_soon(ctx: Context) -> tuple[str, ...]:
-    """The members that are eligible for a free lease, or only have to report their final position."""
-    return (*ctx.ranking.order, *(name for name, each in sorted(ctx.ranking.objections.items()) if each.kind is Kind.NOT_FINAL))
-
-
 def is_not_needed(ctx: Context) -> str:
-    eligible = eligible_soon(ctx)
+    eligible = ctx.ranking.eligible_soon
     return f"{eligible[0]} is eligible, and is promoted automatically" if eligible else ""
 
 
@@ -134,7 +130,7 @@ def recovery_refusal(ctx: Context, request: OrderRequest) -> str:
         return refusal
     nodes, named = known_nodes(ctx), ctx.view.members[request.node]
     if unknown := [name for name in request.assume_down if name not in nodes]:
-        return f"--assume-down: {unknown[0]} is not a node of {ctx.group.name}; nodes: {', '.join(nodes)}"
+        return f"--assume-down: {unknown[0]} is not a node of {ctx.group.name}; nodes: {', '.join(nodes)}{_sites_text(ctx)}"
     silent = tuple(name for name in nodes if name not in reachable(ctx))
     if missing := [name for name in silent if name not in request.assume_down]:
         command = replace(request, assume_down=silent).command_line(ctx.group.name)
@@ -144,6 +140,10 @@ def recovery_refusal(ctx: Context, request: OrderRequest) -> str:
     if named.recollection is not None and named.recollection.is_empty:
         return f"{request.node} has no data. Name another member, or restore a backup there and add --restored"
     return _is_not_down(ctx, request.assume_down)
+
+
+def _sites_text(ctx: Context) -> str:
+    return "" if ctx.group.sites is None else f"; sites: {', '.join(sorted({*ctx.group.sites.of.values()}))}"
 
 
 def _is_not_down(ctx: Context, nodes: Collection[str]) -> str:

@@ -10,8 +10,9 @@ import hashlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from agent.decision import order_checks
+from agent.decision import order_checks, sites
 from agent.decision.acknowledged import missing_bytes
+from agent.decision.candidate import has_replay_backlog
 from agent.decision.command import RejoinMode
 from agent.decision.context import Context
 from agent.decision.divergence import extra_bytes, is_on_the_timeline_of
@@ -43,10 +44,21 @@ class OrderPlan:
 
 def plan(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
     """`wall_s` dates the loss for people and ranks recoveries. No wait depends on it."""
-    request = replace(request, assume_down=tuple(sorted(set(request.assume_down))))
+    request = replace(request, assume_down=tuple(sorted({node for name in request.assume_down for node in _nodes_named(ctx, name)})))
+    ctx = for_order(ctx, request)
     planner = {OrderKind.FAILOVER: _failover, OrderKind.RECOVER: _recovery, OrderKind.REINIT: _reinit}[request.kind]
     planned = planner(ctx, request, wall_s)
     return planned if planned.order is None else replace(planned, token=_token(ctx, planned.order))
+
+
+def for_order(ctx: Context, request: OrderRequest) -> Context:
+    view = sites.for_order(ctx.view, request, ctx.now)
+    return ctx if view is ctx.view else Context(view, ctx.memory, ctx.engine, ctx.now)
+
+
+def _nodes_named(ctx: Context, name: str) -> tuple[str, ...]:
+    """The nodes of the site with this name, or else the name itself."""
+    return (() if ctx.group.sites is None else ctx.group.sites.nodes_in(name)) or (name,)
 
 
 def _token(ctx: Context, order: Order) -> str:
@@ -179,7 +191,7 @@ def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
     running = tuple(member.name for member in _others(ctx, reachable(ctx), named) if member.state in RUNNING)
     order = Order(
         request,
-        max(int(wall_s), epoch + EPOCH_MARGIN) if request.assume_down else epoch + 1,  # of two independent recoveries, the later wins
+        _recovery_epoch(ctx, request, wall_s),
         None if is_lossless else _loss(ctx, named, wall_s, restored=request.restored),
         _replayed(named),
         nodes=nodes,
@@ -190,12 +202,29 @@ def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
     return OrderPlan(request, order, steps=tuple(_recovery_steps(ctx, order)), warnings=warnings)
 
 
+def _recovery_epoch(ctx: Context, request: OrderRequest, wall_s: float) -> int:
+    """Of two independent recoveries, the later one wins. Two sites never choose the same number."""
+    group, highest = ctx.group, order_checks.highest_epoch(ctx)
+    if not request.assume_down and ctx.view.standby_site is None:
+        return highest + 1
+    epoch = int(wall_s) if int(wall_s) > highest else highest + (EPOCH_MARGIN if request.assume_down else 1)
+    if ctx.view.standby_site is None or group.active_site is None:
+        return epoch
+    return epoch + (epoch + (group.active_site < ctx.view.standby_site.name)) % 2
+
+
 def _needs_no_recovery(ctx: Context, request: OrderRequest) -> str:
     primary, record, name = running_primary(ctx), ctx.record, ctx.group.name
     if request.restored:
         return "" if ctx.engine.has_data else f"--restored does not apply to {name}, which has no data"
     if primary is None or record is None or order_checks.is_untrusted(ctx) or record.state is not LeaseState.HELD:
         return ""
+    if ctx.view.standby_site is not None and primary.name not in record.voters:  # each site has a lease
+        return ""
+    if primary.name not in ctx.group.voters and not record.paused:  # a planned move
+        backlog = size_text(ctx.view.members[request.node].replay_lag_bytes or 0)
+        is_behind = has_replay_backlog(ctx.view.members[request.node])
+        return f"{request.node} still has {backlog} of WAL to replay, and clients would have to wait for it" if is_behind else ""
     instead = f"quorate resume {name}" if record.paused else f"quorate switchover {name} --to {request.node}"
     is_leader = primary.name == request.node and not record.paused
     return f"{primary.name} is the primary, and the group needs no recovery" + ("" if is_leader else f". Use `{instead}`")
@@ -210,9 +239,11 @@ def _recovery_steps(ctx: Context, order: Order) -> Iterator[str]:
     if order.awaited:
         yield f"Verify that {node} has everything that the other running members have, and give up if it does not."
     ends_pause = ", which ends the pause" if ctx.record is not None and ctx.record.paused else ""
-    yield f"Give {node} a new lease{ends_pause}."
+    where = "" if ctx.group.active_site is None else f" in the coordinator of site {ctx.group.active_site}"
+    yield f"Give {node} a new lease{where}{ends_pause}."
     if down := ", ".join(order.request.assume_down):
-        yield f"Continue without {down}. A node votes again as soon as it is back."
+        returns = "votes" if {*order.request.assume_down} & {*ctx.group.voters} else "stands by"
+        yield f"Continue without {down}. A node {returns} again as soon as it is back."
     yield f"Promote {node}."
     yield from _afterwards(ctx, order)
 

@@ -9,12 +9,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import cast
 
-from agent.decision import conditions, order_checks, quorum, records, safeguards
+from agent.decision import conditions, order_checks, quorum, records, safeguards, sites
 from agent.decision.command import (
     Command,
     ConsentToRecovery,
     FinishOrder,
     IntentOutcome,
+    MoveToSite,
     RecoverGroup,
     RejoinMode,
     RejoinService,
@@ -140,7 +141,7 @@ def prepare_service(ctx: Context) -> tuple[Command, ...]:
 def must_consent(ctx: Context) -> bool:
     if ctx.recovery is None or _has_consented(ctx) or not ctx.may_try(ConsentToRecovery):
         return False
-    if ctx.is_busy(Resource.LEASE) or ctx.view.coordination.session is None:
+    if ctx.is_busy(Resource.LEASE) or (ctx.view.coordination.session is None and ctx.view.standby_site is None):
         return False
     return _recovery(ctx).keeps_primary or not (_must_stop(ctx) or ctx.is_busy(Resource.SERVICE))
 
@@ -210,13 +211,24 @@ def would_lose(ctx: Context, order: Order) -> str:
 def may_recover(ctx: Context) -> bool:
     if ctx.recovery is None or not _is_named(ctx) or ctx.is_busy(Resource.LEASE) or not ctx.may_try(RecoverGroup):
         return False
+    if not (ctx.may_try(MoveToSite) if ctx.view.is_of_standby_site else ctx.view.coordination.session is not None):
+        return False
     return not (why_void(ctx, ctx.recovery) or _recovery_obstacle(ctx) or _recovery_failure(ctx, ctx.recovery))
 
 
 def recover(ctx: Context) -> tuple[Command, ...]:
+    """A member of the standby site first changes to its own site's coordinator. If the order fails, `follow-site` takes it back."""
     order = _recovery(ctx)
+    if ctx.view.is_of_standby_site and ctx.group.active_site is not None:
+        return (MoveToSite(order.epoch, ctx.group.active_site),)
     record = records.renewed_record(ctx) if order.keeps_primary else _with_override(ctx, recovered_record(ctx, order), order)
     return (RecoverGroup(order.epoch, record, ctx.view.lease.entry, order.identity, order.keeps_primary),)
+
+
+def follow_site(ctx: Context) -> tuple[Command, ...]:
+    assert ctx.view.standby_site is not None
+    is_ready = ctx.may_try(MoveToSite) and not ctx.is_busy(Resource.LEASE)
+    return (MoveToSite(conditions.epoch(ctx), ctx.view.standby_site.name),) if is_ready else ()
 
 
 def recovered_record(ctx: Context, order: Order) -> LeaseRecord:
@@ -224,11 +236,12 @@ def recovered_record(ctx: Context, order: Order) -> LeaseRecord:
     node, position, before = ctx.view.node, ctx.view.service.position or EMPTY, ctx.record
     wait_s = max(ctx.group.terms.takeover_wait_s, 0.0 if before is None else before.longest_wait_s)
     reserved = Promotion(order.epoch, node, order_checks.highest_timeline(ctx) + 1, position.timeline, RESERVED)
+    voters = tuple(name for name in order.nodes if name in ctx.group.voters or name not in ctx.group.nodes)
     return replace(
         records.first_record(ctx),
         epoch=order.epoch,
-        voters=order.nodes,
-        votes_needed=quorum.votes_needed(len(order.nodes)),
+        voters=voters,
+        votes_needed=quorum.votes_needed(len(voters)),
         sync_set=() if ctx.engine.has_data else None,
         promotions=(*_own_ancestors(ctx), reserved),
         debts=tuple(Debt(order.epoch - 1, name, wait_s) for name in order.request.assume_down if name in ctx.group.members),
@@ -320,8 +333,9 @@ def _judge(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] | None:
         heard = (found.seen, since, None if member is None else member.moved)
         is_abandoned = all(moment is None or observer_elapsed_s(moment, ctx.now) >= ABANDONED_S for moment in heard)
         return (IntentOutcome.EXPIRED, f"the agent on {request.node} is unreachable") if is_abandoned else None
-    if request.kind is OrderKind.RECOVER and ctx.recovery is None:
-        return IntentOutcome.REFUSED, "a new epoch has begun since the plan was made"
+    if request.kind is OrderKind.RECOVER and ctx.recovery is not found:
+        cause = "a new epoch has begun" if ctx.recovery is None else "a recovery was ordered in the other site"
+        return IntentOutcome.REFUSED, f"{cause} since the plan was made"
     return _judge_rebuild(ctx, found) if request.kind is OrderKind.REINIT else _judge_promotion(ctx, found)
 
 
@@ -329,5 +343,6 @@ def finish(ctx: Context) -> tuple[Command, ...]:
     """The command that closes the first order that has ended, if any has."""
     if not ctx.view.orders or ctx.is_blind or not ctx.may_try(FinishOrder):
         return ()
-    ended = ((found.order.identity, verdict) for found in ctx.view.orders if (verdict := _judge(ctx, found)) is not None)
+    orders = sites.current_orders(ctx.view, ctx.now)
+    ended = ((found.order.identity, verdict) for found in orders if (verdict := _judge(ctx, found)) is not None)
     return tuple(FinishOrder(conditions.epoch(ctx), identity, *verdict) for identity, verdict in ended)[:1]

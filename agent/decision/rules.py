@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from agent.decision import command_builders, conditions, order_rules, safeguards, shutdown, signposts, stale_clients, vips
+from agent.decision import command_builders, conditions, order_rules, safeguards, shutdown, signposts, sites, stale_clients, vips
 from agent.decision.command import (
     AgreeToForm,
     CastVote,
@@ -73,6 +73,12 @@ TABLE: tuple[Rule, ...] = (
         "A recovery is in progress. Do not take the lease, and renew it only until the service has stopped.",
         order_rules.leaves_the_lease,
         command_builders.nothing,
+    ),
+    _lease(
+        "follow-site",
+        "The other site's coordinator has a newer lease, so the group has moved. Give up any lease, and use that coordinator.",
+        lambda c: sites.must_move(c.view, c.now),
+        order_rules.follow_site,
     ),
     _lease(
         "lease-frozen",

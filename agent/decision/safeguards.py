@@ -19,6 +19,7 @@ KILLED = "quorate killed its service"
 CRASHED = "the service crashed"
 SWITCHOVER = "switchover"
 SHUTDOWN = "it was shutting down"
+MAY_HAVE_MOVED = "the group may have been recovered in the other site"
 MAX_FAILED_PROMOTIONS = 3
 """After so many failed promotions in a row the holder lets somebody else try."""
 
@@ -34,6 +35,7 @@ def forbids_promotion(ctx: Context) -> tuple[str, ...]:
         (tenure.vacating, "a release of the lease was sent and may still commit"),
         (tenure.record.state is not LeaseState.HELD, "the lease was released"),
         (ctx.is_restored, "the coordinator's data went back in time"),
+        (not ctx.is_site_active, MAY_HAVE_MOVED),
         (ctx.may_be_overtaken, "the lease predates a loss of contact with the coordinator, and not all voters were seen since"),
         (tenure.record.paused or (ctx.record is not None and ctx.record.paused), "the group is paused"),
         (ctx.view.highest_epoch > tenure.epoch, "a higher epoch was seen"),
@@ -84,6 +86,7 @@ def forbids_takeover(ctx: Context) -> tuple[str, ...]:
         (ctx.is_blind, "the coordinator is unreachable"),
         (ctx.is_restored, "the coordinator's data went back in time"),
         (ctx.view.coordination.lags, "the last read is older than this node's last write"),
+        (not ctx.is_site_active, MAY_HAVE_MOVED),
         (ctx.is_live, "this node holds the lease"),
         (ctx.is_shutting_down, "this node is shutting down"),
         (ctx.view.coordination.session is None, "this node has no session"),
@@ -151,7 +154,7 @@ def gives_up(ctx: Context) -> str:
     if not ctx.prospects.order:
         return ""
     if ctx.is_late:
-        return f"{KILLED} because the lease expired"
+        return "" if would_leave_the_site(ctx) else f"{KILLED} because the lease expired"
     if yields(ctx):
         return "a quorum of voters reported the service as down"
     fence = cast("FenceService", ctx.view.outcomes[FenceService.stored_as].command)
@@ -161,7 +164,13 @@ def gives_up(ctx: Context) -> str:
 
 
 def fails_over_on_crash(ctx: Context) -> bool:
-    return ctx.group.on_crash is OnCrash.FAILOVER and has_led(ctx)
+    return ctx.group.on_crash is OnCrash.FAILOVER and has_led(ctx) and not would_leave_the_site(ctx)
+
+
+def would_leave_the_site(ctx: Context) -> bool:
+    """All candidates are in other sites. The leader then tries to restart its service before it releases the lease."""
+    candidates = () if ctx.group.sites is None or ctx.record is None else ctx.prospects.order
+    return bool(candidates) and all(ctx.group.are_apart(name, ctx.view.node) for name in candidates)
 
 
 def defers(ctx: Context) -> str:

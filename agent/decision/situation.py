@@ -35,6 +35,7 @@ class Situation(StrEnum):
     REJOINING = "rejoining", "another node is the leader, and the local service does not replicate from it yet"
     DIVERGED = "diverged", "the local data may have writes that the leader lacks, and is kept read-only until an operator rebuilds it"
     RECOVERING = "recovering", "an operator has ordered a recovery, and the nodes are preparing for a new lease"
+    AWAITING_SITE = "awaiting_site", "no member is promoted until the other site answers, because the group may have been recovered there"
     WITNESSING = "witnessing", "this node is a witness, which only monitors the primary and votes"
     SILENT = "silent", "the leader has not renewed its lease for more than half of the ttl"
     CALLED_UNUSABLE = "called_unusable", "a quorum reports the primary as down although its lease is being renewed, so it must step down"

@@ -149,10 +149,21 @@ def turn_comes_at(ctx: Context) -> Instant | None:
         first = began.after(ctx.group.restart_timeout_s)
     else:
         first = began
-    ranked = first.after(ctx.ranking.order.index(ctx.view.node) * candidate.RANK_STEP_S)
+    ranked = first.after(site_delay_s(ctx, ctx.view.node) + ctx.ranking.order.index(ctx.view.node) * candidate.RANK_STEP_S)
     if not ctx.engine.has_data or candidate.has_gathered(ctx.group, record, ctx.view.members, began, ctx.now):
         return ranked
     return ranked.after(candidate.GATHERING_S)
+
+
+def site_delay_s(ctx: Context, node: str) -> float:
+    """How long a member leaves a free lease to the last leader's site. A released lease shows that the site is not merely cut off."""
+    group, record = ctx.group, ctx.record
+    if group.sites is None or record is None or not group.are_apart(node, record.holder):
+        return 0.0
+    if not ctx.was_given_up:
+        return group.sites.failover_delay_s
+    is_wanted_there = any(name != record.holder and not group.are_apart(name, record.holder) for name in ctx.ranking.eligible_soon)
+    return group.terms.takeover_wait_s if is_wanted_there else 0.0
 
 
 def _is_ready_heir(ctx: Context) -> bool:
@@ -175,7 +186,7 @@ def first_sync_names(ctx: Context) -> tuple[str, ...] | None:
         return None
     group = durability.without_delayed(ctx.group, ctx.view.members)
     live = [
-        (-(m.position or Position(0, 0)).lsn, -ctx.group.members[n].priority, n)
+        (not durability.is_preferred(group, ctx.view.node, n), -(m.position or Position(0, 0)).lsn, -ctx.group.members[n].priority, n)
         for n, m in ctx.view.members.items()
         if n in ctx.group.members
         and n != ctx.view.node
@@ -185,4 +196,4 @@ def first_sync_names(ctx: Context) -> tuple[str, ...] | None:
         and is_fresh(m, ctx.group.renew_s, ctx.now)
         and group.members[n].may_be_synchronous
     ]
-    return (min(live)[2],) if live else durability.names_when_alone(group)
+    return (min(live)[-1],) if live else durability.names_when_alone(group)

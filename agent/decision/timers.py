@@ -19,6 +19,7 @@ from agent.decision.order import ABANDONED_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_
 from agent.decision.quorum import FRESH_PERIODS
 from agent.decision.safeguards import tries_for_s
 from agent.decision.shutdown import CANDIDATE_WAIT_S, SYNC_SET_WAIT_S
+from agent.decision.sites import evidence_lasts_s
 from agent.decision.stale_clients import converged_after_s
 from agent.decision.succession import turn_comes_at
 from agent.decision.vips import PROBE_FRESH_S, PROBE_HELD_S, RIVAL_PAUSE_S
@@ -55,6 +56,8 @@ def _holder_bounds(ctx: Context) -> list[Bound]:
     bounds: list[Bound] = [(ctx.deadline, 0), (ctx.deadline, -budget_s), (ctx.view.fences.armed_deadline, 0)]
     if tenure is not None:
         bounds += [(tenure.last_sent, group.renew_s), (tenure.dated, ASK_AFTER_PERIODS * group.renew_s), (tenure.asked, group.renew_s)]
+    if ctx.view.standby_site is not None:
+        bounds += [(moment, evidence_lasts_s(ctx.view)) for moment in (ctx.view.active_at, ctx.view.standby_site.contact)]
     bounds += [(flight.since, budget_s) for flight in ctx.view.in_flight if isinstance(flight.command, FenceService)]
     return bounds
 
@@ -103,6 +106,8 @@ def _witness_bounds(ctx: Context) -> list[Bound]:
     for member in ctx.view.members.values():
         bounds.append((member.moved, fresh_s))
         bounds += [(member.moved, fresh_s - witness.age_s) for witness in member.witnessed]
+    if (site := ctx.view.standby_site) is not None:
+        bounds += [(site.coordination.answered, fresh_s), *((member.moved, fresh_s) for member in site.members.values())]
     if seen is not None:
         bounds += [(seen.asked, fresh_s), (seen.since, patience_s)]
     return bounds

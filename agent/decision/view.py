@@ -15,7 +15,7 @@ from agent.decision.command import Command, HookRole
 from agent.decision.failsafe import Promise
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import LeaseRecord, ObservedLease, Position, Receipt, Tenure
-from agent.decision.order import Divergence, OpenOrder, Recollection
+from agent.decision.order import Divergence, OpenOrder, OrderKind, Recollection
 from agent.decision.transaction import Entry
 from agent.toolkit.instant import Instant
 
@@ -65,6 +65,7 @@ class Replica:
     """Whether WAL that is flushed here was not yet flushed there, as far as it said."""
     heard: Instant | None = None
     """Until when commits had no reason to wait for it in vain (durability.with_signs_of_life); None: it was not heard yet."""
+    streams_since: Instant | None = None
 
 
 class RefusalCause(StrEnum):
@@ -408,6 +409,17 @@ class MemberView:
 
 
 @dataclass(frozen=True, slots=True)
+class StandbySite:
+    """The coordinator of the standby site as last read. `contact`: when the newest own heartbeat in that reading was sent."""
+
+    name: str
+    coordination: CoordinationView
+    lease: LeaseView
+    members: Mapping[str, MemberView]
+    contact: Instant | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class VoteView:
     """A vote as stored. It speaks only of `epoch`."""
 
@@ -523,3 +535,22 @@ class View:
     """The first epoch that this node saw or, if later, the last override that it has passed (divergence.py); 0: unknown."""
     seen_writing: Mapping[str, Instant] = field(default_factory=dict)
     """When this node last saw each other member accept writes, or heard from it as a leader."""
+    standby_site: StandbySite | None = None
+    """None unless each of two sites has its own coordinator. `orders` includes the orders in both."""
+    active_at: Instant | None = None
+    """When the active site was last seen to have a primary, or this node began a recovery there."""
+    move_epoch: int = 0
+    """The epoch of a move to the other site to which this node has consented, until that move is known to have failed."""
+    is_of_standby_site: bool = False
+    """The roles of the two sites are exchanged in this view (sites.for_order)."""
+
+    @property
+    def recovery(self) -> OpenOrder | None:
+        """The open recovery that this node takes part in. It is obsolete once its epoch has begun. Of one in each site, the later wins."""
+        if not self.orders:
+            return None
+        other = None if self.standby_site is None else self.standby_site.lease.record
+        begun = max(self.highest_epoch, 0 if other is None else other.epoch)
+        recoveries = (each for each in self.orders if each.order.request.kind is OrderKind.RECOVER)
+        pending = (each for each in recoveries if begun < each.order.epoch + each.order.keeps_primary)
+        return max(pending, key=lambda each: each.order.epoch, default=None)

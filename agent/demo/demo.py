@@ -9,16 +9,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import shlex
 import signal
 import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from actions.base import ActionError
+from actions.workload.postgres import servers_of
+from actions.workload.writer import Writer
 from agent.demo import client
 from agent.demo.cluster import GROUP, MEMBERS, Cluster
 from agent.demo.throwaway_postgres import find_bin_dir, pypi_bin_dir, usable_bin_dir
 from agent.demo.timeline import Happened, Step, Timeline, follow_events
-from agent.demo.writer import Writer
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 from agent.toolkit.words import without_controls
@@ -93,7 +96,7 @@ async def _run(cluster: Cluster, *, watch: bool, output: str) -> DemoResult:
     say(f"… {leader} is the primary, with two streaming standbys")
     timeline = Timeline(on_step=lambda happened: say(_line(timeline, happened)))
     followers = [asyncio.create_task(follow_events(name, cluster.api[name], timeline)) for name in MEMBERS]
-    writer = Writer(cluster.conninfo(), 0.02, SystemClock())
+    writer = Writer(servers_of(cluster.conninfo(), table="quorate_demo"), 0.02, SystemClock())
     writing = asyncio.create_task(writer.run())
     try:
         result = await _fail_over(cluster, leader, writer, timeline)
@@ -101,8 +104,7 @@ async def _run(cluster: Cluster, *, watch: bool, output: str) -> DemoResult:
         if watch:
             await _watch(cluster)
     finally:
-        writer.stop()
-        for task in followers:
+        for task in (writing, *followers):
             task.cancel()
         await asyncio.gather(writing, *followers, return_exceptions=True)
     return result
@@ -131,7 +133,10 @@ async def _fail_over(cluster: Cluster, leader: str, writer: Writer, timeline: Ti
     if rejoined:
         timeline.add(Happened(Step.REJOINED, leader, writer.now_s(), "the old primary is streaming as a standby"))
     await asyncio.sleep(AFTERWARDS_S)
-    missing = await writer.missing()
+    try:
+        missing = await writer.missing() or ()
+    except ActionError as error:
+        raise DemoFailed(f"the client could not read its rows back: {error}") from None
     steps = tuple((step.value, timeline.at_ms(step)) for step in Step if step in timeline.steps)
     return DemoResult(writer.ledger.outage_s(killed_s) * 1000, len(writer.ledger.acknowledged), len(missing), rejoined, steps)
 
@@ -149,10 +154,18 @@ async def _first_write(writer: Writer, timeline: Timeline) -> None:
     raise DemoFailed("the client could not write again after the promotion")
 
 
+def _own_command() -> str:
+    """The command that starts this installation of quorate from any directory."""
+    script = Path(sys.executable).with_name("quorate")
+    return shlex.join([str(script)] if script.exists() else [sys.executable, "-m", "agent"])
+
+
 async def _watch(cluster: Cluster) -> None:
     """Stay up until Ctrl-C."""
     say(f"… web UI: http://{cluster.api[MEMBERS[0]]}/ (press Ctrl-C to stop and clean up)")
-    say(f"… in another terminal: .venv/bin/quorate status --config {cluster.config_file}")
+    say("… to see the status, or to run and measure another failover, use another terminal:")
+    for words in ("status", f"drill {GROUP} switchover --now", f"drill {GROUP} kill --now"):
+        say(f"    {_own_command()} {words} --config {shlex.quote(str(cluster.config_file))}")
     ended = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):

@@ -15,7 +15,7 @@ from actions.base import Guard
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, Position, Promotion
 from agent.decision.view import ServiceView
-from agent.watchdog.deadline import Kind
+from agent.watchdog.deadline import Kind, Target
 from checks.base import Status
 
 
@@ -84,6 +84,16 @@ class SupportsSavingStop(Protocol):
 
     async def save_and_stop(self, guard: Guard) -> Position | None:
         """Like `stop`, but the next start has all the data. If it cannot be saved, the service keeps running."""
+        ...
+
+
+@runtime_checkable
+class HasOwnTarget(Protocol):
+    """Optional: a service whose processes may be known although fencing does not kill them."""
+
+    @property
+    def target(self) -> Target | None:
+        """Where its processes are found. None if that is unknown."""
         ...
 
 
@@ -164,3 +174,11 @@ class LeaderProbe(Protocol):
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """Return True, False, or None for unknown, together with a message."""
         ...
+
+
+@runtime_checkable
+class SupportsBackups(Protocol):
+    """A service with a continuous archive."""
+
+    def use_backups(self, newest_timeline: int | None) -> None:
+        """The backup check looks after the archive, and the next promotion must go above this timeline. None: there is no such check."""

@@ -12,6 +12,7 @@ from actions.base import ActionError, Guard
 from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointState, Leader, LeaderEndpoint
 from actions.loading import Folder, known_kinds, load_kind
 from agent.configuration.engine_section import instance_of
+from agent.configuration.followers import applies_in, site_in
 from agent.configuration.model import Configuration, FollowsLeaderEntry, Group
 from agent.decision.view import EndpointView
 from agent.followers.endpoints import LeaderEndpoints
@@ -21,18 +22,17 @@ EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53"}
 """The extra of quorate that brings a library."""
 
 
-def signposts_of(name: str, group: Group) -> tuple[AnyEndpoint, ...]:
-    """Those of a group, in the order of the file. One whose package is missing is there, and says so each time."""
-    return tuple(
-        made for number, follower in enumerate(group.follows_leader) for made in _made(f"groups.{name}.follows_leader[{number}]", follower)
-    )
+def signposts_of(name: str, group: Group, site: str | None = None) -> tuple[AnyEndpoint, ...]:
+    """The updaters of a leader in `site`, in the order of the file. One whose package is missing reports that on every use."""
+    entries = enumerate(group.follows_leader)
+    return tuple(made for number, follower in entries for made in _made(f"groups.{name}.follows_leader[{number}]", follower, site))
 
 
-def _made(place: str, follower: FollowsLeaderEntry) -> Iterator[AnyEndpoint]:
-    if follower.dns is not None:
+def _made(place: str, follower: FollowsLeaderEntry, site: str | None) -> Iterator[AnyEndpoint]:
+    if follower.dns is not None and applies_in(site, follower.dns):
         yield _signpost(place, "dns", load_kind(Folder.DNS, follower.dns.provider), follower.dns)
     for kind in known_kinds(Folder.PROXIES):
-        if (options := getattr(follower, kind)) is not None:
+        if (options := getattr(follower, kind)) is not None and applies_in(site, options):
             yield _signpost(place, kind, load_kind(Folder.PROXIES, kind), options)
 
 
@@ -66,7 +66,8 @@ class Lacking(LeaderEndpoint[BaseModel]):
 
 def leader_here(configuration: Configuration, group: str, node: str) -> Leader:
     """How clients reach the group's service on this node. The epoch comes with each election."""
-    return Leader(group, 0, node, configuration.nodes[node].address, instance_of(configuration.groups[group], node).outer_port)
+    of = configuration.groups[group]
+    return Leader(group, 0, node, configuration.nodes[node].address, instance_of(of, node).outer_port, site_in(configuration, of, node))
 
 
 async def signposts_here(
@@ -79,5 +80,5 @@ async def signposts_here(
 ) -> LeaderEndpoints | None:
     """Those that `node` turns while it leads the group; None: it has none. Their clients are imported in a thread."""
     of = configuration.groups[group]
-    made = await asyncio.to_thread(signposts_of, group, of) if node in of.members else ()
+    made = await asyncio.to_thread(signposts_of, group, of, site_in(configuration, of, node)) if node in of.members else ()
     return LeaderEndpoints(made, leader_here(configuration, group, node), clock, changed, partial(tell, group)) if made else None

@@ -9,14 +9,15 @@ from collections.abc import Iterator
 
 from actions.vip.options import ExecVipOptions, KeepalivedVipOptions
 from actions.vip.options import Vip as Options
+from agent.configuration.followers import applies_in
 from agent.configuration.model import Group
 from agent.followers.vips import VipDriver
 from agent.toolkit.errors import ConfigurationError
 
 
-def build_vips(name: str, group: Group, node: str) -> tuple[VipDriver, ...]:
-    """Those of a group, as `node` holds them while it leads. Raises ConfigurationError where the package that they need is missing."""
-    entries = [follower.vip for follower in group.follows_leader if follower.vip is not None]
+def build_vips(name: str, group: Group, node: str, site: str | None = None) -> tuple[VipDriver, ...]:
+    """The VIPs that `node`, which is in `site`, holds while it leads. Raises ConfigurationError if the package they need is missing."""
+    entries = [follower.vip for follower in group.follows_leader if follower.vip is not None and applies_in(site, follower.vip)]
     try:
         return tuple(route for options in entries for route in _made(options, name, node))
     except ImportError as error:

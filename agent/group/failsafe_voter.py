@@ -18,6 +18,7 @@ from agent.decision.lease import LeaseRecord
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import GroupState
 from agent.group.runtime_state import GroupRuntimeState
+from agent.group.site_reading import SiteReading
 from agent.toolkit.clock import Clock
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -102,6 +103,10 @@ def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> Non
     """Begin with what the disk remembers. A promise counts anew, in full, from here: the moments of an earlier life say nothing."""
     knowledge.own_vote, knowledge.joined_epoch = state.vote, state.joined_epoch or state.highest.epoch
     knowledge.undecided_takeover_index = None if state.takeover is None else state.takeover.over_index
+    if (known := knowledge.group.sites) is not None and known.active is not None:
+        active = state.site if state.site in known.of.values() else known.active
+        knowledge.group, knowledge.move_epoch = knowledge.group.with_active_site(active), state.move_epoch
+        knowledge.standby_site = SiteReading(min({*known.of.values()} - {active}))
     if state.lost:
         knowledge.lost_since = now
         knowledge.promise = Promise(None, "", knowledge.group.terms.takeover_wait_s, now)

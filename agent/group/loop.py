@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, replace
 
 import structlog
@@ -27,6 +27,7 @@ from agent.decision.quorum import FRESH_PERIODS
 from agent.decision.view import FenceView, Observation, ServiceState, View, VipView
 from agent.engines.contract import LeaderProbe, SupportsReplicaNames
 from agent.engines.rules import ENGINES, decide
+from agent.group import standby_site
 from agent.group.changes import what_matters
 from agent.group.commands.executor import Executor
 from agent.group.commands.failsafe import announce_recovery
@@ -71,7 +72,10 @@ class GroupLoop:
         self._woken = asyncio.Event()
         self._publish_now = asyncio.Event()
         self._publish_now.set()
+        self._publish_to_standby_site = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
+        self._coordinator_tasks: list[asyncio.Task[None]] = []
+        self._connections = 0
         self._doubts_session = asyncio.Event()
         self._session_seen: Instant | None = None
         """When the session was last known to be alive; None: it is to be asked about now."""
@@ -88,6 +92,7 @@ class GroupLoop:
         self.view: View | None = None
         tools.refresh = self.refresh_service
         tools.refresh_reading = self.refresh_reading
+        tools.reconnect = self._connect
 
     # ------------------------------------------------------------------ life
 
@@ -103,10 +108,30 @@ class GroupLoop:
         if self._knowledge.tenure is None:
             with contextlib.suppress(QuorateError):  # a full disk, too: the loops go on trying
                 await self.refresh_reading()
-        loops = [self._coordination_loop, self._session_loop, self._service_loop, self._probe_loop, self._publish_loop, self._turn_loop]
-        if self.tools.vips is not None:
-            loops.append(self._vips_loop)
-        self._tasks = [asyncio.create_task(loop(), name=f"{self._knowledge.group.name} {loop.__name__}") for loop in loops]
+        self._connect()
+        loops = [self._service_loop, self._probe_loop, self._turn_loop, *([] if self.tools.vips is None else [self._vips_loop])]
+        self._tasks += [self._spawn(loop()) for loop in loops]
+
+    def _spawn(self, loop: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        return asyncio.create_task(loop, name=f"{self._knowledge.group.name} {getattr(loop, '__name__', '')}")
+
+    def _connect(self) -> None:
+        """Start the tasks that use the coordinators. After a move, the earlier ones may be waiting for a site that is lost."""
+        for task in self._coordinator_tasks:
+            task.cancel()
+            self._tasks.remove(task)
+        self._connections, self._session_seen = self._connections + 1, None
+        self._announce()
+        loops = [self._coordination_loop(), self._session_loop(), self._publish_loop()]
+        if self._knowledge.standby_site is not None:
+            loops += [standby_site.follow(self.tools, self.wake), standby_site.publish(self.tools, self._publish_to_standby_site)]
+        self._coordinator_tasks = [self._spawn(loop) for loop in loops]
+        self._tasks += self._coordinator_tasks
+
+    def _announce(self) -> None:
+        """Write the heartbeat now."""
+        self._publish_now.set()
+        self._publish_to_standby_site.set()
 
     async def stop(self, within_s: float) -> None:
         """End: no new commands; those that run come to their end, or are cancelled (their journal entries stay open)."""
@@ -129,7 +154,7 @@ class GroupLoop:
         """Leave the group. A start or a base backup is cancelled, because it may take hours."""
         self._knowledge.shutdown_since = self._clock.now()
         self.executor.cancel(StartService, RejoinService)
-        self._publish_now.set()
+        self._announce()
         self.wake()
 
     @property
@@ -182,7 +207,7 @@ class GroupLoop:
         self._knowledge.loss = "" if loss is None or loss.may_pass else loss.sentence
         if decision.context.diverged != self._knowledge.diverged:
             self._knowledge.diverged = decision.context.diverged
-            self._publish_now.set()
+            self._announce()
         for report in self._reports.decided:
             report(view, decision, now)
         started = [command for command in decision.commands if not self._stopping and self.executor.start(command)]
@@ -198,7 +223,7 @@ class GroupLoop:
             self._session_seen = None
             self._doubts_session.set()
         if not finished.ok or not isinstance(finished.command, RenewLease):  # a renewal says nothing new of this node
-            self._publish_now.set()
+            self._announce()
         self.wake()
 
     # ------------------------------------------------------------------ coordination
@@ -267,7 +292,7 @@ class GroupLoop:
 
     async def _read(self, *, wait: bool) -> None:
         """One reading, taken with the moment its answer ARRIVED."""
-        knowledge, asked_after = self._knowledge, self._readings
+        knowledge, asked_after, connection = self._knowledge, self._readings, self._connections
         folder, floor, timeout_s = group_folder(knowledge.group.name), knowledge.committed_index, knowledge.group.renew_s
         if wait and knowledge.reading is not None:
             snapshot = await self._coordinator.wait(folder, knowledge.reading.index, timeout_s)
@@ -275,13 +300,14 @@ class GroupLoop:
             snapshot = await self._coordinator.read(folder, 2 * timeout_s)
         async with self._reading_lock:
             before, own = knowledge.tenure, knowledge.own_affairs
-            if self._was_overtaken(snapshot, asked_after) or not knowledge.take_snapshot(snapshot, floor, self._clock.now()):
+            is_outdated = connection != self._connections or self._was_overtaken(snapshot, asked_after)
+            if is_outdated or not knowledge.take_snapshot(snapshot, floor, self._clock.now()):
                 return
             self._readings += 1
             await self._after_reading(before)
         was_unsure = self.view is None or self.view.coordination.lags or self.view.coordination.went_back
         if self.view is not None and self.view.coordination.went_back != knowledge.went_back:
-            self._publish_now.set()
+            self._announce()
         if knowledge.is_news or was_unsure or knowledge.own_affairs != own:
             self.wake()
 
@@ -359,9 +385,12 @@ class GroupLoop:
         async with self._service_lock:
             if isinstance(service, SupportsReplicaNames):
                 service.set_replica_names(self._knowledge.streams, self._knowledge.trusted_record)
+            asked = self._clock.now()
             seen = await service.read(timeout_s=max(0.5, self._knowledge.group.renew_s))
+            if seen.state is ServiceState.PRIMARY and self._knowledge.tenure is not None:
+                self._knowledge.note_active(self._knowledge.node, asked)
             if self._knowledge.take_service(seen, self._clock.now()):
-                self._publish_now.set()
+                self._announce()
             self._watch_main_process()
         if self._place_now() != self._place:
             await self._adopt_fences()
@@ -427,14 +456,17 @@ class GroupLoop:
             looks += [self._ask(node, period_s) for node in self._knowledge.suspects(self._clock.now())]
             await asyncio.gather(*looks, announce_recovery(self.tools))
             if self._knowledge.witnessed(self._clock.now()) != said:
-                self._publish_now.set()
+                self._announce()
 
     async def _look_at_holder(self, period_s: float) -> None:
         record = self._knowledge.reading.lease.record if self._knowledge.reading is not None else None
         if record is None or record.holder == self._knowledge.node or record.state is not LeaseState.HELD:
             self._knowledge.observation = None
             return
+        asked = self._clock.now()
         writable, sentence = await self._ask(record.holder, period_s)
+        if writable:
+            self._knowledge.note_active(record.holder, asked)
         self._note_observation(record.holder, record.epoch, writable, sentence)
 
     async def _look_at_debtors(self, period_s: float) -> None:
@@ -470,7 +502,7 @@ class GroupLoop:
         moved = [route.state for route in routes] != [route.state for route in self._knowledge.routes]
         self._knowledge.routes = routes
         if moved:
-            self._publish_now.set()
+            self._announce()
             self.wake()
 
     async def _vips_loop(self) -> None:

@@ -22,6 +22,7 @@ from agent.decision.lease import LeaseRecord, LeaseState, Position, Tenure, sett
 from agent.decision.order import Divergence, OpenOrder, Recollection
 from agent.decision.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.settings import for_heartbeat
+from agent.decision.sites import is_move
 from agent.decision.transaction import Operation
 from agent.decision.veto import subjects
 from agent.decision.view import (
@@ -44,6 +45,7 @@ from agent.engines.rules import ENGINES
 from agent.group.changes import is_told_at_once, tells_news
 from agent.group.disk.state_folder import SentVote
 from agent.group.last_error import Failure, after_poll, last_error
+from agent.group.site_reading import SiteReading
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
@@ -140,6 +142,10 @@ class GroupRuntimeState:
     closed_order: str = ""
     """The last order that this node closed, which a reading may still show as open."""
     seen_writing: Mapping[str, Instant] = field(default_factory=dict)
+    standby_site: SiteReading | None = None
+    active_at: Instant | None = None
+    move_epoch: int = 0
+    """These two are as in View."""
 
     # ------------------------------------------------------------------ what comes in
 
@@ -153,27 +159,40 @@ class GroupRuntimeState:
             return False
         before, answered = self.reading, self.sightings.answered
         self.reading, self.sightings = read_group(self.group.name, snapshot, self.sightings, arrived, before)
-        silence_s = min(self.group.terms.ttl_s / 2, FRESH_PERIODS * self.group.renew_s)  # whoever counted as gone is back: that is news
-        was_away = answered is None or observer_elapsed_s(answered, arrived) >= silence_s
-        is_earlier = before is not None and snapshot.index < before.index  # restored in between: what is new there was said long ago
-        if was_away or is_earlier or self.reads_since is None:
-            self.reads_since = arrived
+        self.reads_since = self._reads_since(self.reads_since, before, answered, snapshot, arrived)
         hears_others = observer_elapsed_s(self.reads_since, arrived) < self.group.terms.takeover_wait_s  # their words may be waited for
-        self.is_news = self.is_news or hears_others or tells_news(before, self.reading, silence_s)
+        self.is_news = self.is_news or hears_others or tells_news(before, self.reading, self._gap_s)
         self._hear_epochs(self.reading, arrived)
-        record = self.reading.lease.record
-        self.went_back = self.foreign_store or snapshot.index < floor
+        self._trust(self.reading.lease.record, is_behind=snapshot.index < floor)
+        self._end_consent()
+        self._settle(self.reading.lease)
+        self._settle_takeover(self.reading.lease)
+        self._settle_promise(self.reading, arrived)
+        return True
+
+    @property
+    def _gap_s(self) -> float:
+        """After this long without a reading, a node that is back may have counted as gone."""
+        return min(self.group.terms.ttl_s / 2, FRESH_PERIODS * self.group.renew_s)
+
+    def _reads_since(
+        self, since: Instant | None, before: GroupReading | None, answered: Instant | None, snapshot: Snapshot, arrived: Instant
+    ) -> Instant:
+        was_away = answered is None or observer_elapsed_s(answered, arrived) >= self._gap_s
+        is_earlier = before is not None and snapshot.index < before.index  # restored in between: what is new there was said long ago
+        return arrived if was_away or is_earlier or since is None else since
+
+    def _trust(self, record: LeaseRecord | None, *, is_behind: bool = False) -> None:
+        self.went_back = self.foreign_store or is_behind
         if record is not None:
             self.went_back = self.went_back or self.high > HighWaterMark(record.epoch, record.sequence)
             if not self.went_back:
                 self.high = max(self.high, HighWaterMark(record.epoch, record.sequence))
                 self.last_record = record
+
+    def _end_consent(self) -> None:
         if self.consent and not any(each.order.identity == self.consent for each in self.orders):
             self.consent = ""
-        self._settle(self.reading.lease)
-        self._settle_takeover(self.reading.lease)
-        self._settle_promise(self.reading, arrived)
-        return True
 
     def _hear_epochs(self, reading: GroupReading, arrived: Instant) -> None:
         """A node that was away cannot know by itself that the store was restored meanwhile. What it has heard it does not forget."""
@@ -274,11 +293,42 @@ class GroupRuntimeState:
         if error or kind in self.coordinator_errors:
             self.coordinator_errors = {name: text for name, text in {**self.coordinator_errors, kind: error}.items() if text}
 
+    # ------------------------------------------------------------------ two sites
+
+    def take_standby_snapshot(self, snapshot: Snapshot, arrived: Instant) -> GroupReading:
+        site = self.standby_site
+        assert site is not None
+        before, answered = site.reading, site.sightings.answered
+        site.reading, site.sightings = read_group(self.group.name, snapshot, site.sightings, arrived, before)
+        site.reads_since = self._reads_since(site.reads_since, before, answered, snapshot, arrived)
+        site.date_contact()
+        self._end_consent()
+        return site.reading
+
+    def note_active(self, node: str, asked: Instant) -> None:
+        """The leader `node` was the primary at some time after `asked`."""
+        if self.standby_site is not None and node in self.group.voters:
+            self.active_at = asked
+
+    def move(self) -> None:
+        """Exchange the roles of the two sites. No lease, vote or index of one coordinator means anything in the other."""
+        site, left = self.standby_site, self.group.active_site
+        assert site is not None
+        assert left is not None
+        self.standby_site = SiteReading(left, self.reading, self.sightings, self.reads_since, self.session)
+        self.reading, self.sightings, self.reads_since, self.session = site.reading, site.sightings, site.reads_since, site.session
+        self.take_group(self.group, site.name)
+        self.tenure = self.own_vote = self.undecided_takeover_index = self.observation = self.active_at = self.store = None
+        self.committed_index, self.foreign_store, self.is_loss_seen, self.coordinator_errors = 0, False, False, {}
+        self._trust(None if self.reading is None else self.reading.lease.record)
+
     # ------------------------------------------------------------------ orders
 
     @property
     def orders(self) -> tuple[OpenOrder, ...]:
         orders = () if self.reading is None else self.reading.orders
+        if self.standby_site is not None and self.standby_site.reading is not None:
+            orders += tuple(each for each in self.standby_site.reading.orders if is_move(self.group, each.order.request))
         return orders and tuple(each for each in orders if each.order.identity != self.closed_order)
 
     def open_order(self, identity: str) -> OpenOrder:
@@ -307,7 +357,7 @@ class GroupRuntimeState:
         return Recollection(
             epoch,
             max(timelines),
-            self.group.voters if record is None else tuple(sorted({*self.group.voters, *record.voters})),
+            self.group.nodes if record is None else tuple(sorted({*self.group.nodes, *record.voters})),
             wrote_to=record.wrote_to if record is not None and record.epoch == epoch else None,
             was_primary=bool(self.own_timelines) and self.own_timelines[-1][0] == epoch,
             leads=tenure is not None and tenure.epoch == epoch and not tenure.record.paused,
@@ -458,8 +508,9 @@ class GroupRuntimeState:
             if candidacy.may_lead and is_fresh(members.get(name), self.group.renew_s, now) and members[name].state is ServiceState.STANDBY
         )
 
-    def take_group(self, group: GroupSpec) -> None:
+    def take_group(self, group: GroupSpec, active_site: str | None = None) -> None:
         """Take a changed specification of the group. Its shared terms of before go on being said beside the new ones."""
+        group = group.with_active_site(active_site or self.group.active_site)
         if group.shared != self.group.shared:
             self.shared_before = (self.group.shared, *self.shared_before)[:KEPT_TERMS]
         self.group = group
@@ -497,7 +548,8 @@ class GroupRuntimeState:
             highest_epoch=self.high.epoch,
             vote_is_uncertain=self.vote_is_uncertain,
             forced=self.sightings.forced,
-            **alike(self, View, "in_flight", "outcomes"),
+            standby_site=None if self.standby_site is None else self.standby_site.view(),
+            **alike(self, View, "in_flight", "outcomes", "standby_site"),
             orders=self.orders,
             **alike(reading, View, "members", "orders"),
         )

@@ -6,13 +6,15 @@ import contextlib
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol, cast
 
 from actions.base import ActionTooLate, CancellableWait, Guard
 from agent.coordination.coordinator import Coordinator
 from agent.decision.command import Command, SetSyncNames, StopReceiving
 from agent.decision.failsafe import PromiseReply, Question, is_in_force, speaks_of
 from agent.decision.group import FenceLayer
+from agent.decision.order import OrderRequest
+from agent.decision.sites import is_move
 from agent.engines.contract import Service
 from agent.followers.endpoints import LeaderEndpoints
 from agent.followers.hooks import HookSpec
@@ -27,6 +29,9 @@ from agent.toolkit.errors import CoordinationRefused, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed
 from agent.watchdog.deadline import Kind
+
+if TYPE_CHECKING:
+    from agent.coordination.two_sites import ActiveSiteCoordinator
 
 
 async def _not_wired() -> None:
@@ -125,6 +130,24 @@ class ExecutorContext:
     """Reads the local service's facts anew; set by the control loop."""
     refresh_reading: Callable[[], Awaitable[None]] = _not_wired
     """Reads the group's folder anew; set by the control loop."""
+    reconnect: Callable[[], None] = lambda: None
+    """Restarts the tasks that use the coordinators, after a move; set by the control loop."""
+
+    @property
+    def two_sites(self) -> ActiveSiteCoordinator:
+        """The coordinator of a group that has a standby site."""
+        return cast("ActiveSiteCoordinator", self.coordinator)
+
+    def coordinator_for(self, request: OrderRequest) -> Coordinator:
+        """The coordinator in which this order belongs."""
+        site = self.knowledge.standby_site
+        return self.two_sites.by_site[site.name] if site is not None and is_move(self.knowledge.group, request) else self.coordinator
+
+    @property
+    def coordinators(self) -> tuple[Coordinator, ...]:
+        """The group's coordinator, and that of the standby site if there is one."""
+        site = self.knowledge.standby_site
+        return (self.coordinator,) if site is None else (self.coordinator, self.two_sites.by_site[site.name])
 
     def the_service(self) -> Service:
         """The local service. Only members get commands for it."""

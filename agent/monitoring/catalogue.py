@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from agent.configuration.check_kinds import build_check, loaded_kind, options_of
 from agent.configuration.engine_section import instance_of
 from agent.configuration.model import CheckEntry, Configuration
+from agent.decision.severity import Severity
 from agent.monitoring.scheduler import ScheduledCheck
 from agent.monitoring.worker.handle import WorkerCheck
 from checks.base import AnyCheck
@@ -50,7 +51,9 @@ def _in_worker(pool: WorkerPool, name: str, entry: CheckEntry, health: frozenset
     if not is_plugin(entry.type):
         kind, options = loaded_kind(entry.type), options_of(entry)
         return WorkerCheck(*known, options, partial(kind, entry.level, options), kind.part, is_health=is_health, is_batched=is_batched)
-    check = WorkerCheck(*known, entry.others, partial(build_check, entry), is_plugin=True, is_health=is_health, is_batched=is_batched)
+    check = WorkerCheck(
+        *known, (entry.others, entry.severity), partial(build_check, entry), is_plugin=True, is_health=is_health, is_batched=is_batched
+    )
     # Restarting the worker of a health check would delay a failover, so other plugins are kept out of it.
     return replace(check, worker="plugins") if health and not is_health else check
 
@@ -65,4 +68,5 @@ def _scheduled(name: str, entry: CheckEntry, configuration: Configuration, check
         rise=entry.rise or defaults.rise,
         fall=entry.fall or defaults.fall,
         requires=entry.requires,
+        severity=Severity(entry.severity) if entry.severity in tuple(Severity) else Severity.CRITICAL,
     )

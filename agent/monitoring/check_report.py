@@ -6,16 +6,22 @@ counted, a status change becomes an event, and a service whose health depends on
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
+import structlog
+
 from agent.decision.event_kind import EventKind
+from agent.monitoring.check_history import CheckHistory, Day
 from agent.monitoring.facts import MAX_TEXT, flatten
 from agent.monitoring.scheduler import CheckState, RunStatus
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import CheckKey, Metrics
 from agent.reporting.status import CheckStatus
 from checks.base import Status
+from checks.measuring import Description
+
+logger = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,22 +34,37 @@ class CheckReport:
     log: tuple[str, ...] = ()
     """The steps of the last run."""
     facts: Mapping[str, str] = field(default_factory=dict)
-    """What the last run read that brought any, by its path."""
+    """The newest facts that any run brought, by their paths."""
+    stale_facts_wall_s: float | None = None
+    """When `facts` were read, if the last run brought none."""
+    measurements: tuple[Description, ...] = ()
+    """Describes `check.measurements`."""
+    day: Day | None = None
 
 
-def check_report(check: CheckStatus, state: CheckState) -> CheckReport:
+def check_report(check: CheckStatus, state: CheckState, day: Day | None = None) -> CheckReport:
     """The report of `check`, which is in this state."""
     log = () if state.last is None else tuple(line[:MAX_TEXT] for line in state.last.log)
+    if state.measured.omitted:
+        log = (*log, f"{state.measured.omitted} values exceed the limits for measurements and are not exported")
     facts = {} if state.facts is None else flatten(state.facts)
-    return CheckReport(check, state.recent, log, facts)
+    is_stale = state.last is not None and state.last.facts is None
+    return CheckReport(check, state.recent, log, facts, state.facts_wall_s if is_stale else None, state.measured.descriptions, day)
 
 
-def count_run(metrics: Metrics, state: CheckState) -> None:
-    """Each run counts."""
+def descriptions_of(states: Iterable[CheckState]) -> tuple[Description, ...]:
+    """The descriptions of all measurements that these checks have now, each once."""
+    return tuple({each.metric: each for state in states for each in state.measured.descriptions}.values())
+
+
+def count_run(metrics: Metrics, history: CheckHistory, state: CheckState) -> None:
+    """Count the last run in the metrics and in the history, and log it at the level debug."""
     last = state.last
     if last is not None:
         key = CheckKey(state.name, state.scheduled.check.kind, state.scheduled.check.level.value)
         metrics.check_ran(key, last.status, last.latency_s, state.ran_wall_s or 0.0)
+        history.record(state.name, state.status, last.latency_s, state.ran_wall_s or 0.0)
+        logger.debug("check.ran", check=state.name, status=last.status, latency_s=last.latency_s, sentence=last.sentence, steps=last.log)
 
 
 def judge(hear: Callable[[str, Status, str], bool], look_anew: Callable[[], None], state: CheckState) -> None:
@@ -53,5 +74,6 @@ def judge(hear: Callable[[str, Status, str], bool], look_anew: Callable[[], None
 
 
 def note_change(audit: EventLog, state: CheckState) -> None:
-    """Each change of a verdict is an event."""
-    audit.note(EventKind.CHECK_CHANGED, None, None, f"{state.name} is {state.status.value}: {state.sentence}", check=state.name)
+    """Record a change of status as an event. A change to any status but healthy is logged as a warning."""
+    note = audit.note if state.status is Status.HEALTHY or state.last is None else audit.warn
+    note(EventKind.CHECK_CHANGED, None, None, f"{state.name} is {state.status.value}: {state.sentence}", check=state.name)

@@ -6,11 +6,13 @@ All queries are answered from memory. A single node needs no coordinator.
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 import agent
 from agent.configuration.gates import Ha, check_of, gate_specs
+from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
 from agent.configuration.remediations import checks_asked
 from agent.coordination.coordinator import Coordinator
@@ -18,18 +20,19 @@ from agent.coordination.health_report import (
     MAX_SENTENCE,
     MOST_ILL,
     NodeHealthReport,
-    ReceivedHealthReport,
     ReportedCheck,
     ReportedCloudspace,
 )
-from agent.coordination.health_report_exchange import SILENT_AFTER_S, HealthReportExchange
+from agent.coordination.health_report_exchange import SILENT_AFTER_S, HealthReportExchange, is_current
 from agent.decision.event_kind import EventKind
 from agent.decision.gates import ComponentHealth, GateDecision, GateSpec, components_of, decide_gate
+from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.monitoring.cloudspaces import cloudspace_of
+from agent.monitoring.overview_exchange import OverviewExchange
 from agent.monitoring.scheduler import CheckState, Scheduler
 from agent.reporting.events import EventLog
 from agent.reporting.gate_status import NO_PART, gate_status, ha_status
-from agent.reporting.other_nodes import other_nodes
+from agent.reporting.other_nodes import with_report
 from agent.reporting.status import GateStatus, HaStatus, OtherNode
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -48,13 +51,15 @@ class GateKeeper:
         self._clock = clock
         self._scheduler = scheduler
         self._audit = audit
-        self._exchange = HealthReportExchange(node, clock, coordinator, self._bulletin, self._look_soon)
+        self._exchange = HealthReportExchange(node, clock, coordinator, self._bulletin, self._heard_news)
+        self.overviews = OverviewExchange(node, clock, coordinator, self._exchange)
         self._gates: tuple[GateSpec, ...] = ()
         self._ha: Ha | None = None
         self._needed: tuple[str, ...] = ()
         self._nodes: tuple[str, ...] = ()
-        self._pages: Mapping[str, str] = {}
-        """Of the other nodes."""
+        self._others: tuple[OtherNode, ...] = ()
+        """As far as the configuration describes them."""
+        self.addresses: Mapping[str, str] = {}
         self._decisions: dict[str, GateDecision] = {}
         self._bell = asyncio.Event()
         self._looking: asyncio.Task[None] | None = None
@@ -67,14 +72,20 @@ class GateKeeper:
         """Keep the gates of this configuration; those that stay as they are go on."""
         self._taken = self._clock.now()
         before = {gate.name: gate for gate in self._gates}
-        self._gates, self._ha = gate_specs(configuration), configuration.ha
+        self._nodes = nodes_sharing_coordinator(configuration, self._node)
+        self._gates, self._ha = gate_specs(configuration, self._nodes), configuration.ha
         self._decisions = {gate.name: self._decisions[gate.name] for gate in self._gates if before.get(gate.name) == gate}
         cloudspaces = () if self._ha is None else tuple(filter(None, (self._ha.primary, self._ha.secondary)))
         gated = {each.name for gate in self._gates for each in components_of(gate.needs)}
         self._needed = tuple(sorted(gated | set(cloudspaces) | checks_asked(configuration)))
-        self._nodes = tuple(configuration.nodes)
+        self.addresses = {name: node.address for name, node in configuration.nodes.items()}
         scheme = "http" if configuration.api.tls is None else "https"
-        self._pages = {name: f"{scheme}://{node.api}/" for name, node in configuration.nodes.items() if name != self._node}
+        counts = Counter(name for check in configuration.checks.values() for name in check.on or self._nodes)
+        self._others = tuple(
+            OtherNode(name, page=f"{scheme}://{node.api}/", configured_checks=counts[name])
+            for name, node in sorted(configuration.nodes.items())
+            if name != self._node and name in self._nodes
+        )
         if len(self._nodes) > 1:
             self._exchange.start()
         else:
@@ -87,6 +98,7 @@ class GateKeeper:
 
     async def stop(self) -> None:
         """Look no more, and fall silent."""
+        await self.overviews.stop()
         await self._exchange.stop()
         await self._rest()
 
@@ -100,6 +112,11 @@ class GateKeeper:
         """A check of this node changed: its gates look at it, and the others hear of it."""
         self._look_soon()
         self._exchange.tell_soon()
+        self.overviews.publish_soon()
+
+    def _heard_news(self) -> None:
+        self._look_soon()
+        self.overviews.serve_requests()
 
     def _look_soon(self) -> None:
         self._bell.set()
@@ -121,13 +138,16 @@ class GateKeeper:
         """What the others should know of this node."""
         states, now = self._scheduler.states(), self._clock.now()
         ill = [name for name, state in sorted(states.items()) if state.last is not None and state.status is not Status.HEALTHY]
-        told = {name: _told(name, states[name], self._taken, now) for name in ill[:MOST_ILL]}
+        told = {name: _with_causes(states[name], now) for name in sorted(ill, key=lambda name: _urgency(states[name]))[:MOST_ILL]}
         healthy = sum(state.status is Status.HEALTHY for state in states.values())
-        return NodeHealthReport(0, "", *self._own_checks(), ill=told, healthy_checks=healthy, version=agent.__version__)
+        report = NodeHealthReport(0, "", *self._own_checks(), ill=told, healthy_checks=healthy, version=agent.__version__)
+        return replace(report, wants_overviews=self.overviews.is_wanted, publishes_overview=self.overviews.is_published)
 
     def others(self) -> tuple[OtherNode, ...]:
         """What the other nodes say of their checks."""
-        return other_nodes(self._pages, self._exchange.heard(), self._clock.now())
+        heard, now = self._exchange.heard(), self._clock.now()
+        silent = {node.name: silent_s for node in self._others if (silent_s := self._silent_s(node.name, now)) >= SILENT_AFTER_S}
+        return tuple(with_report(replace(node, silent_s=silent.get(node.name)), heard.get(node.name), now) for node in self._others)
 
     def _own_checks(self) -> tuple[Mapping[str, ReportedCheck], Mapping[str, ReportedCloudspace]]:
         """What the checks of this very node say, of all that any gate needs."""
@@ -141,7 +161,7 @@ class GateKeeper:
         own, _ = self._own_checks()
         checks = {need: {self._node: own[need]} if need in own else {} for need in self._needed}
         for node, heard in self._exchange.heard().items():
-            if _is_heard(heard, now):
+            if is_current(heard, now):
                 for need in checks.keys() & heard.bulletin.checks.keys():
                     told = heard.bulletin.checks[need]
                     checks[need][node] = replace(told, for_s=told.for_s + _lasted_s(heard.at, now))
@@ -213,12 +233,7 @@ class GateKeeper:
         for heard in sorted(self._exchange.heard().values(), key=lambda heard: (heard.at is None, heard.age_s(now) or 0.0)):
             said = heard.bulletin.cloudspaces.get(check)
             if said is not None:
-                yield said if _is_heard(heard, now) else ReportedCloudspace(said.name, said.region, None, said.pools)
-
-
-def _is_heard(heard: ReceivedHealthReport, now: Instant) -> bool:
-    age_s = heard.age_s(now)
-    return age_s is not None and age_s < SILENT_AFTER_S
+                yield said if is_current(heard, now) else ReportedCloudspace(said.name, said.region, None, said.pools)
 
 
 def _standing(check: ReportedCheck, gate: GateSpec) -> ComponentHealth:
@@ -229,6 +244,14 @@ def _standing(check: ReportedCheck, gate: GateSpec) -> ComponentHealth:
 
 def _cloudspace(state: CheckState) -> ReportedCloudspace | None:
     return cloudspace_of(state.facts, is_new=state.last is not None and state.last.facts is not None)
+
+
+def _urgency(state: CheckState) -> tuple[bool, int]:
+    return SKIPPED in state.causes, (*Severity, None).index(severity_of(state.status, state.scheduled.severity))
+
+
+def _with_causes(state: CheckState, now: Instant) -> ReportedCheck:
+    return replace(_told(state.name, state, now, now), severity=state.scheduled.severity.value, causes=state.causes)
 
 
 def _told(need: str, state: CheckState, taken: Instant, now: Instant) -> ReportedCheck:

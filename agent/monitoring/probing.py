@@ -7,6 +7,8 @@ import traceback
 from dataclasses import dataclass, replace
 
 from checks.base import AnyCheck, Result, RunLog, Status
+from checks.findings import Cause
+from checks.measuring import NOTHING_MEASURED, Measured, causes_of, measure
 
 DEADLINE_GRACE_S = 0.25
 """Time after the timeout in which a probe can still report the timeout itself."""
@@ -30,6 +32,7 @@ class Outcome:
     bug: Bug | None = None
     timed_out: bool = False
     out_of_memory: bool = False
+    measured: Measured = NOTHING_MEASURED
 
 
 class Prober:
@@ -43,7 +46,9 @@ class Prober:
 
     async def run(self, timeout_s: float) -> Outcome:
         if self._stuck is not None:
-            return Outcome(Result(Status.UNKNOWN, "skipped: the previous probe timed out and is still running"))
+            return Outcome(
+                Result(Status.UNKNOWN, "skipped: the previous probe timed out and is still running", causes=(Cause.TIMEOUT.value,))
+            )
         run_log = RunLog()
         probe = asyncio.create_task(self._probe(timeout_s, run_log), name=f"probe {self.check.kind}")
         try:
@@ -58,12 +63,18 @@ class Prober:
                 self.abandoned += 1
                 probe.add_done_callback(self._forget)
         if not probe.done() or probe.cancelled():
-            result = Result(Status.UNHEALTHY, f"no response within {timeout_s:g} s", timeout_s, log=tuple(run_log.lines))
+            result = Result(
+                Status.UNHEALTHY, f"no response within {timeout_s:g} s", timeout_s, log=tuple(run_log.lines), causes=(Cause.TIMEOUT.value,)
+            )
             return Outcome(result, timed_out=True)
         if (error := probe.exception()) is not None:
             return failed(error, tuple(run_log.lines))
-        result = probe.result() if probe.result().log else replace(probe.result(), log=tuple(run_log.lines))
-        return Outcome(result) if run_log.error is None else replace(failed(run_log.error), result=result)
+        result = replace(probe.result(), log=probe.result().log or tuple(run_log.lines), causes=causes_of(probe.result()))
+        try:
+            measured = measure(type(self.check), result.facts)
+        except Exception as bug:  # noqa: BLE001 - a plugin's; it is logged, and the check's status remains valid
+            return replace(failed(bug), result=result)
+        return Outcome(result, measured=measured) if run_log.error is None else replace(failed(run_log.error), result=result)
 
     def cancel(self) -> None:
         """Cancel an abandoned probe again."""
@@ -84,7 +95,9 @@ class Prober:
 
 def failed(error: BaseException, log: tuple[str, ...] = ()) -> Outcome:
     """The outcome of a run that raised `error`. The status message omits the exception's text, which can contain a secret."""
-    result = Result(Status.UNKNOWN, f"the check failed with an internal error ({type(error).__name__})", log=log)
+    result = Result(
+        Status.UNKNOWN, f"the check failed with an internal error ({type(error).__name__})", log=log, causes=(Cause.INTERNAL_ERROR.value,)
+    )
     if isinstance(error, MemoryError):  # formatting a traceback needs memory
         return Outcome(result, out_of_memory=True)
     lines = [f"{frame.f_code.co_filename}:{line}" for frame, line in traceback.walk_tb(error.__traceback__)]

@@ -16,6 +16,7 @@ from typing import TypeVar
 
 import structlog
 
+from agent.decision.severity import SKIPPED, Severity
 from agent.monitoring.probing import Bug, Outcome, Prober
 from agent.monitoring.rise_fall import Part, RiseFall, step_parts
 from agent.monitoring.timetable import Timetable
@@ -23,6 +24,7 @@ from agent.monitoring.worker.handle import PARALLEL, WorkerCheck
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant
 from checks.base import AnyCheck, Facts, Result, Status
+from checks.measuring import NOTHING_MEASURED, Measured
 
 MAX_BUGS = 10
 """Distinct tracebacks that are logged for one check."""
@@ -47,6 +49,7 @@ class ScheduledCheck:
     rise: int
     fall: int
     requires: tuple[str, ...] = ()
+    severity: Severity = Severity.CRITICAL
 
     def is_same(self, other: ScheduledCheck) -> bool:
         """Whether the other asks the same of the same target on the same schedule."""
@@ -87,8 +90,13 @@ class CheckState:
     """What of it may be asked about by itself."""
     facts: Facts | None = None
     """The newest that any run brought; those of `last` may be missing."""
+    facts_wall_s: float | None = None
     recent: tuple[RunStatus, ...] = ()
     """The last runs, the newest at the end."""
+    measured: Measured = NOTHING_MEASURED
+    """The measurements of the last run; none if it brought no facts."""
+    causes: tuple[str, ...] = ()
+    """Why `status` is not healthy: the causes of the last run with that status."""
 
     @property
     def name(self) -> str:
@@ -212,14 +220,12 @@ class Scheduler:
 
     async def _run(self, entry: _Entry) -> Result:
         try:
-            result = self._not_asked(entry)
-            if result is None:
-                outcome = await self._probe(entry)
-                result = outcome.result
-                if outcome.bug is not None:
-                    _log_once(entry, outcome.bug)
-            self._take(entry, result)
-            return result
+            skipped = self._not_asked(entry)
+            outcome = await self._probe(entry) if skipped is None else Outcome(skipped)
+            if outcome.bug is not None:
+                _log_once(entry, outcome.bug)
+            self._take(entry, outcome.result, outcome.measured)
+            return outcome.result
         finally:
             entry.run = None
 
@@ -229,7 +235,7 @@ class Scheduler:
             required = self._entries.get(name)
             if required is not None and required.state.status is Status.UNHEALTHY:
                 said = required.state.last.sentence if required.state.last is not None else ""
-                return Result(Status.UNKNOWN, f"skipped because the required check {name} is unhealthy: {said}")
+                return Result(Status.UNKNOWN, f"skipped because the required check {name} is unhealthy: {said}", causes=(SKIPPED,))
         return None
 
     async def _probe(self, entry: _Entry) -> Outcome:
@@ -241,7 +247,7 @@ class Scheduler:
         entry.state = replace(entry.state, abandoned=entry.runner.abandoned)
         return outcome
 
-    def _take(self, entry: _Entry, result: Result) -> None:
+    def _take(self, entry: _Entry, result: Result, measured: Measured) -> None:
         """Note one run's result and tell whoever wants to know."""
         before, now, wall_s = entry.state, self._clock.now(), self._clock.wall_s()
         verdict = before.verdict.step(result)
@@ -257,7 +263,10 @@ class Scheduler:
             failures=before.failures + is_failure,
             parts=step_parts(before.parts, result, before.scheduled.rise, before.scheduled.fall, now),
             facts=result.facts or before.facts,
+            facts_wall_s=before.facts_wall_s if result.facts is None else wall_s,
             recent=(*before.recent[1 - RECENT :], RunStatus(result.status, result.latency_s)),
+            measured=measured,
+            causes=result.causes if result.status is verdict.status else before.causes if verdict.status is before.status else (),
         )
         if self._on_run is not None:
             _tell(self._on_run, entry.state)

@@ -15,7 +15,6 @@ from typing import ClassVar
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode, encode
-from agent.decision.event_kind import ConditionKind
 from agent.decision.transaction import Operation, Verb
 from agent.notifications.notices import Message, Notice, Stage
 from agent.notifications.troubles import AlertCondition
@@ -38,6 +37,8 @@ class Known:
     began_wall_s: float
     times: int = 1
     """How often."""
+    was_down: bool = True
+    """`AlertCondition.is_down` in any of the notifications."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +138,8 @@ class Seen:
 
     is_ill: bool
     since: Instant
+    down_since: Instant | None = None
+    """The same for `AlertCondition.is_down`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,14 +184,16 @@ def looked(before: Mapping[str, Seen], standings: Iterable[AlertCondition], now:
         if standing.is_ill is None:
             after |= {} if was is None else {standing.key: was}
         else:
-            after[standing.key] = was if was is not None and was.is_ill is standing.is_ill else Seen(standing.is_ill, now)
+            same = was if was is not None and was.is_ill is standing.is_ill else Seen(standing.is_ill, now)
+            down_since = (same.down_since or now) if standing.is_ill and standing.is_down else None
+            after[standing.key] = same if down_since is same.down_since else replace(same, down_since=down_since)
     return after
 
 
 def anew(seen: Mapping[str, Seen], before: Mapping[str, Known], after: Mapping[str, Known], now: Instant) -> dict[str, Seen]:
     """After news of what people know: what another node told just now has to last anew before this one contradicts it."""
     changed = before.keys() ^ after.keys()
-    return {key: Seen(each.is_ill, now) if key in changed else each for key, each in seen.items()}
+    return {key: Seen(each.is_ill, now, each.down_since and now) if key in changed else each for key, each in seen.items()}
 
 
 def due(rules: Rules, sight: NotifierInput, happenings: tuple[Happened, ...]) -> Telling | None:
@@ -221,13 +226,17 @@ def _word(rules: Rules, sight: NotifierInput, key: str) -> _Word | None:
     if stands is None:
         return None
     lasted_s = observer_elapsed_s(stands.since, sight.now)
+    if stands.is_ill and not standing.sentence:  # its state is unknown now, so there is nothing to say
+        return None
+    down_s = -1.0 if stands.down_since is None else observer_elapsed_s(stands.down_since, sight.now)
+    is_down_long = down_s >= rules.after_s * (1 if standing.is_urgent else BY_DAY)
     if told is None:
-        patience_s = rules.after_s * (1 if standing.event is ConditionKind.NO_WRITES else BY_DAY)
         if not stands.is_ill or lasted_s < rules.after_s / 2:
             return None
         ill_s = max(lasted_s, standing.for_s)
         notice = standing.notice(Stage.BEGAN, sight.wall_s, ill_s)
-        return _Word(key, notice, Known(sight.node, sight.wall_s - ill_s), lasted_s >= patience_s)
+        begun = Known(sight.node, sight.wall_s - ill_s, was_down=standing.is_down)
+        return _Word(key, notice, begun, is_down_long or lasted_s >= rules.after_s * BY_DAY)
     known, at = told
     if not sight.may_speak(known):
         return None
@@ -235,6 +244,8 @@ def _word(rules: Rules, sight: NotifierInput, key: str) -> _Word | None:
     if not stands.is_ill:
         notice = standing.notice(Stage.OVER, sight.wall_s, max(0.0, ill_s - lasted_s))
         return _Word(key, notice, None, lasted_s >= rules.after_s) if lasted_s >= rules.after_s / 2 else None
-    if observer_elapsed_s(at, sight.now) < rules.repeat_s:
+    is_worse = is_down_long and not known.was_down
+    if not is_worse and observer_elapsed_s(at, sight.now) < rules.repeat_s:
         return None
-    return _Word(key, standing.notice(Stage.LASTS, sight.wall_s, ill_s), replace(known, by=sight.node, times=known.times + 1), is_due=True)
+    again = replace(known, by=sight.node, times=known.times + 1, was_down=known.was_down or standing.is_down)
+    return _Word(key, standing.notice(Stage.BEGAN if is_worse else Stage.LASTS, sight.wall_s, ill_s), again, is_due=True)

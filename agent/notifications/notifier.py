@@ -26,7 +26,7 @@ from agent.notifications.transports import WEBHOOK_S, WebhookTransport, way_of
 from agent.notifications.troubles import of_channel, standings_of
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import Metrics
-from agent.reporting.status import Level, StatusDocument, Verdict, worst_of
+from agent.reporting.status import Level, StatusDocument, Verdict
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import observer_elapsed_s
@@ -222,15 +222,13 @@ class Pulse:
 
 def pulse_body(status: StatusDocument) -> dict[str, object]:
     """What it says: who lives, and the worst that it sees. Pure."""
-    verdicts = [group.verdict for group in status.groups if group.verdict is not None]
-    worst = worst_of(verdict.level for verdict in verdicts)
-    first = next((verdict for verdict in verdicts if verdict.level is worst), Verdict(Level.GOOD, "no groups are configured"))
+    first = next(iter(status.verdicts), Verdict(Level.GOOD, "no groups are configured"))
     text = f"{status.node}: {first.line}"
     return {
         "version": VERSION,
         "text": for_chat(text),
         "title": text,
-        "level": worst.value,
+        "level": first.level.value,
         "node": status.node,
         "time": time_text(status.wall_s),
     }

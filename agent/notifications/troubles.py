@@ -10,19 +10,19 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
-from agent.coordination.health_report_exchange import SILENT_AFTER_S
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.decision.remediation import Verdict as Outcome
+from agent.decision.severity import Severity
 from agent.notifications.notices import Notice, Stage
+from agent.reporting.check_verdicts import backup_verdict, check_problems, gate_verdict, silence_verdict
 from agent.reporting.events import Event
-from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, lasting
+from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict, lasting
 from checks.base import Status
 
 STATES = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED})
 """Events whose state is looked at instead."""
-MOST_NAMED = 5
+LEVELS = {Severity.CRITICAL: Level.BAD, Severity.WARNING: Level.FAIR, Severity.INFO: Level.GOOD}
 NO_STEP = Step()
-NOT_RUN, WELL = (Status.UNKNOWN.value, ""), (Status.HEALTHY.value, "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +39,12 @@ class AlertCondition:
     step: Step = NO_STEP
     for_s: float = 0.0
     """For how long it has been ill already when it is first seen so."""
+    is_down: bool = True
+    """False for a check that is only degraded or unknown. It is notified again when it becomes unhealthy."""
+
+    @property
+    def is_urgent(self) -> bool:
+        return self.event is ConditionKind.NO_WRITES or (self.event is ConditionKind.CHECK and self.level is Level.BAD)
 
     @property
     def key(self) -> str:
@@ -58,9 +64,7 @@ class AlertCondition:
 def standings_of(document: StatusDocument, places: Mapping[str, frozenset[str]]) -> tuple[AlertCondition, ...]:
     """Everything that may trouble people. `places`: by check, the nodes that run it."""
     groups = (each for group in document.groups for each in _of_group(group))
-    said = _said(document)
-    checks = (_of_check(name, nodes, said, document.node) for name, nodes in places.items())
-    return (*groups, *checks, *_of_gates(document))
+    return (*groups, *_of_checks(document, places), *_of_backups(document), *_of_gates(document))
 
 
 def _of_group(group: GroupStatus) -> Iterator[AlertCondition]:
@@ -76,45 +80,47 @@ def _of_group(group: GroupStatus) -> Iterator[AlertCondition]:
     yield AlertCondition(ConditionKind.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *told)
 
 
-CheckResults = Mapping[str, tuple[str, str]]
-"""By check, the status and its sentence."""
+def _of_checks(document: StatusDocument, places: Mapping[str, frozenset[str]]) -> Iterator[AlertCondition]:
+    """One condition per check, however many nodes run it. Other nodes report only the checks that are not healthy."""
+    others = (replace(node, checks=tuple(c for c in node.checks if node.name in places.get(c.name, ()))) for node in document.others)
+    problems = check_problems(replace(document, others=tuple(others)))  # another node may have a different configuration
+    reporting = {node.name for node in document.others if node.heard_s is not None and node.silent_s is None}
+    listed = {(node.name, check.name) for node in document.others for check in node.checks}
+    healthy = {check.name for check in document.checks if check.status == Status.HEALTHY}
+    for name, nodes in places.items():
+        well = f"{name} is healthy again"
+        if (problem := problems.get(name)) is not None:
+            verdict = replace(problem.verdict, level=LEVELS[problem.severity])
+            yield _condition(ConditionKind.CHECK, name, well, verdict, is_down=problem.status is Status.UNHEALTHY)
+        else:
+            is_healthy = name in healthy or any((node, name) not in listed for node in nodes & reporting)
+            yield AlertCondition(ConditionKind.CHECK, name, False if is_healthy else None, well)
+    for node in document.others:
+        silent = _condition(ConditionKind.CHECK, f"checks on {node.name}", f"{node.name} reports its checks again", silence_verdict(node))
+        if node.configured_checks:
+            yield silent if silent.is_ill or node.heard_s is not None else replace(silent, is_ill=None)
 
 
-def _said(document: StatusDocument) -> dict[str, CheckResults]:
-    """What each node that is heard says. Others only tell of what is not healthy."""
-    said: dict[str, CheckResults] = {
-        document.node: {c.name: (c.status if c.last_run_wall_s is not None else Status.UNKNOWN, c.sentence) for c in document.checks}
-    }
-    for other in document.others:
-        if other.heard_s is not None and other.heard_s < SILENT_AFTER_S:
-            said[other.name] = {check.name: (check.status, check.sentence) for check in other.checks}
-    return said
-
-
-def _of_check(name: str, nodes: frozenset[str], said: Mapping[str, CheckResults], own: str) -> AlertCondition:
-    """One trouble, however many nodes find it."""
-    found = {node: said[node].get(name, NOT_RUN if node == own else WELL) for node in sorted(nodes & said.keys())}
-    ill = [node for node, (status, _) in found.items() if status == Status.UNHEALTHY]
-    is_known = any(status != Status.UNKNOWN for status, _ in found.values())
-    whose = f" as seen by {' and '.join(ill[:MOST_NAMED])}" if ill and len(nodes) > 1 else ""
-    told = (f"{name} is unhealthy{whose}", found[ill[0]][1] if ill else "", Step("To re-run the check", f"quorate check {name}"))
-    return AlertCondition(ConditionKind.CHECK, name, bool(ill) if is_known else None, f"{name} is healthy again", Level.FAIR, *told)
+def _of_backups(document: StatusDocument) -> Iterator[AlertCondition]:
+    for backups in document.backups:
+        name, is_down = backups.check_name, backups.status == Status.UNHEALTHY
+        condition = _condition(ConditionKind.CHECK, name, f"{name} is healthy again", backup_verdict(backups), is_down=is_down)
+        yield replace(condition, is_ill=None) if backups.status == Status.UNKNOWN else condition
 
 
 def _of_gates(document: StatusDocument) -> Iterator[AlertCondition]:
     for gate in document.gates:
-        is_closed = None if gate.state == "unknown" or gate.opens_in_s is not None else not gate.is_open
-        step = Step("To see what blocks it", f"quorate gate {gate.name}")
-        yield AlertCondition(
-            ConditionKind.GATE,
-            gate.name,
-            is_closed,
-            f"gate {gate.name} is open again",
-            Level.FAIR,
-            f"gate {gate.name} is closed",
-            gate.sentence,
-            step,
-        )
+        closed = _condition(ConditionKind.GATE, gate.name, f"gate {gate.name} is open again", gate_verdict(gate))
+        yield replace(closed, is_ill=None) if gate.state == "unknown" or gate.opens_in_s is not None else closed
+
+
+def _condition(event: ConditionKind, subject: str, well: str, verdict: Verdict | None, *, is_down: bool = True) -> AlertCondition:
+    condition = AlertCondition(event, subject, verdict is not None, well, is_down=is_down)
+    return (
+        condition
+        if verdict is None
+        else replace(condition, level=verdict.level, sentence=verdict.sentence, why=verdict.why, step=verdict.step)
+    )
 
 
 def of_channel(node: str, channel: str, problem: str) -> AlertCondition:
@@ -137,6 +143,9 @@ def happened(event: Event, node: str) -> Notice | None:
     notice = Notice(event.kind.value, subject, Stage.HAPPENED, level, event.sentence, event.wall_s)
     if event.kind is EventKind.REMEDIATION_ASKS:
         return replace(notice, level=Level.BAD, todo="To approve", command=f"quorate remediation approve {event.fields.get('run')}")
+    if event.kind is EventKind.JOB_FAILED:
+        details = f"quorate job show {event.fields.get('job')}"
+        return replace(notice, sentence=f"{subject}: {event.sentence}", todo="For details", command=details)
     if event.kind is EventKind.LEADER_CHANGED:
         return replace(notice, sentence=f"{subject}: {event.sentence}")
     where = node if subject == node else f"{subject} on {node}"

@@ -24,6 +24,8 @@ MAX_WAITING = 200
 """Events that wait for one slow listener."""
 MAX_FIELDS = 16
 MAX_TEXT = 500
+FAILURES = frozenset({EventKind.SERVICE_DIED, EventKind.COMMAND_FAILED, EventKind.SIGNPOST_FAILED, EventKind.WATCHDOG_LOST})
+"""Events that are always logged as warnings."""
 
 Scalar = str | int | float | bool | None
 
@@ -103,7 +105,7 @@ class EventLog:
 
     def note(self, kind: EventKind, group: str | None, epoch: int | None, sentence: str, **fields: Scalar) -> Event:
         """Something happened now: keep it, log it, tell who listens. Too many fields and too long texts are cut."""
-        return self._record(self._log.info, kind, group, epoch, sentence, fields)
+        return self._record(self._log.warning if kind in FAILURES else self._log.info, kind, group, epoch, sentence, fields)
 
     def warn(self, kind: EventKind, group: str | None, epoch: int | None, sentence: str, **fields: Scalar) -> Event:
         """Like `note`, but the log line has the level warning."""

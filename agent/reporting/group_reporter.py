@@ -126,6 +126,8 @@ class GroupReporter:
         """Of the takeover that was decided last; it counts once that is committed."""
         self._succession: Succession | None = None
         self.watch = GroupWatch(before)
+        self.drill_note: Callable[[], str] = lambda: ""
+        """Names the drill that has interrupted the group, if any."""
         self._served: int | None = None
         """The epoch in which writes were taken last."""
         self._refusal = ""
@@ -216,9 +218,8 @@ class GroupReporter:
         without_s, wall_s, node = observer_elapsed_s(*writes.gap), self._clock.wall_s(), view.node
         if without_s >= NOTED_S:
             times = wall_s - without_s, wall_s, without_s
-            entry = HistoryEntry(
-                record.epoch, node, node, HistoryReason.BACK, *times, None, self._lost_bytes(view), killed or self._refusal
-            )
+            sentence = f"{killed or self._refusal}{self.drill_note()}"
+            entry = HistoryEntry(record.epoch, node, node, HistoryReason.BACK, *times, None, self._lost_bytes(view), sentence)
             self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
     def _tell_coordination(self, view: View, now: Instant) -> None:
@@ -317,7 +318,7 @@ class GroupReporter:
             duration_s=duration_s,
             timeline=None if position is None else position.timeline,
             lost_bytes=lost if succession.order is None else _ordered_loss(succession.order, lost),
-            sentence=succession.sentence,
+            sentence=f"{succession.sentence}{self.drill_note()}",
             steps=() if succession.previous_leader is None else self._passage.steps(promoted.ended.after(-duration_s)),
         )
         self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
@@ -327,7 +328,7 @@ class GroupReporter:
             words = f"{view.node} is the leader after {duration_s:.1f} s of downtime"
         else:
             return
-        self._note(EventKind.LEADER_CHANGED, f"{words} ({succession.sentence})", promoted.ended, command.epoch)
+        self._note(EventKind.LEADER_CHANGED, f"{words} ({entry.sentence})", promoted.ended, command.epoch)
 
     def _lost_bytes(self, view: View) -> int | None:
         """In `async`, writes after the last renewal may be lost unseen, so finding no loss proves nothing."""

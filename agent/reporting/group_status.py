@@ -66,9 +66,12 @@ def build_group_status(
         ),
         failsafe=_failsafe(view, now),
         orders=tuple(order_status(view.group.name, each.order) for each in view.orders),
-        left_out=() if record is None else record.left_out,
+        left_out=()
+        if record is None
+        else tuple(name for name in record.left_out if name in view.group.voters or view.standby_site is None),
         warnings=(*failover_warnings(view, leader, now), *setting_warnings(view.group.name, reported)),
         differing_settings=tuple(differing_settings(reported)),
+        max_lag_bytes=None if view.group.engine == "service" else view.group.max_lag_bytes,
     )
 
 
@@ -229,3 +232,11 @@ def _failsafe(view: View, now: Instant) -> FailsafeStatus:
 def _fences(view: View) -> FenceStatus:
     required, standing = tuple(sorted(view.group.required_fences)), tuple(sorted(view.fences.standing))
     return FenceStatus(required, standing, **alike(view.fences, FenceStatus, "standing"))
+
+
+def is_streaming(status: GroupStatus, name: str) -> bool:
+    return any(member.name == name and member.state is ServiceState.STANDBY and member.receiving for member in status.members)
+
+
+def has_primary(status: GroupStatus) -> bool:
+    return any(member.name == status.leader and member.state is ServiceState.PRIMARY for member in status.members)

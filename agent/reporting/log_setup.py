@@ -21,6 +21,9 @@ import structlog
 
 from agent.toolkit.secrets import MASK, hide_secrets, is_secret_key
 
+LEVEL_VARIABLE = "QUORATE_LOG_LEVEL"
+LEVELS = {"debug": logging.DEBUG, "info": logging.INFO}
+"""No higher level is offered, because the audit trail is logged at info."""
 MAX_TEXT = 2000
 MAX_FIELDS = 40
 MAX_ITEMS = 50
@@ -152,7 +155,7 @@ class _FromLibraries(logging.Handler):
 
 def configure_logging(descriptor: int = 2) -> LineWriter:
     """Have all log lines of this process written to `descriptor`; the writer, to be flushed at the end. Call it once."""
-    writer = LineWriter(descriptor)
+    writer, level = LineWriter(descriptor), os.environ.get(LEVEL_VARIABLE) or "info"
     renderer: structlog.typing.Processor = structlog.processors.JSONRenderer(ensure_ascii=False, default=str)
     if _is_terminal(descriptor):
         renderer = structlog.dev.ConsoleRenderer(colors="NO_COLOR" not in os.environ)
@@ -164,12 +167,14 @@ def configure_logging(descriptor: int = 2) -> LineWriter:
             _bound_values,
             renderer,
         ],
-        wrapper_class=structlog.make_filtering_bound_logger(logging.INFO),
+        wrapper_class=structlog.make_filtering_bound_logger(LEVELS.get(level.lower(), logging.INFO)),
         logger_factory=lambda *_: _Logger(writer),
         cache_logger_on_first_use=False,
     )
     logging.basicConfig(handlers=[_FromLibraries()], level=logging.WARNING, force=True)
     atexit.register(writer.flush)
+    if level.lower() not in LEVELS:  # a typing error must not keep the agent from starting
+        structlog.get_logger().warning("log.level_ignored", sentence=f"{LEVEL_VARIABLE} is {level!r}; expected {' or '.join(LEVELS)}")
     return writer
 
 

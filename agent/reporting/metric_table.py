@@ -9,20 +9,22 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 
-from prometheus_client import Counter, Gauge, Histogram
-from prometheus_client.metrics import MetricWrapperBase
-
 from agent.decision.explain import Blocker
 from agent.decision.gates import GateState
 from agent.decision.group import FenceLayer
 from agent.decision.situation import SentinelSituation, Situation
 from agent.decision.view import CircuitState, EndpointView, RefusalCause
+from agent.reporting import job_metrics
+from agent.reporting.backup_status import BackupStatus, RepositoryStatus
+from agent.reporting.exposition import MetricType
 from agent.reporting.status import CheckStatus, CloudspaceStatus, GroupStatus, MemberStatus, Role, StatusDocument, VipStatus
 from checks.base import Status
 
 Reading = tuple[tuple[str, ...], float]
 _CHECK = ("check", "kind", "level")
 _GROUP = ("group",)
+_JOB = ("subject", "kind")
+_DRILL = ("group", "drill")
 
 
 def _by_group(value: Callable[[GroupStatus, StatusDocument], float | None], document: StatusDocument) -> Iterator[Reading]:
@@ -124,12 +126,24 @@ class Counted:
     name: str
     sentence: str
     labels: tuple[str, ...]
-    of: type[MetricWrapperBase]
+    of: MetricType
     bounds: tuple[float, ...] = ()
 
 
 def _of_group(name: str, sentence: str, value: Callable[[GroupStatus, StatusDocument], float | None]) -> Shown:
     return Shown(name, sentence, ("group",), partial(_by_group, value))
+
+
+def _of_backups(name: str, sentence: str, value: Callable[[BackupStatus], float | None]) -> Shown:
+    return Shown(name, sentence, _GROUP, lambda d: [((each.group,), n) for each in d.backups if (n := value(each)) is not None])
+
+
+def _of_repositories(name: str, sentence: str, value: Callable[[RepositoryStatus], float | None]) -> Shown:
+    def read(document: StatusDocument) -> Iterator[Reading]:
+        for backups in document.backups:
+            yield from (((backups.group, str(each.number)), n) for each in backups.repositories if (n := value(each)) is not None)
+
+    return Shown(name, sentence, ("group", "repo"), read)
 
 
 def _of_groups(label: str, name: str, sentence: str, read: Callable[[GroupStatus], Iterable[tuple[str, float | None]]]) -> Shown:
@@ -145,6 +159,18 @@ TABLE: tuple[Shown | Counted, ...] = (
     # -------- checks
     Shown("quorate_check_status", "1 for the state that the check is in, 0 for the others.", (*_CHECK, "state"), _check_states),
     Shown(
+        "quorate_check_info",
+        "The configured severity of the check; always 1.",
+        (*_CHECK, "severity"),
+        lambda d: (((c.name, c.kind, c.level, c.severity), 1) for c in d.checks),
+    ),
+    Shown(
+        "quorate_check_cause",
+        "1 for each cause for which the check is not healthy. Absent otherwise.",
+        (*_CHECK, "cause"),
+        lambda d: (((c.name, c.kind, c.level, cause), 1) for c in d.checks for cause in c.causes),
+    ),
+    Shown(
         "quorate_check_last_run_timestamp_seconds",
         "Unix time at which the last run of the check ended.",
         _CHECK,
@@ -156,10 +182,12 @@ TABLE: tuple[Shown | Counted, ...] = (
         _CHECK,
         partial(_by_check, lambda check: check.every_s),
     ),
-    Counted("quorate_check_last_success_timestamp_seconds", "Unix time of the last healthy run of the check.", _CHECK, Gauge),
-    Counted("quorate_check_runs_total", "Number of runs of the check.", _CHECK, Counter),
-    Counted("quorate_check_failures_total", "Number of runs of the check with the result unhealthy or unknown.", _CHECK, Counter),
-    Counted("quorate_check_duration_seconds", "Duration of a run of the check.", _CHECK, Histogram, _SHORT_S),
+    Counted("quorate_check_last_success_timestamp_seconds", "Unix time of the last healthy run of the check.", _CHECK, MetricType.GAUGE),
+    Counted("quorate_check_runs_total", "Number of runs of the check.", _CHECK, MetricType.COUNTER),
+    Counted(
+        "quorate_check_failures_total", "Number of runs of the check with the result unhealthy or unknown.", _CHECK, MetricType.COUNTER
+    ),
+    Counted("quorate_check_duration_seconds", "Duration of a run of the check.", _CHECK, MetricType.HISTOGRAM, _SHORT_S),
     # -------- groups
     _of_group(
         "quorate_group_writable",
@@ -184,7 +212,9 @@ TABLE: tuple[Shown | Counted, ...] = (
         "Time until this node's lease expires. Only on the leader.",
         lambda g, _: g.lease_remaining_s,
     ),
-    Counted("quorate_lease_renewal_seconds", "Time from sending a lease renewal until it is committed.", _GROUP, Histogram, _SHORT_S),
+    Counted(
+        "quorate_lease_renewal_seconds", "Time from sending a lease renewal until it is committed.", _GROUP, MetricType.HISTOGRAM, _SHORT_S
+    ),
     _of_groups("vote", "quorate_observer_votes", "Number of votes on the primary's health: valid down votes, and up votes.", _votes),
     _of_group(
         "quorate_failover_possible",
@@ -283,6 +313,9 @@ TABLE: tuple[Shown | Counted, ...] = (
         "Replication lag of the standby behind the position that the primary last published.",
         lambda g: ((m.name, m.lag_bytes if m.role is Role.STANDBY else None) for m in g.members),
     ),
+    _of_group(
+        "quorate_group_max_lag_bytes", "The group's max_lag: a standby that lags more is not promoted.", lambda g, _: g.max_lag_bytes
+    ),
     _of_groups(
         "member",
         "quorate_replay_lag_bytes",
@@ -293,10 +326,40 @@ TABLE: tuple[Shown | Counted, ...] = (
         "quorate_failovers_total",
         "Number of leader changes in which this node was the new leader.",
         (*_GROUP, "reason", "outcome"),
-        Counter,
+        MetricType.COUNTER,
     ),
-    Counted("quorate_failover_duration_seconds", "Duration of the write outage during a leader change.", _GROUP, Histogram, _LONG_S),
-    Counted("quorate_fences_total", "Number of times that the local service was fenced.", (*_GROUP, "layer"), Counter),
+    Counted(
+        "quorate_failover_duration_seconds", "Duration of the write outage during a leader change.", _GROUP, MetricType.HISTOGRAM, _LONG_S
+    ),
+    Counted("quorate_fences_total", "Number of times that the local service was fenced.", (*_GROUP, "layer"), MetricType.COUNTER),
+    # -------- backups
+    Shown(
+        "quorate_backup_status",
+        "1 for the current status of the group's backup check, and 0 for the others.",
+        ("group", "state"),
+        lambda d: [((each.group, state.value), each.status == state) for each in d.backups for state in Status],
+    ),
+    _of_repositories(
+        "quorate_backup_last_timestamp_seconds",
+        "Unix time at which the newest usable backup ended. Absent if there is none.",
+        lambda r: None if r.newest is None else r.newest.ended_wall_s,
+    ),
+    _of_repositories(
+        "quorate_backup_size_bytes",
+        "Size of the data that a restore of the newest usable backup produces.",
+        lambda r: None if r.newest is None else r.newest.size_bytes,
+    ),
+    _of_repositories(
+        "quorate_backup_overdue", "1 if the newest usable backup is older than two scheduled periods.", lambda r: r.is_overdue
+    ),
+    _of_repositories("quorate_backup_archive_holes", "Number of holes in the WAL archive, up to 10.", lambda r: len(r.holes)),
+    _of_repositories(
+        "quorate_backup_archive_broken",
+        "1 if a hole follows the newest backup, or the repository belongs to another cluster.",
+        lambda r: r.is_broken,
+    ),
+    _of_backups("quorate_backup_archive_lag_seconds", "How long the oldest unarchived WAL file has waited.", lambda b: b.archive_lag_s),
+    _of_backups("quorate_backup_rpo_objective_seconds", "The group's objectives.restore.rpo.", lambda b: b.rpo_objective_s),
     # -------- cloudspaces and gates
     Shown(
         "quorate_cloudspace_available_nodes",
@@ -328,6 +391,40 @@ TABLE: tuple[Shown | Counted, ...] = (
         (),
         _effective_nodes,
     ),
+    # -------- jobs and drills
+    Shown("quorate_job_running", "1 while a job of this kind is open. The subject is a group.", _JOB, job_metrics.running),
+    Shown(
+        "quorate_job_last_success_timestamp_seconds",
+        "Unix time at which a job of this kind last succeeded.",
+        _JOB,
+        partial(job_metrics.by_kind, lambda kind: kind.last_success_wall_s),
+    ),
+    Shown(
+        "quorate_job_last_failed",
+        "1 if a job of this kind has failed since the last one succeeded.",
+        _JOB,
+        partial(job_metrics.by_kind, lambda kind: kind.has_failed),
+    ),
+    Shown(
+        "quorate_job_last_duration_seconds",
+        "Duration of the last job of this kind.",
+        _JOB,
+        partial(job_metrics.by_kind, job_metrics.last_duration_s),
+    ),
+    Shown(
+        "quorate_job_overdue",
+        "1 if two scheduled times in a row have passed without success.",
+        _JOB,
+        partial(job_metrics.by_kind, lambda kind: kind.is_overdue),
+    ),
+    Shown("quorate_drill_rto_seconds", "Recovery time that the last drill measured.", _DRILL, partial(job_metrics.drill_result, "rto_s")),
+    Shown("quorate_drill_rpo_seconds", "Recovery point that the last drill measured.", _DRILL, partial(job_metrics.drill_result, "rpo_s")),
+    Shown(
+        "quorate_drill_objective_seconds",
+        "The objective (rto or rpo) of the last drill.",
+        (*_DRILL, "objective"),
+        job_metrics.drill_objectives,
+    ),
     # -------- alerts that act
     Shown(
         "quorate_remediation_runs",
@@ -342,25 +439,38 @@ TABLE: tuple[Shown | Counted, ...] = (
         lambda d: [] if d.remediations is None else [((), bool(d.remediations.paused))],
     ),
     # -------- the agent itself
-    Counted("quorate_config_last_reload_successful", "1 if the last configuration reload succeeded, 0 if it failed.", (), Gauge),
-    Counted("quorate_config_last_reload_success_timestamp_seconds", "Unix time of the last successful configuration reload.", (), Gauge),
-    Counted("quorate_notifications_sent_total", "Number of notifications that this node delivered to the channel.", ("channel",), Counter),
+    Counted("quorate_config_last_reload_successful", "1 if the last configuration reload succeeded, 0 if it failed.", (), MetricType.GAUGE),
     Counted(
-        "quorate_notifications_failed_total", "Number of failed attempts to deliver a notification to the channel.", ("channel",), Counter
+        "quorate_config_last_reload_success_timestamp_seconds",
+        "Unix time of the last successful configuration reload.",
+        (),
+        MetricType.GAUGE,
     ),
-    Counted("quorate_notifications_waiting", "Number of notifications queued for the channel.", ("channel",), Gauge),
+    Counted(
+        "quorate_notifications_sent_total",
+        "Number of notifications that this node delivered to the channel.",
+        ("channel",),
+        MetricType.COUNTER,
+    ),
+    Counted(
+        "quorate_notifications_failed_total",
+        "Number of failed attempts to deliver a notification to the channel.",
+        ("channel",),
+        MetricType.COUNTER,
+    ),
+    Counted("quorate_notifications_waiting", "Number of notifications queued for the channel.", ("channel",), MetricType.GAUGE),
     Counted(
         "quorate_action_duration_seconds",
         "Duration of the agent's actions, such as promotion or fencing.",
         ("action", "outcome"),
-        Histogram,
+        MetricType.HISTOGRAM,
         _LONG_S,
     ),
     Counted(
         "quorate_coordination_request_duration_seconds",
         "Duration of requests to the coordinator.",
         ("request", "outcome"),
-        Histogram,
+        MetricType.HISTOGRAM,
         _SHORT_S,
     ),
     Shown("quorate_coordination_up", "1 if this node can reach the coordinator.", (), lambda d: [((), d.coordination.up)]),

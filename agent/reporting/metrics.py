@@ -7,24 +7,25 @@ groups passed to `keep`, so a late result of a removed check creates no series.
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from itertools import product
-from typing import NamedTuple, TypeVar
-
-from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, disable_created_metrics
-from prometheus_client.exposition import choose_encoder
-from prometheus_client.metrics import MetricWrapperBase
-from prometheus_client.metrics_core import GaugeMetricFamily, Metric
-from prometheus_client.registry import Collector
+from typing import NamedTuple
 
 from agent.coordination.history import LED_ANEW, HistoryReason
 from agent.coordination.measured import Request, RequestOutcome
 from agent.decision.command import Command
 from agent.decision.group import FenceLayer
+from agent.reporting.exposition import Family, MetricType, content_type_for, histogram, series, write
 from agent.reporting.metric_table import TABLE, Counted, Shown
 from agent.reporting.status import StatusDocument
 from checks.base import Status
+
+Series = dict[tuple[str, ...], tuple[float, ...]]
+"""By label values, the value of a gauge or counter, or the counts of a histogram's buckets followed by its sum."""
+_COUNTED = {row.name: row for row in TABLE if isinstance(row, Counted)}
+_OWN_NAMES = frozenset(row.name + suffix for row in TABLE for suffix in ("", "_bucket", "_count", "_sum"))
 
 
 class FailoverOutcome(StrEnum):
@@ -51,45 +52,46 @@ class CheckKey(NamedTuple):
     level: str
 
 
-class _DocumentCollector(Collector):
-    """Reads the `Shown` rows of the table out of the newest document."""
-
-    def __init__(self) -> None:
-        self.document: StatusDocument | None = None
-
-    def collect(self) -> Iterator[Metric]:
-        if self.document is None:
-            return
-        for row in TABLE:
-            if isinstance(row, Shown):
-                family = GaugeMetricFamily(row.name, row.sentence, labels=row.labels)
-                for labels, value in row.read(self.document):
-                    family.add_metric(labels, float(value))
-                yield family
+def _shown(document: StatusDocument) -> Iterator[Family]:
+    for row in TABLE:
+        if isinstance(row, Shown):
+            lines = [series(row.name, zip(row.labels, labels, strict=True), value) for labels, value in row.read(document)]
+            yield Family(row.name, MetricType.GAUGE, row.sentence, lines)
 
 
-def content_type_for(accept: str) -> str:
-    """The content type of the answer to a scrape with this Accept header."""
-    return choose_encoder(accept)[1]
+def _measurements(document: StatusDocument) -> Iterator[Family]:
+    """A plugin's measurement is omitted if one of the agent's own metrics has its name."""
+    lines: dict[str, list[str]] = {}
+    for check in document.checks:
+        for sample in check.measurements:
+            lines.setdefault(sample.metric, []).append(series(sample.metric, (("check", check.name), *sample.labels.items()), sample.value))
+    for each in document.measurements:
+        if each.metric not in _OWN_NAMES:
+            yield Family(each.metric, MetricType.COUNTER if each.is_counter else MetricType.GAUGE, each.help, lines.get(each.metric, ()))
+
+
+def _counted_lines(row: Counted, values: Series) -> Iterator[str]:
+    for labels, numbers in values.items():
+        named = zip(row.labels, labels, strict=True)
+        if row.of is MetricType.HISTOGRAM:
+            yield from histogram(row.name, named, row.bounds, numbers[:-1], numbers[-1])
+        else:
+            yield series(row.name, named, numbers[0])
 
 
 class Metrics:
-    """The agent's metrics, in a registry of their own. One thread counts; another may write the exposition meanwhile."""
+    """The agent's metrics. One thread counts; another may write the exposition meanwhile."""
 
     def __init__(self) -> None:
-        disable_created_metrics()  # type: ignore[no-untyped-call]
-        self._registry = CollectorRegistry()
-        self._shown = _DocumentCollector()
-        self._registry.register(self._shown)
-        self._counted = {row.name: _make(row, self._registry) for row in TABLE if isinstance(row, Counted)}
+        self._series: dict[str, Series] = {name: {} if row.labels else {(): (0.0,)} for name, row in _COUNTED.items()}
         self._checks: frozenset[CheckKey] = frozenset()
         self._groups: frozenset[str] = frozenset()
 
     def exposition(self, document: StatusDocument, accept: str = "") -> tuple[bytes, str]:
-        """The answer to a scrape, and its content type, in the format that the Accept header asks for."""
-        self._shown.document = document
-        encode, content_type = choose_encoder(accept)
-        return encode(self._registry), content_type
+        """The response to a scrape, and its content type, in the format that the Accept header asks for."""
+        counted = (Family(name, row.of, row.sentence, _counted_lines(row, self._series[name].copy())) for name, row in _COUNTED.items())
+        content_type = content_type_for(accept)
+        return write((*_shown(document), *_measurements(document), *counted), content_type), content_type
 
     def keep(self, checks: Iterable[CheckKey], groups: Iterable[str]) -> None:
         """Count for these checks and groups, from zero where they are new; forget all others. Call it after each (re)load."""
@@ -98,19 +100,19 @@ class Metrics:
         self._checks, self._groups = frozenset(checks), frozenset(groups)
         for key in self._checks:
             for name in ("quorate_check_runs_total", "quorate_check_failures_total"):
-                self._counter(name, *key)
+                self._add(name, *key, amount=0)
         for group in self._groups:
             for layer in FenceLayer:
-                self._counter("quorate_fences_total", group, layer.value)
+                self._add("quorate_fences_total", group, layer.value, amount=0)
             for reason, outcome in product(LED_ANEW, FailoverOutcome):  # without a zero before it, the first failover is no increase
-                self._counter("quorate_failovers_total", group, reason.value, outcome.value)
+                self._add("quorate_failovers_total", group, reason.value, outcome.value, amount=0)
 
     def _forget_others(self) -> None:
         for row in TABLE:
             if isinstance(row, Counted) and row.labels[:1] in {("check",), ("group",)}:
-                for labels in _series(self._counted[row.name]):
+                for labels in tuple(self._series[row.name]):
                     if not (labels[:3] in self._checks if row.labels[0] == "check" else labels[0] in self._groups):
-                        self._counted[row.name].remove(*labels)
+                        del self._series[row.name][labels]
 
     # -------------------------------------------------------------- what happened
 
@@ -118,92 +120,76 @@ class Metrics:
         """A check ended at `wall_s` (seconds since 1970). UNKNOWN counts as a failure of the check."""
         if key not in self._checks:
             return
-        self._counter("quorate_check_runs_total", *key).inc()
+        self._add("quorate_check_runs_total", *key)
         if status in (Status.UNHEALTHY, Status.UNKNOWN):
-            self._counter("quorate_check_failures_total", *key).inc()
+            self._add("quorate_check_failures_total", *key)
         elif status is Status.HEALTHY:
-            self._gauge("quorate_check_last_success_timestamp_seconds", *key).set(wall_s)
-        self._histogram("quorate_check_duration_seconds", *key).observe(latency_s)
+            self._set("quorate_check_last_success_timestamp_seconds", *key, value=wall_s)
+        self._observe("quorate_check_duration_seconds", *key, value=latency_s)
 
     def failover_ended(self, group: str, reason: HistoryReason, outcome: FailoverOutcome, duration_s: float | None) -> None:
         """This node became the group's leader, or failed to. `duration_s`: how long nobody took writes; None: not known."""
         if group not in self._groups:
             return
-        self._counter("quorate_failovers_total", group, reason.value, outcome.value).inc()
+        self._add("quorate_failovers_total", group, reason.value, outcome.value)
         if duration_s is not None:
-            self._histogram("quorate_failover_duration_seconds", group).observe(duration_s)
+            self._observe("quorate_failover_duration_seconds", group, value=duration_s)
 
     def reloaded(self, wall_s: float, *, is_taken: bool) -> None:
         """The configuration file was read at `wall_s`, and taken or refused."""
-        self._gauge("quorate_config_last_reload_successful").set(is_taken)
+        self._set("quorate_config_last_reload_successful", value=is_taken)
         if is_taken:
-            self._gauge("quorate_config_last_reload_success_timestamp_seconds").set(wall_s)
+            self._set("quorate_config_last_reload_success_timestamp_seconds", value=wall_s)
 
     def service_fenced(self, group: str, layer: FenceLayer) -> None:
         """The local service was fenced by this layer."""
         if group in self._groups:
-            self._counter("quorate_fences_total", group, layer.value).inc()
+            self._add("quorate_fences_total", group, layer.value)
 
     def lease_renewed(self, group: str, duration_s: float) -> None:
         """A renewal was committed so long after it was sent."""
         if group in self._groups:
-            self._histogram("quorate_lease_renewal_seconds", group).observe(duration_s)
+            self._observe("quorate_lease_renewal_seconds", group, value=duration_s)
 
     def keep_channels(self, channels: Iterable[str]) -> None:
         """Count for these ways to tell people, from zero where they are new; forget all others."""
         names = ("quorate_notifications_sent_total", "quorate_notifications_failed_total", "quorate_notifications_waiting")
         kept = frozenset(channels)
         for name in names:
-            for labels in _series(self._counted[name]):
+            for labels in tuple(self._series[name]):
                 if labels[0] not in kept:
-                    self._counted[name].remove(*labels)
+                    del self._series[name][labels]
             for channel in kept:
-                _ = self._counted[name].labels(channel)
+                self._add(name, channel, amount=0)
 
     def notification_ended(self, channel: str, *, is_sent: bool) -> None:
         """A message was taken, or not."""
-        self._counter(f"quorate_notifications_{'sent' if is_sent else 'failed'}_total", channel).inc()
+        self._add(f"quorate_notifications_{'sent' if is_sent else 'failed'}_total", channel)
 
     def notifications_wait(self, channel: str, count: int) -> None:
         """So many messages are on their way."""
-        self._gauge("quorate_notifications_waiting", channel).set(count)
+        self._set("quorate_notifications_waiting", channel, value=count)
 
     def action_ended(self, command: type[Command], outcome: ActionOutcome, duration_s: float) -> None:
         """A command ended."""
-        self._histogram("quorate_action_duration_seconds", _snake(command.stored_as), outcome.value).observe(duration_s)
+        self._observe("quorate_action_duration_seconds", _snake(command.stored_as), outcome.value, value=duration_s)
 
     def coordination_asked(self, request: Request, outcome: RequestOutcome, duration_s: float) -> None:
         """The coordinator answered, or did not within its deadline."""
-        self._histogram("quorate_coordination_request_duration_seconds", request.value, outcome.value).observe(duration_s)
+        self._observe("quorate_coordination_request_duration_seconds", request.value, outcome.value, value=duration_s)
 
-    def _counter(self, name: str, *labels: str) -> Counter:
-        return _child(Counter, self._counted[name], labels)
+    def _add(self, name: str, *labels: str, amount: int = 1) -> None:
+        self._set(name, *labels, value=self._series[name].get(labels, (0.0,))[0] + amount)
 
-    def _gauge(self, name: str, *labels: str) -> Gauge:
-        return _child(Gauge, self._counted[name], labels)
+    def _set(self, name: str, *labels: str, value: float) -> None:
+        self._series[name][labels] = (value,)
 
-    def _histogram(self, name: str, *labels: str) -> Histogram:
-        return _child(Histogram, self._counted[name], labels)
-
-
-C = TypeVar("C", bound=MetricWrapperBase)
-
-
-def _make(row: Counted, registry: CollectorRegistry) -> MetricWrapperBase:
-    if row.of is Histogram:
-        return Histogram(row.name, row.sentence, row.labels, registry=registry, buckets=row.bounds)
-    return row.of(row.name, row.sentence, row.labels, registry=registry)
-
-
-def _child(kind: type[C], parent: MetricWrapperBase, labels: tuple[str, ...]) -> C:
-    child = parent.labels(*labels) if labels else parent
-    assert isinstance(child, kind)
-    return child
-
-
-def _series(metric: MetricWrapperBase) -> list[tuple[str, ...]]:
-    """The label values of all series that the metric has now, each in the order of its labels."""
-    return [tuple(labels) for labels in metric._metrics]  # noqa: SLF001 the library has no other way to list them but to write them all
+    def _observe(self, name: str, *labels: str, value: float) -> None:
+        bounds = _COUNTED[name].bounds
+        numbers = list(self._series[name].get(labels) or (0,) * (len(bounds) + 2))
+        numbers[bisect_left(bounds, value)] += 1
+        numbers[-1] += value
+        self._series[name][labels] = tuple(numbers)
 
 
 def _snake(name: str) -> str:

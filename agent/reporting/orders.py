@@ -29,12 +29,17 @@ class PlanStatus:
     """Data may be lost, or nodes are assumed down."""
     token: str
     """Confirms this plan, on the node that made it."""
+    node: str = ""
+    """The member that it names."""
 
 
 def plan_status(group: str, plan: OrderPlan) -> PlanStatus:
     loss = None if plan.order is None else plan.order.loss
-    needs_acceptance = loss is not None or bool(plan.request.assume_down)
-    return PlanStatus(plan.request.command_line(group), plan.refusal, plan.steps, plan.warnings, loss, needs_acceptance, plan.token)
+    request = plan.request
+    needs_acceptance = loss is not None or bool(request.assume_down)
+    return PlanStatus(
+        request.command_line(group), plan.refusal, plan.steps, plan.warnings, loss, needs_acceptance, plan.token, request.node
+    )
 
 
 def order_status(group: str, order: Order) -> OrderStatus:
@@ -60,9 +65,9 @@ def advised_step(group: str, advice: Advice) -> Step:
     if not advice.words:
         return Step(plan.refusal)
     if not plan.refusal:
-        return Step(advice.words, plan.command, loss_text(plan.loss), plan.loss)
+        return Step(advice.words, advice.command or plan.command, loss_text(plan.loss), plan.loss)
     if ONLY_TOO_EARLY in plan.refusal:
-        return Step(advice.words, plan.command, f"Not possible yet: {plan.refusal}")
+        return Step(advice.words, advice.command or plan.command, f"Not possible yet: {plan.refusal}")
     return Step(f"`quorate {advice.plan.request.kind.value}` would be refused now: {plan.refusal}")
 
 

@@ -1,26 +1,29 @@
-"""Adds the check results of the other nodes to the status document, so that any node can show them all. Pure."""
+"""Adds the check results, versions and addresses of the other nodes to the status document, so that any node can show them all. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
 
-from agent.coordination.health_report import ReceivedHealthReport, ReportedCheck
-from agent.reporting.status import OtherCheck, OtherNode
+from agent.coordination.health_report import ReceivedHealthReport
+from agent.reporting.status import MemberStatus, OtherCheck, OtherNode, StatusDocument
 from agent.toolkit.instant import Instant
 
 
-def other_nodes(pages: Mapping[str, str], heard: Mapping[str, ReceivedHealthReport], now: Instant) -> tuple[OtherNode, ...]:
-    """Each node of `pages`, heard or not."""
-    return tuple(replace(_other(name, heard.get(name), now), page=pages[name]) for name in sorted(pages))
-
-
-def _other(name: str, heard: ReceivedHealthReport | None, now: Instant) -> OtherNode:
+def with_report(node: OtherNode, heard: ReceivedHealthReport | None, now: Instant) -> OtherNode:
+    """`node` with its latest report, unless that predates this agent."""
     if heard is None or heard.at is None:
-        return OtherNode(name)
-    said = heard.bulletin
-    return OtherNode(name, heard.age_s(now), said.version, said.healthy_checks, tuple(_check(*each) for each in sorted(said.ill.items())))
+        return node
+    report = heard.bulletin
+    checks = tuple(OtherCheck(name, c.status.value, c.for_s, c.sentence, c.severity, c.causes) for name, c in sorted(report.ill.items()))
+    return replace(node, heard_s=heard.age_s(now), version=report.version, healthy_checks=report.healthy_checks, checks=checks)
 
 
-def _check(name: str, told: ReportedCheck) -> OtherCheck:
-    return OtherCheck(name, told.status.value, told.for_s, told.sentence)
+def with_hosts(document: StatusDocument, addresses: Mapping[str, str]) -> StatusDocument:
+    """`document` with the address and the agent's version of each member of its groups."""
+    versions = {document.node: document.version} | {node.name: node.version for node in document.others}
+
+    def located(member: MemberStatus) -> MemberStatus:
+        return replace(member, address=addresses.get(member.name, ""), agent_version=versions.get(member.name, ""))
+
+    return replace(document, groups=tuple(replace(group, members=tuple(map(located, group.members))) for group in document.groups))

@@ -7,7 +7,7 @@ core's view and decision, without I/O or reading a clock. None means unknown, ne
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cache
 from types import MappingProxyType
@@ -17,7 +17,10 @@ from pydantic import TypeAdapter, ValidationError
 from agent.decision.group import FenceLayer
 from agent.decision.order import DataLoss, Divergence
 from agent.decision.view import EndpointView, RebuildProgress, ServiceState, VipState
+from agent.reporting.backup_status import BackupStatus
+from agent.reporting.job_status import JobsStatus
 from agent.toolkit.errors import QuorateError
+from checks.measuring import Description, Sample
 
 
 class StatusUnreadable(QuorateError):
@@ -55,10 +58,14 @@ EXIT_CODES: Mapping[Level, int] = MappingProxyType({Level.GOOD: 0, Level.FAIR: 1
 """Of `quorate status --check`, as monitoring plugins have them."""
 
 
+def urgency(level: Level) -> int:
+    """The sort key that puts the most urgent level first. A known outage comes before an unknown state."""
+    return (Level.BAD, Level.UNKNOWN, Level.FAIR, Level.GOOD).index(level)
+
+
 def worst_of(levels: Iterable[Level]) -> Level:
-    """That a group takes no writes is worse than that nobody can tell of another one."""
-    order = (Level.BAD, Level.UNKNOWN, Level.FAIR, Level.GOOD)
-    return min(levels, key=order.index, default=Level.GOOD)
+    """The most urgent of the levels."""
+    return min(levels, key=urgency, default=Level.GOOD)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +81,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """A group's headline, its cause and the recommended action. A step without words means that no action is needed."""
+    """The headline of a group or a check, its cause and the recommended action. A step without words means that no action is needed."""
 
     level: Level
     sentence: str
@@ -170,6 +177,8 @@ class OtherCheck:
     status: str
     for_s: float
     sentence: str
+    severity: str = ""
+    causes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,6 +195,10 @@ class OtherNode:
     checks: tuple[OtherCheck, ...] = ()
     page: str = ""
     """The address of its own page, which has its checks' logs; empty: an agent of an older version tells."""
+    configured_checks: int = 0
+    """The number of checks that it should run, according to this node's configuration."""
+    silent_s: float | None = None
+    """How long it has not reported; None unless that is too long, so that its results no longer count."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,6 +228,12 @@ class CheckStatus:
     """None: the check tells of none, or has not found anything yet."""
     part: str = ""
     """Of /health."""
+    severity: str = ""
+    """As configured; empty if an older agent answered."""
+    causes: tuple[str, ...] = ()
+    """Why it is not healthy, as stable identifiers."""
+    measurements: tuple[Sample, ...] = ()
+    """Of the last run. `StatusDocument.measurements` describes them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,6 +281,10 @@ class MemberStatus:
     """The rewind or copy that is in progress."""
     pending_restart: tuple[str, ...] = ()
     """The Postgres settings whose new value takes effect only after a restart."""
+    address: str = ""
+    """The node's `address` in the configuration."""
+    agent_version: str = ""
+    """Empty if its agent has not reported since this one started."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -426,6 +449,8 @@ class GroupStatus:
     """The nodes that a recovery assumed down. They do not count as voters until their agents are back."""
     differing_settings: tuple[str, ...] = ()
     """The names of the server settings that differ between members."""
+    max_lag_bytes: int | None = None
+    """None if the group has no replication, or Sentinel chooses its master."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -493,6 +518,19 @@ class StatusDocument:
     """The checks of the other nodes, as their agents tell them."""
     remediations: RemediationsStatus | None = None
     """None: none is configured."""
+    measurements: tuple[Description, ...] = ()
+    """The measurements that this node's checks have now."""
+    jobs: JobsStatus = field(default_factory=JobsStatus)
+    check_verdicts: tuple[Verdict, ...] = ()
+    """The problems of checks and gates on all nodes, the most urgent first; without any, one verdict that counts the healthy checks."""
+    backups: tuple[BackupStatus, ...] = ()
+    """One for each of this node's groups that has backups."""
+
+    @property
+    def verdicts(self) -> tuple[Verdict, ...]:
+        """Those of the groups and of the checks, the most urgent first."""
+        of_groups = (group.verdict for group in self.groups if group.verdict is not None)
+        return tuple(sorted((*of_groups, *self.check_verdicts), key=lambda verdict: urgency(verdict.level)))
 
     def group(self, name: str) -> GroupStatus | None:
         return next((g for g in self.groups if g.name == name), None)

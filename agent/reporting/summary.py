@@ -15,7 +15,12 @@ def gist(document: StatusDocument) -> tuple[object, ...]:
         tuple(map(_of_group, document.groups)),
         tuple((check.name, check.status) for check in document.checks),
         tuple((gate.name, gate.state) for gate in document.gates),
-        tuple((node.name, node.healthy_checks, tuple((check.name, check.status) for check in node.checks)) for node in document.others),
+        tuple(
+            (node.name, node.silent_s is None, node.healthy_checks, tuple((check.name, check.status) for check in node.checks))
+            for node in document.others
+        ),
+        tuple((job.identity, job.step, job.question) for job in document.jobs.open),
+        tuple((each.group, each.status) for each in document.backups),
         (document.coordination.up, watchdog is None or watchdog.alive, len(document.state_problems)),
     )
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from agent.configuration.document import UnreadableDocument, read_document
 from agent.configuration.loader import lines_of, read_text
-from agent.setup import defaults, here, sources
+from agent.setup import catalogue, defaults, here, neighbours, sources
 from agent.setup.draft import CANDIDACY, Draft, below, listed
 from agent.setup.reading import SECRETS_FOLDER, WILDCARDS, Keys, Remark, ThisHost, Value, host_and_port, name_of
 from agent.setup.redis_here import RunningRedis, read_redis, running_redis
@@ -58,6 +58,8 @@ def found(wishes: InitOptions) -> tuple[Draft, Server | None]:
             draft.take(read_redis(server, host.name, host.address), "the running Redis")
         else:
             draft.take(here.read_postgres(server, host.name, host.address), "the running Postgres")
+        if wishes.port is None and wishes.data_dir is None:
+            neighbours.add(draft, host.name, server.port)
         return draft, server
     named = {Path(os.path.realpath(str(place))) for place in ([wishes.data_dir] if wishes.data_dir else _values(said, "data_dir"))}
     beside = next((each for each in here.running_postgres() if each.data_dir in named), None) if "postgres" in engines else None
@@ -135,8 +137,10 @@ def complete(draft: Draft, wishes: InitOptions, folder: Path) -> None:
             draft.remarks.append((name, Remark("members", f"{next(iter(members))} is the only member, so {effect}; {NAME_MORE}")))
         if name in imported:
             _review(draft, name, group)
+    neighbours.add_redis_directories(draft, wishes.node)
     draft.say_once()
     defaults.add(draft, folder)
+    catalogue.add(draft, wishes.node)
     draft.keys = _with_secrets_in(draft.keys, {f"{SECRETS_FOLDER}/{name}": f"{folder}/{name}" for name in draft.secrets})
 
 

@@ -1,4 +1,4 @@
-"""Adds the defaults that the sources do not provide: a coordinator, secrets, roles and a first check."""
+"""Adds the defaults that the sources do not provide: a coordinator, secrets and roles."""
 
 from __future__ import annotations
 
@@ -6,11 +6,8 @@ import os
 from itertools import count
 from pathlib import Path
 
-from psycopg.conninfo import make_conninfo
-
-from agent.setup.draft import Draft, below
-from agent.setup.postgres_safety import TLS_FILES
-from agent.setup.reading import SECRETS_FOLDER, Keys, Remark, Value, name_of, with_port
+from agent.setup.draft import Draft
+from agent.setup.reading import SECRETS_FOLDER, Keys, Remark, with_port
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.secrets import read_secret
 
@@ -68,29 +65,6 @@ def _add_postgres(draft: Draft, name: str, group: Keys, folder: Path) -> None:
             login["password_file"] = f"{SECRETS_FOLDER}/{key}.password"
         elif login.get("password_file") == str(folder / f"{key}.password"):  # as in the examples, when they are used as answers
             _add_secret(draft, folder, f"{key}.password", 16)
-    monitor = section["monitor"]
-    assert isinstance(monitor, dict)
-    tls = _tls_parameters(section.get("tls"))
-    for member, own in below(group, "members").items():  # each at its own address: it may listen on no other, as under Patroni
-        host, port = draft.nodes().get(member, {}).get("address", "127.0.0.1"), own.get("port", section.get("port", 5432))
-        check: Keys = {
-            "type": "postgres",
-            "level": "liveness",
-            "dsn": f"host={host} port={port} user={monitor['user']} dbname={section.get('database', 'postgres')}{tls}",
-            **{key: value for key, value in monitor.items() if key != "user"},
-            "on": [member],
-            "every": "1s",
-            "fall": 1,
-        }
-        below(draft.keys, "checks").setdefault(name_of(f"{member}-{name}-alive"), check)
-
-
-def _tls_parameters(tls: Value | None) -> str:
-    """The end of a connection string that applies postgres.tls."""
-    if not isinstance(tls, dict):
-        return ""
-    files = {theirs: str(tls[ours]) for theirs, ours in TLS_FILES.items() if ours in tls}
-    return " " + make_conninfo("", sslmode=str(tls.get("mode", "verify-full")), **files)
 
 
 def _add_secret(draft: Draft, folder: Path, name: str, length_bytes: int) -> str:

@@ -30,6 +30,10 @@ class Draft:
     remarks: list[tuple[str, Remark]] = field(default_factory=list)
     problems: dict[str, None] = field(default_factory=dict)
     """What the operator must still provide, in order and without repetition."""
+    redis_access: dict[str, Keys] = field(default_factory=dict)
+    """By Sentinel group: the credentials for its Redis servers, and their `data_dir` if it is known."""
+    neighbours: dict[str, Keys] = field(default_factory=dict)
+    """By name: the check keys of this host's servers that belong to no group."""
     _origins: dict[Place, str] = field(default_factory=dict)
     _unnamed: set[str] = field(default_factory=set)
     _group_wide: dict[str, list[tuple[int, Reading, str]]] = field(default_factory=dict)
@@ -44,6 +48,7 @@ class Draft:
                 first = self._origins[("secret", name)]
                 raise ConfigurationError((f"{name}: {first} and {source} have different passwords; all members must use the same one",))
             self._origins.setdefault(("secret", name), source)
+        self.redis_access = reading.redis_access | self.redis_access
         self.remarks += [(source, remark) for remark in reading.remarks]
         for group, (authority, settings) in reading.group_wide.items():
             self._group_wide.setdefault(group, []).append((authority, settings, source))

@@ -16,7 +16,7 @@ from actions.postgres.commands import run
 from actions.postgres.instance import PostgresInstance
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.instances import Postgres
-from agent.configuration.model import Configuration
+from agent.configuration.model import Configuration, Group
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import ConsentValue, decode
 from agent.decision.lease import formation_key, group_folder, lease_key
@@ -52,7 +52,7 @@ async def create(configuration: Configuration, group: str, node: str, tell: Call
     if section.engine != "postgres" or node not in section.members:
         raise UsageError(f"{node} is not a Postgres member of group {group}")
     instance, upstreams = instance_and_upstreams(configuration, group, node)
-    first = next((name for name, member in section.members.items() if member.priority and not member.nofailover), node)
+    first = first_member(section, node)
     try:
         if instance.data_dir.exists() and any(instance.data_dir.iterdir()):
             return f"{instance.data_dir} is not empty and was left unchanged"
@@ -63,15 +63,17 @@ async def create(configuration: Configuration, group: str, node: str, tell: Call
                 "the database can only be created by the Postgres system user, with its configuration in data_dir; on Debian, use "
                 "pg_createcluster"
             )
-        async with contextlib.AsyncExitStack() as ends:
-            coordinator = await open_coordinator(configuration, SystemClock())
-            ends.push_async_callback(coordinator.close)
-            if why := await _ask(coordinator, group, upstreams, tell):
-                return f"nothing to create because {why}; {node} takes a base backup from the primary"
+        if why := await ask_coordinator(configuration, group, lambda entries: why_not_new(entries, group, upstreams), tell):
+            return f"nothing to create because {why}; {node} takes a base backup from the primary"
         await _make(instance, postgres_of(section, node))
     except (ActionError, OSError, psycopg.Error) as error:
         raise QuorateError(f"cannot create a database in {instance.data_dir}: {' '.join(str(error).split())}") from None
     return f"created a database with quorate's roles in {instance.data_dir}"
+
+
+def first_member(section: Group, default: str) -> str:
+    """The only member that may create the group's database."""
+    return next((name for name, member in section.members.items() if member.priority and not member.nofailover), default)
 
 
 def why_not_new(entries: Mapping[str, Entry], group: str, others: Collection[str]) -> str:
@@ -86,13 +88,24 @@ def why_not_new(entries: Mapping[str, Entry], group: str, others: Collection[str
     return ""
 
 
-async def _ask(coordinator: Coordinator, group: str, others: Collection[str], tell: Callable[[str], None]) -> str:
+async def ask_coordinator(
+    configuration: Configuration, group: str, why_not: Callable[[Mapping[str, Entry]], str], tell: Callable[[str], None]
+) -> str:
+    """Apply `why_not` to the group's keys. It is repeated for as long as it raises CoordinationError, up to WAIT_S."""
+    coordinator = await open_coordinator(configuration, SystemClock())
+    try:
+        return await _ask(coordinator, group, why_not, tell)
+    finally:
+        await coordinator.close()
+
+
+async def _ask(coordinator: Coordinator, group: str, why_not: Callable[[Mapping[str, Entry]], str], tell: Callable[[str], None]) -> str:
     hindrance = ""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(WAIT_S):
             while True:
                 try:
-                    return why_not_new((await coordinator.read(group_folder(group), ANSWER_S)).entries, group, others)
+                    return why_not((await coordinator.read(group_folder(group), ANSWER_S)).entries)
                 except CoordinationError as error:
                     if str(error) != hindrance:
                         tell(f"waiting: {(hindrance := str(error))}")

@@ -72,6 +72,8 @@ class Reading:
     """Nodes whose names were derived from their hosts. Another source may know their real names."""
     group_wide: dict[str, tuple[int, Reading]] = field(default_factory=dict)
     """By group: settings on which members' files may differ, with this source's authority. Only the highest authority counts."""
+    redis_access: dict[str, Keys] = field(default_factory=dict)
+    """By Sentinel group: the credentials for its Redis servers, which only checks use."""
 
     def put(self, place: Iterable[str], value: Value | None) -> None:
         """Set a value, unless it is None."""

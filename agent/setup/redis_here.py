@@ -30,6 +30,8 @@ class RunningRedis:
     port: int
     is_sentinel: bool
     owner_uid: int
+    data_dir: Path | None = None
+    """Its working directory, if this user may see it."""
 
 
 def running_redis() -> tuple[RunningRedis, ...]:
@@ -38,15 +40,16 @@ def running_redis() -> tuple[RunningRedis, ...]:
     for pid in all_pids():
         if title := TITLE.fullmatch(title_of(pid)):
             with contextlib.suppress(OSError):
-                owner = Path(f"/proc/{pid}").stat().st_uid
-                found.append(RunningRedis(EVERYWHERE.get(title[1], title[1]), int(title[2]), bool(title[3]), owner))
+                owner, directory = Path(f"/proc/{pid}").stat().st_uid, Path(f"/proc/{pid}/cwd")
+                data_dir = directory.readlink() if os.access(directory, os.X_OK) else None
+                found.append(RunningRedis(EVERYWHERE.get(title[1], title[1]), int(title[2]), bool(title[3]), owner, data_dir))
     return tuple(sorted(found, key=lambda server: server.port))
 
 
 def read_redis(server: RunningRedis, node: str, address: str | None) -> Reading:
     """A master and its replicas, or all that a Sentinel watches. Raises NotHere, also on a replica."""
     password = os.environ.get(PASSWORD_VARIABLE) or None
-    facts = _ask(server, password)
+    facts = ask(server, password)
     if not facts["config_file"]:
         raise NotHere(f"Redis on port {server.port} was started without a configuration file, which quorate needs in order to start it")
     if server.is_sentinel:  # it writes down what it has learnt
@@ -78,14 +81,12 @@ def _first_master(facts: dict[str, Any]) -> str | None:
     return facts["master0"]["address"].rpartition(":")[0] if "master0" in facts else None
 
 
-def _ask(server: RunningRedis, password: str | None) -> dict[str, Any]:
+def ask(server: RunningRedis, password: str | None) -> dict[str, Any]:
     """Its INFO, and of a server the settings that say where it is."""
     try:
         import redis  # noqa: PLC0415 - an extra
     except ImportError:
-        raise NotHere(
-            "found a running Redis, but the Python package redis is not installed. Install quorate with the extra `redis`"
-        ) from None
+        raise NotHere("found a running Redis, but the Python package redis is not installed. Run: pip install 'quorate[redis]'") from None
     where = f"{'Sentinel' if server.is_sentinel else 'Redis'} on port {server.port}"
     pool = redis.ConnectionPool(host=server.host, port=server.port, password=password, socket_timeout=ANSWER_S, decode_responses=True)
     try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -16,7 +17,7 @@ SENTINEL_PORT = 26379
 DECIDES = "remains in effect, because Sentinel keeps managing failover"
 INSTEAD: Mapping[str, str] = {
     **dict.fromkeys(("myid", "config-epoch", "leader-epoch", "current-epoch"), ""),
-    **dict.fromkeys(("auth-user", "auth-pass"), "applies to the Redis servers; quorate queries only Sentinel"),
+    **dict.fromkeys(("auth-user", "auth-pass"), "also used by the checks of the Redis servers, which need PING and INFO"),
     "notification-script": "can stay; have it also call `quorate sentinel-event` (config/examples/redis-sentinel)",
     "client-reconfig-script": "Sentinel keeps running it; remove it if vip, dns or hook under follows_leader replaces it",
 }
@@ -51,6 +52,8 @@ class _File:
     values: dict[str, str] = field(default_factory=dict)
     users: dict[str, list[str]] = field(default_factory=dict)
     options: dict[str, None] = field(default_factory=dict)
+    logins: dict[tuple[str, str], str] = field(default_factory=dict)
+    """The values of auth-user and auth-pass, by directive and master."""
 
     def add(self, words: list[str], place: str) -> None:
         length = 2 if words[0].lower() == "sentinel" else 1
@@ -65,6 +68,8 @@ class _File:
             self.users[values[0]] = values[1:]
         elif key.startswith("sentinel "):
             self.options[key.removeprefix("sentinel ")] = None
+            if key in ("sentinel auth-user", "sentinel auth-pass") and len(values) == 2:
+                self.logins[key, values[0]] = values[1]
 
     def _add_server(self, key: str, values: list[str], place: str) -> None:
         if len(values) < 3:
@@ -96,6 +101,9 @@ def read(text: str, host: ThisHost) -> Reading:
         reading.add_members(group, master.servers, {host.address: host.name} if host.address else {}, "redis")
         sentinels: list[Value] = [with_port(*each) for each in dict.fromkeys((*own, *master.sentinels))]
         reading.put(("groups", group, "sentinel"), {"sentinels": sentinels, "master": name, **section})
+        user, password = (file.logins.get((f"sentinel auth-{key}", name)) for key in ("user", "pass"))
+        with contextlib.suppress(ConfigurationError):  # a placeholder costs only the checks
+            reading.redis_access[group] = ({"user": user} if user else {}) | reading.password(f"{group}-redis", password or None)
     for option in file.options:
         if sentence := INSTEAD.get(option, DECIDES):
             reading.remark(f"sentinel {option}", sentence)

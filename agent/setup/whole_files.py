@@ -25,6 +25,8 @@ def put_whole(path: Path, text: str, *, mode: int = 0o600, keeps_copy: bool = Tr
     try:
         path.parent.mkdir(mode=0o755 if mode & 0o004 else 0o750, parents=True, exist_ok=True)
         before = path.stat() if path.exists() else None
+        if before is not None and not stat.S_ISREG(before.st_mode):
+            raise NotWritten(f"cannot write {path}: it exists and is not a regular file")
         if before is None:
             like = path.parent.stat()
         else:
@@ -36,6 +38,19 @@ def put_whole(path: Path, text: str, *, mode: int = 0o600, keeps_copy: bool = Tr
     except (OSError, ActionError) as error:
         raise NotWritten(f"cannot write {path}: {getattr(error, 'strerror', None) or error}") from None
     return copy
+
+
+def has_text(path: Path, text: str) -> bool:
+    """Whether `path` is a readable file with exactly this content."""
+    return os.access(path, os.R_OK) and path.is_file() and path.read_bytes() == text.encode()
+
+
+def put_file(path: Path, text: str, mode: int) -> str:
+    """Write the file unless it is up to date, and return a message for the user. Raises NotWritten."""
+    if has_text(path, text):
+        return f"{path} is unchanged"
+    copy = put_whole(path, text, mode=mode)
+    return f"wrote {path}" + (f" (backup of the previous version: {copy})" if copy is not None else "")
 
 
 def _free_name(path: Path) -> Path:

@@ -99,7 +99,7 @@ class Consul:
     def __init__(self, world: World, servers: tuple[str, ...]) -> None:
         self._world = world
         self.store = Store()
-        self.identity = "first"
+        self.identity = f"first on {servers[0]}"
         self.servers = servers
         self.down: set[str] = set()
         """Servers whose process is dead though their host is not."""
@@ -363,10 +363,10 @@ def _tell_nobody(commit: Commit) -> None:
 class SimulatedCoordinator:
     """The `agent.coordination.Coordinator` of one agent process."""
 
-    def __init__(self, world: World, life: AgentProcess) -> None:
+    def __init__(self, world: World, life: AgentProcess, consul: Consul) -> None:
         self._world = world
         self._life = life
-        self._consul = world.consul
+        self._consul = consul
         self._sessions: set[str] = set()
         self._is_renewing = False
 

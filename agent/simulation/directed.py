@@ -23,6 +23,7 @@ from agent.simulation import (
     directed_restarts,
     directed_restores,
     directed_shutdowns,
+    directed_sites,
     directed_strict,
     run,
 )
@@ -44,6 +45,7 @@ SCHEDULES: tuple[Directed, ...] = (
     *directed_orders.SCHEDULES,
     *directed_restores.SCHEDULES,
     *directed_shutdowns.SCHEDULES,
+    *directed_sites.SCHEDULES,
     *directed_strict.SCHEDULES,
 )
 BY_NAME = {directed.name: directed for directed in SCHEDULES}

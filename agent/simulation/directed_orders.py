@@ -27,14 +27,9 @@ def _type(stage: Stage, kind: OrderKind, host: Host, *down: Host, restored: bool
     return stage.world.operator.type(host, request, then=then).refusal
 
 
-def _expect(stage: Stage, holds: object, invariant: str, otherwise: str) -> None:
-    if not holds:
-        stage.world.invariants.broken(invariant, otherwise)
-
-
 def _leads(stage: Stage, host: Host, within_s: float = 20.0) -> Moves:
     yield from stage.until(lambda: host.database.serves, within_s)
-    _expect(stage, host.database.serves, PROGRESS, f"{host.name} was not promoted as ordered")
+    stage.expect(host.database.serves, PROGRESS, f"{host.name} was not promoted as ordered")
 
 
 def _writes_order(request: Request) -> bool:
@@ -60,7 +55,7 @@ def old_leader_returns(stage: Stage, *, with_archive: bool) -> Moves:
     holder, standby, third = stage.cast()
     yield from _lose_the_leader_alone(stage, holder, (standby, third))
     request = stage.world.operator.advised(third)
-    _expect(stage, request and request.kind is OrderKind.FAILOVER, PROGRESS, "status does not name `failover`")
+    stage.expect(request and request.kind is OrderKind.FAILOVER, PROGRESS, "status does not name `failover`")
     assert request is not None
     stage.world.operator.type(third, request)
     chosen = stage.world.hosts[request.node]
@@ -68,7 +63,7 @@ def old_leader_returns(stage: Stage, *, with_archive: bool) -> Moves:
     holder.database.archive = chosen.database if with_archive else None
     holder.power_on()
     yield 8.0
-    _expect(stage, stage.world.situation_of(holder.name) == "diverged", SILENT_LOSS, "the old leader is not held")
+    stage.expect(stage.world.situation_of(holder.name) == "diverged", SILENT_LOSS, "the old leader is not held")
 
 
 def failover_beside_a_live_leader(stage: Stage) -> Moves:
@@ -92,7 +87,7 @@ def eligible_member_returns(stage: Stage) -> Moves:
     stage.gate(_writes_order, Fate(delay_s=4.0))
     _type(stage, OrderKind.FAILOVER, standby, then=holder.power_on)
     yield 8.0
-    _expect(stage, not standby.database.serves, SILENT_LOSS, "writes were given up although a member that has them is eligible")
+    stage.expect(not standby.database.serves, SILENT_LOSS, "writes were given up although a member that has them is eligible")
 
 
 def cancelled_failover(stage: Stage) -> Moves:
@@ -118,7 +113,7 @@ def failover_outlives_a_power_cut(stage: Stage) -> Moves:
     standby.power_on()
     third.power_on()
     yield 14.0
-    _expect(stage, not standby.database.serves, SILENT_LOSS, "an order from before a restart was carried out")
+    stage.expect(not standby.database.serves, SILENT_LOSS, "an order from before a restart was carried out")
 
 
 def failover_outlives_its_outage(stage: Stage) -> Moves:
@@ -133,7 +128,7 @@ def failover_outlives_its_outage(stage: Stage) -> Moves:
     holder.power_off()
     stage.join(holder.name, [standby.name, third.name])
     yield 18.0
-    _expect(stage, not standby.database.serves, SILENT_LOSS, "an order was carried out in a later outage")
+    stage.expect(not standby.database.serves, SILENT_LOSS, "an order was carried out in a later outage")
 
 
 # ------------------------------------------------------------------ a lost coordinator
@@ -148,10 +143,10 @@ def consul_is_lost(stage: Stage) -> Moves:
     stage.strike(stage.rng.choice(("wipe_consul", "restore_snapshot", "overwrite_key")), holder)
     yield 9.0
     request = stage.world.operator.advised(third)
-    _expect(stage, request == OrderRequest(OrderKind.RECOVER, holder.name), PROGRESS, f"status names {request}")
+    stage.expect(request == OrderRequest(OrderKind.RECOVER, holder.name), PROGRESS, f"status names {request}")
     stage.world.operator.type(third, OrderRequest(OrderKind.RECOVER, holder.name))
     yield 6.0
-    _expect(stage, stage.world.is_well() and holder.database.life == life, PROGRESS, "the primary did not run throughout")
+    stage.expect(stage.world.is_well() and holder.database.life == life, PROGRESS, "the primary did not run throughout")
     holder.kill_service("it crashed")
     yield from stage.another_leads(holder, "no failover follows the recovery")
 
@@ -259,7 +254,7 @@ def mistaken_operator(stage: Stage, *, contact_after_s: float) -> Moves:
     yield contact_after_s
     stage.join(third.name, [holder.name, standby.name])
     yield 3 * third.spec.renew_s + third.spec.terms.fence_budget_s
-    _expect(stage, not holder.database.serves, "single-writer", "the old primary still accepts writes after contact")
+    stage.expect(not holder.database.serves, "single-writer", "the old primary still accepts writes after contact")
     stage.world.invariants.wrongly_assumed_down = None
     yield from _leads(stage, third)
     stage.world.invariants.tolerates_split_brain = False
@@ -292,8 +287,8 @@ def survivor_reboots(stage: Stage) -> Moves:
     holder.power_on()
     standby.power_on()
     yield 6.0
-    _expect(stage, stage.record and len(stage.record.voters) == 3, PROGRESS, "the returned nodes do not vote")
-    _expect(stage, stage.world.situation_of(standby.name) != "went_back", PROGRESS, "a returned node does not accept the new Consul")
+    stage.expect(stage.record and len(stage.record.voters) == 3, PROGRESS, "the returned nodes do not vote")
+    stage.expect(stage.world.situation_of(standby.name) != "went_back", PROGRESS, "a returned node does not accept the new Consul")
 
 
 def recovered_twice(stage: Stage) -> Moves:
@@ -310,7 +305,7 @@ def recovered_twice(stage: Stage) -> Moves:
     yield from _leads(stage, holder)
     third.power_on()
     yield 6.0
-    _expect(stage, stage.world.situation_of(third.name) == "diverged", PROGRESS, "the earlier recovery outranks the later one")
+    stage.expect(stage.world.situation_of(third.name) == "diverged", PROGRESS, "the earlier recovery outranks the later one")
 
 
 def same_timeline_twice(stage: Stage) -> Moves:
@@ -338,7 +333,7 @@ def redis_restarts_empty(stage: Stage, *, after_the_lease: bool) -> Moves:
         yield from stage.until(lambda: stage.record is not None and stage.record.holder == standby.name)
         crash()
     yield 14.0
-    _expect(stage, not standby.database.serves, SILENT_LOSS, "an empty Redis was promoted in place of the data that the plan showed")
+    stage.expect(not standby.database.serves, SILENT_LOSS, "an empty Redis was promoted in place of the data that the plan showed")
 
 
 # ------------------------------------------------------------------ --restored and reinit
@@ -360,11 +355,11 @@ def restored_data(stage: Stage, *, forks: bool) -> Moves:
     database.checkpoint = database.lsn
     yield 2.0
     request = OrderRequest(OrderKind.RECOVER, holder.name, restored=True)
-    _expect(stage, not forks or stage.world.operator.advised(third) == request, PROGRESS, "status does not name --restored")
+    stage.expect(not forks or stage.world.operator.advised(third) == request, PROGRESS, "status does not name --restored")
     stage.world.operator.type(third, request)
     yield from _leads(stage, holder)
     yield 4.0
-    _expect(stage, {stage.world.situation_of(host.name) for host in (standby, third)} == {"diverged"}, SILENT_LOSS, "they are not held")
+    stage.expect({stage.world.situation_of(host.name) for host in (standby, third)} == {"diverged"}, SILENT_LOSS, "they are not held")
 
 
 def reinit_after_a_failover(stage: Stage) -> Moves:

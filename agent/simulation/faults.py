@@ -196,7 +196,7 @@ def mute(world: World, host: Host, fault: FaultEvent) -> None:
 
 def cut_pair(world: World, host: Host, fault: FaultEvent) -> None:
     """Two hosts lose each other, in one direction or both."""
-    others = [name for name in world.plan.spec.voters if name != host.name]
+    others = [name for name in world.plan.spec.nodes if name != host.name]
     other = others[int(fault.pick * len(others))]
     pairs = [(host.name, other), (other, host.name)]
     cut(world, pairs if fault.pick < 0.5 else pairs[:1], fault)
@@ -223,14 +223,15 @@ def storm(world: World, _: Host, fault: FaultEvent) -> None:
 
 
 def kill_consul_leader(world: World, _: Host, fault: FaultEvent) -> None:
-    server = world.consul.leader
+    consul = world.consul
+    server = consul.leader
     if server is None:
         return
-    world.consul.down.add(server)
+    consul.down.add(server)
     world.changed()
 
     def start() -> None:
-        world.consul.down.discard(server)
+        consul.down.discard(server)
         world.changed()
 
     world.after(fault.length_s, start)
@@ -238,30 +239,33 @@ def kill_consul_leader(world: World, _: Host, fault: FaultEvent) -> None:
 
 def stop_consul(world: World, _: Host, fault: FaultEvent) -> None:
     """Two of three servers, or all: no majority."""
-    servers = world.consul.servers if fault.pick < 0.5 else world.consul.servers[:2]
-    fresh = [server for server in servers if server not in world.consul.down]
-    world.consul.down.update(fresh)
+    consul = world.consul
+    servers = consul.servers if fault.pick < 0.5 else consul.servers[:2]
+    fresh = [server for server in servers if server not in consul.down]
+    consul.down.update(fresh)
     world.changed()
 
     def start() -> None:
-        world.consul.down.difference_update(fresh)
+        consul.down.difference_update(fresh)
         world.changed()
 
     world.after(fault.length_s, start)
 
 
 def slow_consul(world: World, _: Host, fault: FaultEvent) -> None:
-    world.consul.is_slow = True
-    world.after(fault.length_s, lambda: setattr(world.consul, "is_slow", False))
+    consul = world.consul
+    consul.is_slow = True
+    world.after(fault.length_s, lambda: setattr(consul, "is_slow", False))
 
 
 def stale_consul(world: World, _: Host, fault: FaultEvent) -> None:
     """Reads may be answered from the past."""
-    world.consul.is_stale = True
+    consul = world.consul
+    consul.is_stale = True
 
     def end() -> None:
-        world.consul.is_stale = False
-        world.consul.past.clear()
+        consul.is_stale = False
+        consul.past.clear()
 
     world.after(fault.length_s, end)
 
@@ -373,13 +377,14 @@ def heal(world: World) -> None:
     world.say("all", "HEALED", "")
     world.armed_step = None
     world.action_failures = 0.0
-    world.consul.gates.clear()
     world.network.heal()
     world.network.weather = NetworkConditions(loss=0.0, copies=0.0, slow=0.01)
-    world.consul.down.clear()
-    world.consul.is_slow = world.consul.is_stale = False
+    for consul in world.consuls.values():
+        consul.gates.clear()
+        consul.down.clear()
+        consul.is_slow = consul.is_stale = False
     for host in world.hosts.values():
-        host.is_out_of_reach = host.is_stubborn = host.is_lost = False
+        host.is_out_of_reach = host.is_stubborn = host.is_promotion_stuck = host.is_lost = False
         host.disk.is_full = host.disk.is_slow = host.database.is_full = host.database.is_frozen = False
         if not host.is_up:
             host.power_on()

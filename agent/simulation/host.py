@@ -9,6 +9,7 @@ from agent.simulation.clocks import HostClocks
 from agent.simulation.disk import StateDisk
 from agent.simulation.kernel import Address, SimulatedPort
 from agent.simulation.life import AgentProcess
+from agent.simulation.plan import NAMES
 from agent.simulation.postgres import DiskSnapshot
 from agent.simulation.watchdog import HostWatchdog
 from agent.toolkit.instant import Instant
@@ -30,6 +31,7 @@ class Host:
         self.name = name
         self.clocks = clocks
         self.spec = spec
+        self.site = world.plan.site_of.get(name, "")
         self.is_up = True
         self.is_lost = False
         """It cannot be powered on."""
@@ -44,9 +46,11 @@ class Host:
         self.database = world.parts.database(self)
         self.snapshots: list[DiskSnapshot] = []
         self.life: AgentProcess | None = None
-        self.agent_stays_dead = False
+        self.agent_stays_dead = name not in (*NAMES, *world.plan.spec.nodes)
         self.is_stubborn = False
         """Its service does not stop when its agent asks it to."""
+        self.is_promotion_stuck = False
+        """A promotion neither ends nor times out."""
         self.is_out_of_reach = False
         """Its service is well, and no client and no observer reaches it: a firewall, a full table, a wrong route."""
         self.address_over_s: float | None = None
@@ -104,7 +108,7 @@ class Host:
         def end() -> None:
             if not self.is_up or database.promoting != number:
                 return
-            if self.is_frozen or database.is_frozen:
+            if self.is_frozen or database.is_frozen or self.is_promotion_stuck:
                 world.after(0.2, end)
                 return
             world.say(self.name, "service.promoted", database.end_promotion(timeline, is_seen=asker.runs))

@@ -85,6 +85,8 @@ class Invariants:
         self.losses = Losses(world)
         self.has_overrides = False
         self.tolerates_split_brain = False
+        self.tolerates_any_loss = False
+        """Two sites were recovered at once, so neither history counts."""
         self.wrongly_assumed_down: Host | None = None
         """What this primary acknowledges may be lost."""
         self.promotions = 0
@@ -114,7 +116,7 @@ class Invariants:
         """A service has just become writable."""
         self.promotions += 1
         self.look()
-        if self._world.parts.has_data:
+        if self._world.parts.has_data and not self.tolerates_any_loss:
             self._is_on_its_own_timeline(host, _epoch_of(asker))
         if not self.tolerates_split_brain:
             self._nobody_else_believes(host)
@@ -165,7 +167,7 @@ class Invariants:
 
     def acknowledged(self, database: Database, writes: list[int]) -> None:
         """Clients were told."""
-        if database.state is ServiceState.PRIMARY:
+        if database.state is ServiceState.PRIMARY and not self.tolerates_any_loss:
             (self.losses.given_up if database.host is self.wrongly_assumed_down else self._safe).update(writes)
             is_adopted = not self.promotions and database.effective_lsn is None  # it runs as the operator started it
             if database.host.spec.is_strict and not database.sync_names and not is_adopted:

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from agent.coordination.two_sites import ActiveSiteCoordinator
 from agent.decision.command import Finished, RenewLease
 from agent.decision.decide import Decision
 from agent.decision.failsafe import PromiseReply, Question
@@ -75,9 +76,11 @@ class AgentProcess:
         kernel = None
         if with_service and world.plan.has_kernel_layer:
             kernel = KernelLease(host.spec.name, host.port, clock, required=False, worker=InlineRunner())
+        by_site = {site: SimulatedCoordinator(world, self, consul) for site, consul in world.consuls.items()}
+        active_site = self.knowledge.group.active_site
         self.tools = ExecutorContext(
             clock=clock,
-            coordinator=SimulatedCoordinator(world, self),
+            coordinator=next(iter(by_site.values())) if active_site is None else ActiveSiteCoordinator(by_site, active_site),
             knowledge=self.knowledge,
             remembered=remembered,
             journal=JournalOfLife(self),

@@ -25,6 +25,7 @@ from agent.simulation import (
     mutants_restores,
     mutants_service,
     mutants_shutdowns,
+    mutants_sites,
     mutants_strict,
     run,
 )
@@ -48,6 +49,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *mutants_orders.MUTANTS,
     *mutants_restores.MUTANTS,
     *mutants_shutdowns.MUTANTS,
+    *mutants_sites.MUTANTS,
     *mutants_strict.MUTANTS,
 )
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}

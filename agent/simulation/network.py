@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from agent.simulation.world import World
 
 LAN_S = (0.0003, 0.003)
+WAN_S = (0.015, 0.04)
 SLOW_S = (0.02, 0.4)
 SENT_AGAIN_S = (0.2, 3.0)
 LATEST_S = 15.0
@@ -37,10 +38,12 @@ class Network:
     world: World
     weather: NetworkConditions = field(default_factory=NetworkConditions)
     cuts: set[tuple[str, str]] = field(default_factory=set)
+    lasting_cuts: set[tuple[str, str]] = field(default_factory=set)
+    """These end only with `heal`."""
 
     def passes(self, source: str, target: str) -> bool:
         """Whether a message sent now would get through, but for bad luck."""
-        return source == target or (source, target) not in self.cuts
+        return source == target or ((source, target) not in self.cuts and (source, target) not in self.lasting_cuts)
 
     def are_linked(self, one: str, other: str) -> bool:
         """Whether both directions are open."""
@@ -63,7 +66,9 @@ class Network:
             self._carry(source, target, arrive, world.now_s)
 
     def _carry(self, source: str, target: str, arrive: Callable[[], None], sent_s: float) -> None:
-        low, high = LAN_S if self.world.rng.random() >= self.weather.slow else SLOW_S
+        site_of = self.world.plan.site_of
+        usual = LAN_S if site_of.get(source) == site_of.get(target) else WAN_S
+        low, high = usual if self.world.rng.random() >= self.weather.slow else SLOW_S
         self.world.after(self.world.rng.uniform(low, high), lambda: self._arrive(source, target, arrive, sent_s))
 
     def _arrive(self, source: str, target: str, arrive: Callable[[], None], sent_s: float) -> None:
@@ -78,3 +83,4 @@ class Network:
 
     def heal(self) -> None:
         self.cuts.clear()
+        self.lasting_cuts.clear()

@@ -1,6 +1,7 @@
 """A simulated operator, who types the command that `status` prints. It uses the real plan and the real submission.
 
-It takes a while at the prompt, and sometimes cancels. It is truthful: it assumes a host down only if that host is powered off.
+It takes a while at the prompt, and sometimes cancels. It is truthful: it assumes a host down only if that host is powered off, or is in
+the other of two sites, which has had neither a primary nor a recovery for SILENCE_S.
 """
 
 from __future__ import annotations
@@ -11,8 +12,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.coordination import orders
-from agent.decision.order import OrderKind, OrderRequest
-from agent.decision.order_advice import advice
+from agent.decision.order import SILENCE_S, OrderKind, OrderRequest
+from agent.decision.order_advice import advice, best_in_site
 from agent.decision.order_plan import OrderPlan, plan
 from agent.simulation.plan import GROUP
 from agent.simulation.redis import Server
@@ -33,6 +34,35 @@ class Operator:
 
     def __init__(self, world: World) -> None:
         self._world = world
+        self._active_s: dict[str, float] = {}
+        """When each site last had a primary, a paused leader or an open recovery."""
+
+    def watch_sites(self) -> None:
+        for host in self._world.members if len(self._world.consuls) > 1 else ():
+            knowledge = None if host.life is None else host.life.knowledge
+            is_named = knowledge is not None and any(each.order.request.node == host.name for each in knowledge.orders)
+            is_paused = knowledge is not None and knowledge.tenure is not None and knowledge.tenure.record.paused
+            if host.database.is_writable or is_named or is_paused:
+                self._active_s[host.site] = self._world.now_s
+
+    def _is_true(self, request: OrderRequest) -> bool:
+        world = self._world
+
+        def is_down(host: Host) -> bool:
+            is_idle = world.now_s - self._active_s.get(host.site, 0.0) >= SILENCE_S
+            return not host.is_up or (len(world.consuls) > 1 and host.site != world.hosts[request.node].site and is_idle)
+
+        return all(is_down(world.hosts[name]) for name in request.assume_down)
+
+    def move(self, host: Host, *, cancel_after_s: float | None = None) -> None:
+        """Run `switchover --site` with the standby site on this host. It refuses a plan that may lose data."""
+        life = host.life
+        if life is None or not life.runs or life.group.decision is None or life.knowledge.standby_site is None:
+            return
+        best = best_in_site(life.group.decision.context, life.knowledge.standby_site.name)
+        order = None if best is None else _plan(life, OrderRequest(OrderKind.RECOVER, best)).order
+        if order is not None and order.loss is None:
+            self.type(host, order.request, cancel_after_s=cancel_after_s)
 
     def attend(self, for_s: float, *, kinds: Collection[OrderKind] = tuple(OrderKind), cancel_share: float = 0.0) -> None:
         """Look at the status on any host now and then, and follow its advice."""
@@ -46,9 +76,9 @@ class Operator:
             request = self.advised(host)
             if OrderKind.RECOVER in kinds:
                 self._repair_if_none_starts()
-            if request is not None and request.kind in kinds and not any(world.hosts[name].is_up for name in request.assume_down):
+            if request is not None and request.kind in kinds and self._is_true(request):
                 cancel_after_s = world.rng.uniform(0.0, CANCELS_WITHIN_S) if world.rng.random() < cancel_share else None
-                self.type(host, request, think_s=world.rng.uniform(*THINKS_S), cancel_after_s=cancel_after_s)
+                self.type(host, request, think_s=world.rng.uniform(*THINKS_S), cancel_after_s=cancel_after_s, is_truthful=True)
 
         look()
 
@@ -74,6 +104,7 @@ class Operator:
         think_s: float = 0.0,
         cancel_after_s: float | None = None,
         then: Callable[[], None] | None = None,
+        is_truthful: bool = False,
     ) -> OrderPlan:
         """Run the command on this host, and confirm its plan after `think_s`. `then` happens as the order is sent."""
         life, world = host.life, self._world
@@ -86,16 +117,19 @@ class Operator:
             if current.order is None or current.token != shown.token:
                 world.say(host.name, "OPERATOR", f"the plan is stale {current.refusal}")
                 return
+            if len(world.consuls) > 1 and is_truthful and not self._is_true(request):
+                return
+            self._active_s[world.hosts[request.node].site] = world.now_s
             order = replace(current.order, identity=life.tools.clock.nonce(), who="ada")
             world.invariants.losses.confirmed(order)
             if then is not None:
                 world.after(0.0, then)
             if cancel_after_s is not None:
                 life.after(cancel_after_s, lambda: _spawn(life, lambda: cancel(order.identity)))
-            await orders.submit(life.tools.coordinator, GROUP, order)
+            await orders.submit(life.tools.coordinator_for(request), GROUP, order)
 
         async def cancel(identity: str) -> None:
-            await orders.withdraw(life.tools.coordinator, GROUP, identity, "ada")
+            await orders.withdraw(life.tools.coordinator_for(request), GROUP, identity, "ada")
 
         if shown.order is not None:
             life.after(think_s, lambda: _spawn(life, confirm))

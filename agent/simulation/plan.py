@@ -63,14 +63,18 @@ class Plan:
     """Engine redis: it has an append-only file, whatever else it saves."""
     runs_everywhere: bool = False
     """Engine service: whether it runs on all members, and only the address says who leads."""
+    site_of: dict[str, str] = field(default_factory=dict)
+    """The site of each host, if there are sites."""
+    clusters: tuple[tuple[str, ...], ...] = ()
+    """With sites, the servers of each Consul cluster. The first one has the lease at the start."""
 
     @property
     def hosts(self) -> tuple[str, ...]:
-        return (*NAMES, *(CONSUL_NAMES if self.consul_apart else ()))
+        return tuple(dict.fromkeys((*NAMES, *self.spec.nodes, *(server for servers in self.consul_clusters for server in servers))))
 
     @property
-    def consul_servers(self) -> tuple[str, ...]:
-        return CONSUL_NAMES if self.consul_apart else NAMES
+    def consul_clusters(self) -> tuple[tuple[str, ...], ...]:
+        return self.clusters or (CONSUL_NAMES if self.consul_apart else NAMES,)
 
 
 RARE = ("restore_snapshot", "delete_key")

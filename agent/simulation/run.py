@@ -22,6 +22,7 @@ from agent.simulation import plan as plans
 from agent.simulation.disasters import with_disaster
 from agent.simulation.engines import EngineName, turned
 from agent.simulation.plan import Plan
+from agent.simulation.site_faults import with_sites
 from agent.simulation.world import Ending, World
 
 NO_ERROR = "no-error"
@@ -62,7 +63,7 @@ def _say_nothing(_: object) -> None:
 
 def draw(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Plan:
     """The plan of a seed, out of all faults there are. `drift`: how wrong the rates of clocks may be, as a share."""
-    return turned(with_disaster(plans.draw(seed, faults.KINDS, drift)), engine)
+    return turned(with_sites(with_disaster(plans.draw(seed, faults.KINDS, drift))), engine)
 
 
 def perform(world: World, *, heals: bool = True) -> Ending:

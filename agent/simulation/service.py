@@ -265,7 +265,7 @@ class SimulatedService:
         while database.promoting is not None:
             self._keep_permission(guard)
             await asyncio.sleep(POLL_S)
-            waited_s += POLL_S
+            waited_s += 0.0 if self._host.is_promotion_stuck else POLL_S
             if waited_s > PROMOTE_TIMEOUT_S:
                 self._host.kill_service("its promotion came too late")
                 raise ActionError("the promotion did not end in time")

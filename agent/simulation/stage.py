@@ -175,6 +175,10 @@ class Stage:
 
         again()
 
+    def expect(self, holds: object, invariant: str, otherwise: str) -> None:
+        if not holds:
+            self.world.invariants.broken(invariant, otherwise)
+
     def somebody_leads(self, otherwise: str, within_s: float = 20.0) -> Moves:
         """Wait for it. `otherwise`: what it means when nobody does."""
 

@@ -96,6 +96,11 @@ def describe(plan: Plan) -> Iterator[str]:
 
 def _world(plan: Plan) -> Iterator[str]:
     yield "Consul on separate hosts" if plan.consul_apart else "Consul on the same hosts"
+    if plan.spec.sites is not None:
+        yield "sites " + " and ".join(
+            f"{site} ({' '.join(plan.spec.sites.nodes_in(site))})" for site in sorted({*plan.spec.sites.of.values()})
+        )
+        yield "one Consul in each" if len(plan.clusters) > 1 else f"sync_standby {plan.spec.sites.sync_standby.value}"
     yield "with the kernel fence" if plan.has_kernel_layer else "without the kernel fence"
     yield "with a VIP" if plan.has_vip else "without a VIP"
     weather = plan.weather

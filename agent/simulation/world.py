@@ -9,15 +9,16 @@ from __future__ import annotations
 import heapq
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
 
 from agent.decision.decide import Decision
 from agent.decision.lease import lease_key
 from agent.decision.order import OrderKind
 from agent.decision.view import ServiceState
-from agent.simulation import disasters, faults
+from agent.simulation import disasters, faults, site_faults
 from agent.simulation.clocks import HostClocks
-from agent.simulation.consul import Consul
+from agent.simulation.consul import Commit, Consul
 from agent.simulation.engines import parts_of
 from agent.simulation.host import Host
 from agent.simulation.invariants import Broken, Invariants
@@ -32,7 +33,7 @@ STEP_S = 0.1
 HEALED_WITHIN_S = 90.0
 IMAGE_EVERY_S = 5.0
 MOST_EVENTS = 2_000_000
-STRIKES = {**faults.TABLE, **disasters.TABLE}
+STRIKES = {**faults.TABLE, **disasters.TABLE, **site_faults.TABLE}
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,12 +97,26 @@ class World:
             boot_rate, raw_rate = plan.rates[name]
             self.hosts[name] = Host(self, name, HostClocks(boot_rate, raw_rate, base_s=1000.0 * number), plan.spec)
         self.members = tuple(host for name, host in self.hosts.items() if name in plan.spec.members)
-        self.voters = tuple(host for name, host in self.hosts.items() if name in plan.spec.voters)
-        self.consul = Consul(self, plan.consul_servers)
-        self.consul.on_commit = self.invariants.committed
+        self.voters = tuple(host for name, host in self.hosts.items() if name in plan.spec.nodes)
+        """The hosts that run an agent."""
+        self.consuls = {self.hosts[servers[0]].site: Consul(self, servers) for servers in plan.consul_clusters}
+        self.consul = next(iter(self.consuls.values()))
+        """The one in which the newest lease was written."""
+        self._highest_epoch = 0
+        for consul in self.consuls.values():
+            consul.on_commit = partial(self._committed, consul)
         self.replication = self.parts.replication(self)
         for host in self.members if plan.runs_before else ():
             host.database.belong_to_an_older_group(plan.runs_before or "")
+
+    def _committed(self, consul: Consul, commit: Commit) -> None:
+        record = Invariants.record_in(commit.after)
+        if record is not None and record.epoch > self._highest_epoch:
+            self._highest_epoch = record.epoch
+            if consul is not self.consul:
+                self.consul, self.images = consul, []
+        if consul is self.consul:
+            self.invariants.committed(commit)
 
     # ------------------------------------------------------------------ time
 
@@ -143,6 +158,7 @@ class World:
             if host.life is not None:
                 host.life.check()
         self.invariants.look()
+        self.operator.watch_sites()
         if self.plan.has_vip:
             self.invariants.look_at_addresses()
         self.after(STEP_S, self._step)
@@ -263,7 +279,8 @@ class World:
 
     def changed(self) -> None:
         """A host or a link came or went."""
-        self.consul.review()
+        for consul in self.consuls.values():
+            consul.review()
 
     def passing(self, host: Host, command: str, step: str) -> None:
         """A command is about to do a step. Where the plan says so, its agent dies right here."""

@@ -95,7 +95,7 @@ _WRITERS: tuple[tuple[Any, Writer], ...] = (
     (tuple(PLAIN), lambda value: cast("Json", value)),
     (float, _write_float),
     (bytes, lambda value: base64.b64encode(value).decode("ascii")),
-    (tuple, lambda value: [to_json(item) for item in value]),
+    ((tuple, list), lambda value: [to_json(item) for item in value]),  # a field of type `object` is read as plain JSON
     (frozenset, lambda value: sorted((to_json(item) for item in value), key=json.dumps)),
     (Mapping, _write_mapping),
 )

@@ -5,6 +5,7 @@ QuorateError
 ├── UsageError              the command line is invalid: report it, exit 64
 ├── CoordinationError       the coordinator did not respond: the outcome is UNKNOWN, so read it back
 │   └── CoordinationRefused     it rejected the request (a bad token, a network file system): the outcome is known
+├── RequestRefused          the agent rejected an operator's request, and changed nothing
 ├── ActionError             an action failed, and the message says why; the next iteration decides again
 │   ├── ActionTimeout           it timed out, and whatever it started was stopped
 │   └── ActionTooLate           its lease ended before the irreversible step, so nothing was done
@@ -38,6 +39,10 @@ class CoordinationError(QuorateError):
 
 class CoordinationRefused(CoordinationError):
     """The coordinator rejected the request. Nothing was changed."""
+
+
+class RequestRefused(QuorateError):
+    """The agent rejected an operator's request. Nothing was changed."""
 
 
 class PeerError(QuorateError):

@@ -29,6 +29,7 @@ def open_session(
     keepalive_s: float = 15.0,
     headers: Mapping[str, str] | None = None,
     trace: aiohttp.TraceConfig | None = None,
+    response_class: type[aiohttp.ClientResponse] = aiohttp.ClientResponse,
 ) -> aiohttp.ClientSession:
     """`tls` is the context for https URLs. `cache_names` keeps addresses for 10 s. A `max_connections` of 0 is unlimited."""
     connector: aiohttp.BaseConnector
@@ -46,6 +47,7 @@ def open_session(
         cookie_jar=aiohttp.DummyCookieJar(),
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=None),
         trace_configs=None if trace is None else [trace],
+        response_class=response_class,
     )
 
 

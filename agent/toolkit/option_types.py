@@ -41,6 +41,13 @@ def _duration_or_never(written: object) -> float | Literal["never"]:
 
 
 AbsolutePath = Annotated[Path, AfterValidator(absolute)]
+DurationOrZero = Annotated[
+    float,
+    BeforeValidator(parse_duration_s),
+    Field(ge=0),
+    PlainSerializer(format_duration, when_used="json"),
+    WithJsonSchema({"type": "string", "pattern": DURATION_PATTERN, "examples": ["0s", "5s"]}),
+]
 Duration = Annotated[
     float,
     BeforeValidator(parse_duration_s),

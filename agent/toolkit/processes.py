@@ -38,7 +38,11 @@ def cpu_time_s(fields: list[bytes]) -> float:
 
 def own_life() -> Life:
     """The life of this process."""
-    pid = os.getpid()
+    return life_of(os.getpid())
+
+
+def life_of(pid: int) -> Life:
+    """Raises OSError if there is no such process."""
     return Life(pid, int(stat_fields(pid)[STARTED]), boot_id(), _namespace())
 
 

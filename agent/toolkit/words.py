@@ -50,3 +50,8 @@ def reason_of(error: OSError) -> str:
     if error.errno is not None and error.errno > 0 and type(error).__module__ != "ssl":  # TLS has numbers of its own
         return os.strerror(error.errno)
     return clean(error.strerror or str(error)) or type(error).__name__
+
+
+def counted(number: int, noun: str) -> str:
+    """`1 standby` or `2 standbys`, for a noun whose plural only adds an s."""
+    return f"{number} {noun}{'s' * (number != 1)}"

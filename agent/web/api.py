@@ -15,7 +15,8 @@ from agent.configuration.document import dotted
 from agent.configuration.validation import Section, validate
 from agent.decision.view import IntentKind
 from agent.reporting.events import Event, EventLog, Listener, TooManyListeners
-from agent.reporting.metrics import Metrics, content_type_for
+from agent.reporting.exposition import content_type_for
+from agent.reporting.metrics import Metrics
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.words import without_controls
@@ -33,7 +34,7 @@ ASK_S = 5.0
 HEARTBEAT_S = 5.0
 """Between two lines to a listener for whom nothing happens: so a dead one is noticed."""
 METRICS_KEPT_S = 1.0
-"""Rendering those of 2,000 checks takes most of a second: it is done in a thread, once for all who ask meanwhile."""
+"""The metrics and the overview of many checks take long to build, so that is done in a thread, and at most this often."""
 MAX_WHO = 120
 MAX_WHY = 300
 
@@ -116,6 +117,12 @@ class ApiHandlers:
 
         return await self.together.answer(request, name, write)
 
+    async def overview(self, request: web.Request) -> web.StreamResponse:
+        async def write() -> CachedResponse:
+            return written(await self._source.overview())
+
+        return await self._scraped.answer(request, "overview", write)
+
     async def group(self, request: web.Request) -> web.Response:
         return answer(self._group(request))
 
@@ -151,9 +158,7 @@ class ApiHandlers:
 
     async def submit(self, request: web.Request) -> web.Response:
         """Record an operator's intent, with who and why. 202: the group's leader decides about it."""
-        if request.content_type != "application/json":
-            raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
-        wish = body_as(IntentBody, await request.read())
+        wish = await json_body(IntentBody, request)
         group = self._source.group(wish.group)
         if group is None:
             raise _no_group()
@@ -172,9 +177,7 @@ class ApiHandlers:
 
     async def restart(self, request: web.Request) -> web.Response:
         """Have this node's own service started anew. 202: it is stopped and started by the rules."""
-        if request.content_type != "application/json":
-            raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
-        wish, group = body_as(OperatorRequest, await request.read()), self._group(request).name
+        wish, group = await json_body(OperatorRequest, request), self._group(request).name
         self._source.restart(group, who_asks(request, wish.who), one_line(wish.why))
         return answer({"group": group}, 202)
 
@@ -229,6 +232,12 @@ def who_asks(request: web.Request, claimed: str) -> str:
     """Who it says to be, and what is known of it."""
     known, said = request[WHO], one_line(claimed)
     return f"{said} ({known})" if said else known
+
+
+async def json_body(kind: type[W], request: web.Request) -> W:
+    if request.content_type != "application/json":
+        raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
+    return body_as(kind, await request.read())
 
 
 def body_as(kind: type[W], body: bytes) -> W:

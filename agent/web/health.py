@@ -10,7 +10,7 @@ from agent.reporting.status import CheckStatus, GroupStatus, StatusDocument
 from checks.base import Status
 
 ALL, LEADS = "all", "leadership"
-"""Parts that groups belong to; others are what kinds of checks say (`Check.part`)."""
+"""The parts that include groups. Any other part is a check type, or the component that a type declares (`Check.part`)."""
 
 _SEVERITY = {Status.HEALTHY: 0, Status.UNKNOWN: 1, Status.DEGRADED: 1, Status.UNHEALTHY: 2}
 
@@ -89,7 +89,7 @@ def health_of(document: StatusDocument, part: str) -> Health | None:
 
 
 def _items(document: StatusDocument, part: str) -> tuple[HealthItem, ...]:
-    checks = tuple(_of_check(check) for check in document.checks if part in {ALL, check.part})
+    checks = tuple(_of_check(check) for check in document.checks if part in {ALL, check.part, check.kind})
     groups = tuple(_of_group(group) for group in document.groups) if part in {ALL, LEADS} else ()
     return (*checks, *groups)
 

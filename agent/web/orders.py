@@ -3,38 +3,45 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TypeVar
+from typing import Annotated
 
 from aiohttp import web
 from pydantic import BaseModel, ConfigDict, Field
 
+from agent.configuration.model import Text
 from agent.configuration.section import Name
 from agent.decision.order import OrderKind, OrderRequest
 from agent.reporting.status import OrderStatus
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.web.api import ASK_S, MAX_WHO, MAX_WHY, OperatorRequest, answer, body_as, one_line, who_asks
+from agent.web.api import ASK_S, MAX_WHO, MAX_WHY, OperatorRequest, answer, json_body, one_line, who_asks
 from agent.web.source import StatusSource
 
-B = TypeVar("B", bound=BaseModel)
-
 MAX_ASSUMED_DOWN = 64
+NodeOrSite = Annotated[Text, Field(pattern=r"^[^,]+$")]
 
 
-class PlanBody(BaseModel):
-    """The arguments of the command. `node` is the member to promote or to rebuild."""
+class Arguments(BaseModel):
+    """The arguments of the command. `node` is the member to promote or to rebuild. `assume_down` names nodes and sites."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     kind: OrderKind
-    node: Name
-    assume_down: tuple[Name, ...] = Field(default=(), max_length=MAX_ASSUMED_DOWN)
+    assume_down: tuple[NodeOrSite, ...] = Field(default=(), max_length=MAX_ASSUMED_DOWN)
     restored: bool = False
     rewind: bool = False
 
 
-class OrderBody(PlanBody):
+class PlanBody(Arguments):
+    """With `site` in place of `node`, the plan is for the best member there."""
+
+    node: Name | None = None
+    site: Text | None = None
+
+
+class OrderBody(Arguments):
     """The same arguments, with the token of the plan that the operator has confirmed."""
 
+    node: Name
     token: str = Field(max_length=64)
     accept_data_loss: bool = False
     who: str = Field(default="", max_length=MAX_WHO)
@@ -43,13 +50,15 @@ class OrderBody(PlanBody):
 
 async def plan(source: StatusSource, request: web.Request) -> web.Response:
     """Changes nothing. A refusal is part of the plan, so the status is 200."""
-    body = await _body(PlanBody, request)
-    return answer(source.plan_order(_group(source, request), _arguments(body)))
+    body = await json_body(PlanBody, request)
+    if (body.node is None) == (body.site is None) or (body.site is not None and body.kind is OrderKind.REINIT):
+        raise web.HTTPBadRequest(text="node: expected a member, or for failover and recover a site in its place")
+    return answer(source.plan_order(_group(source, request), _arguments(body), body.site or ""))
 
 
 async def submit(source: StatusSource, request: web.Request) -> web.Response:
     """202: the order is stored, and the member that it names carries it out."""
-    body, group = await _body(OrderBody, request), _group(source, request)
+    body, group = await json_body(OrderBody, request), _group(source, request)
     who, why = who_asks(request, body.who), one_line(body.why)
     try:
         async with asyncio.timeout(ASK_S):
@@ -69,15 +78,9 @@ async def read(source: StatusSource, request: web.Request) -> web.Response:
 
 async def withdraw(source: StatusSource, request: web.Request) -> web.Response:
     """Returns the order as it is afterwards. Its outcome is `done` if it had already taken effect."""
-    who = who_asks(request, (await _body(OperatorRequest, request)).who)
+    who = who_asks(request, (await json_body(OperatorRequest, request)).who)
     async with asyncio.timeout(ASK_S):
         return _found(await source.withdraw_order(_group(source, request), request.match_info["identity"], who))
-
-
-async def _body(kind: type[B], request: web.Request) -> B:
-    if request.content_type != "application/json":
-        raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
-    return body_as(kind, await request.read())
 
 
 def _group(source: StatusSource, request: web.Request) -> str:
@@ -87,11 +90,11 @@ def _group(source: StatusSource, request: web.Request) -> str:
     return name
 
 
-def _arguments(body: PlanBody) -> OrderRequest:
+def _arguments(body: PlanBody | OrderBody) -> OrderRequest:
     for option, kind in (("assume_down", OrderKind.RECOVER), ("restored", OrderKind.RECOVER), ("rewind", OrderKind.REINIT)):
         if getattr(body, option) and body.kind is not kind:
             raise web.HTTPBadRequest(text=f"{option}: allowed only with the kind {kind.value}")
-    return OrderRequest(body.kind, body.node, body.assume_down, body.restored, body.rewind)
+    return OrderRequest(body.kind, body.node or "", body.assume_down, body.restored, body.rewind)
 
 
 def _found(order: OrderStatus | None) -> web.Response:

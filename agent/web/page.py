@@ -1,4 +1,4 @@
-"""Serves the web UI: static files that need no build step and no internet access. Its data comes from /api/v1/status."""
+"""Serves the web UI: static files that need no build step and no internet access. Its data comes from /api/v1."""
 
 from __future__ import annotations
 
@@ -8,10 +8,16 @@ from importlib.resources import files
 from aiohttp import web
 
 TYPES = {"html": "text/html", "js": "text/javascript", "css": "text/css", "svg": "image/svg+xml"}
-SCRIPTS = tuple(f"{name}.js" for name in ("status", "source", "parts", "group", "changes", "checks", "gates", "remediations", "order"))
+SCRIPTS = (
+    *("status.js", "source.js", "view.js", "parts.js", "format.js", "charts.js", "banner.js"),
+    *("group.js", "topology.js", "changes.js", "order.js", "gates.js", "remediations.js", "protection.js"),
+    *("overview.js", "checks.js", "check_row.js", "check_report.js", "measurements.js"),
+)
 ICONS = ("good.svg", "fair.svg", "bad.svg", "unknown.svg")
 ASSETS = {name: TYPES[name.partition(".")[2]] for name in ("status.html", "status.css", *SCRIPTS, *ICONS)}
-"""The files that may be asked for, and nothing else: no path of a request ever reaches the disk."""
+"""The only files that are served, so that no path of a request reaches the disk."""
+PRELOAD = ", ".join(f"</static/{name}>; rel=modulepreload" for name in SCRIPTS)
+"""Lets the browser fetch all modules at once, instead of one level of imports after another."""
 
 
 @cache
@@ -20,8 +26,9 @@ def _content(name: str) -> bytes:
 
 
 async def asset(request: web.Request) -> web.Response:
-    """The file of the page that the path names; the page itself for a path that names none."""
+    """The static file that the path names, or the page itself if it names none."""
     name = request.match_info.get("name", "status.html")
     if name not in ASSETS:
         raise web.HTTPNotFound(text="not found")
-    return web.Response(body=_content(name), content_type=ASSETS[name], charset="utf-8")
+    headers = {"Link": PRELOAD} if name == "status.html" else {}
+    return web.Response(body=_content(name), content_type=ASSETS[name], charset="utf-8", headers=headers)

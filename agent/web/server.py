@@ -21,10 +21,10 @@ from pydantic_core import to_json
 from agent.configuration.address import is_only_here
 from agent.configuration.model import ApiTls
 from agent.reporting.metrics import Metrics
-from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError
+from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, RequestRefused
 from agent.toolkit.tls import TlsError, server_context
 from agent.toolkit.words import size_text
-from agent.web import alerts, api, gates, orders, page, probes
+from agent.web import alerts, api, gates, jobs, orders, page, probes
 from agent.web.access import Access, Need
 from agent.web.connections import Connection
 from agent.web.live import Live
@@ -72,6 +72,7 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
         ("GET", "/api/v1/groups/{group}", Need.READ, edge.group),
         ("GET", "/api/v1/checks", Need.READ, partial(edge.status, name="checks")),
         ("GET", "/api/v1/checks/{check}", Need.READ, edge.check),
+        ("GET", "/api/v1/overview", Need.READ, edge.overview),
         ("GET", "/api/v1/history/{group}", Need.READ, edge.history),
         ("GET", "/api/v1/explain/{group}", Need.READ, edge.explain),
         ("GET", "/api/v1/events", Need.READ, edge.events),
@@ -83,6 +84,12 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
         ("POST", "/api/v1/groups/{group}/orders", Need.WRITE, partial(orders.submit, source)),
         ("GET", "/api/v1/groups/{group}/orders/{identity}", Need.READ, partial(orders.read, source)),
         ("POST", "/api/v1/groups/{group}/orders/{identity}/withdraw", Need.WRITE, partial(orders.withdraw, source)),
+        ("GET", "/api/v1/jobs", Need.READ, partial(jobs.listing, source)),
+        ("POST", "/api/v1/jobs", Need.WRITE, partial(jobs.start, source)),
+        ("POST", "/api/v1/jobs/plan", Need.WRITE, partial(jobs.plan, source)),
+        ("GET", "/api/v1/jobs/{identity}", Need.READ, partial(jobs.read, source)),
+        ("POST", "/api/v1/jobs/{identity}/abort", Need.WRITE, partial(jobs.abort, source)),
+        ("POST", "/api/v1/jobs/{identity}/confirm", Need.WRITE, partial(jobs.confirm, source)),
         ("POST", "/api/v1/alerts", Need.ALERT, partial(alerts.alerts, source, asyncio.Semaphore(alerts.AT_ONCE))),
         ("GET", "/api/v1/remediations", Need.READ, partial(alerts.runs, source)),
         ("POST", "/api/v1/remediations/{identity}/approve", Need.WRITE, partial(alerts.approve, source)),
@@ -120,7 +127,7 @@ async def _say_errors(request: web.Request, handler: Handler) -> web.StreamRespo
             log.warning("write.refused", path=request.path, peer=request.remote, sentence=error.text)
         headers = {name: value for name, value in error.headers.items() if name in {"WWW-Authenticate", "Allow"}}
         return _error(error.status, _sentence(error), headers)
-    except CoordinationRefused as error:
+    except (CoordinationRefused, RequestRefused) as error:
         return _error(409, str(error))
     except (CoordinationError, TimeoutError) as error:
         return _error(503, str(error) or "the coordinator timed out")

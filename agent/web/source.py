@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Protocol
 
 from agent.coordination.history import HistoryEntry
@@ -11,11 +12,29 @@ from agent.decision.alert_message import AlertMessage
 from agent.decision.order import OrderRequest
 from agent.decision.view import IntentKind
 from agent.monitoring.check_report import CheckReport
+from agent.monitoring.overview import Overview
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
+from agent.reporting.job_status import JobList, JobPlanStatus, JobRequest, JobStatus
 from agent.reporting.orders import PlanStatus
 from agent.reporting.serving import ServesAs
 from agent.reporting.status import GateStatus, GroupStatus, HaStatus, OrderStatus, RemediationStatus, StatusDocument
+
+
+class JobSource(Protocol):
+    """Requests about jobs. They raise `RequestRefused` or `CoordinationError`, and return None for an unknown ID."""
+
+    async def listing(self, subject: str, kind: str, limit: int) -> JobList: ...
+
+    async def find(self, identity: str) -> JobStatus | None: ...
+
+    async def plan(self, subject: str, kind: str, parameters: Mapping[str, object]) -> JobPlanStatus: ...
+
+    async def start(self, request: JobRequest) -> JobStatus: ...
+
+    async def abort(self, identity: str, who: str, why: str, *, is_forced: bool) -> JobStatus | None: ...
+
+    async def confirm(self, identity: str, who: str) -> JobStatus | None: ...
 
 
 class StatusSource(Protocol):
@@ -39,6 +58,9 @@ class StatusSource(Protocol):
     def check(self, name: str) -> CheckReport | None:
         """The full report of one of this node's checks; None if the check is unknown."""
 
+    async def overview(self) -> Overview:
+        """Every check of every node. If the coordinator is unreachable, the result says so."""
+
     def gates(self) -> tuple[GateStatus, ...]:
         """The current status of every gate."""
 
@@ -53,6 +75,9 @@ class StatusSource(Protocol):
 
     def restart(self, group: str, who: str, why: str) -> None:
         """Request a restart of this node's standby. Raises `CoordinationRefused` with the reason if that is not allowed."""
+
+    async def jobs(self) -> JobSource:
+        """The jobs, whose code is loaded on first use."""
 
     async def hear_alerts(self, message: AlertMessage) -> MatchedAlerts:
         """Record the remediations that the alerts trigger, without running them yet."""
@@ -78,7 +103,7 @@ class StatusSource(Protocol):
     def has_group(self, name: str) -> bool:
         """Whether this node takes part in the group."""
 
-    def plan_order(self, group: str, request: OrderRequest) -> PlanStatus:
+    def plan_order(self, group: str, request: OrderRequest, site: str = "") -> PlanStatus:
         """What an override would do now. Raises `CoordinationRefused` if this node cannot plan for the group."""
 
     async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> OrderStatus:

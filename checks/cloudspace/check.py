@@ -18,7 +18,7 @@ from pydantic import Field, SecretStr, model_validator
 from agent.toolkit.option_types import Duration
 from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.tls import Tls
-from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
+from checks.base import Check, CheckOptions, Level, Measurement, Result, RunLog, Status, Unit
 from checks.cloudspace.access import Access, in_cluster
 from checks.cloudspace.cluster import ClusterClient, PollSettings, Snapshot
 from checks.cloudspace.credentials import ClusterAuth
@@ -85,6 +85,15 @@ class CloudspaceOptions(TlsCheckOptions):
         return self
 
 
+MEASUREMENTS: tuple[Measurement[CloudspaceFacts], ...] = (
+    Measurement("api_response", Unit.SECONDS, "Response time of the API server.", lambda f: f.api_latency_s, title="API response time"),
+    Measurement(
+        "ready_nodes", Unit.NONE, "Ready nodes of a pool.", lambda f: {p.name: p.ready for p in f.pools}, labels=("pool",), is_key=True
+    ),
+    Measurement("expected_nodes", Unit.NONE, "Expected nodes of a pool.", lambda f: {p.name: p.wanted for p in f.pools}, labels=("pool",)),
+)
+
+
 class CloudspaceCheck(Check[CloudspaceOptions]):
     """Probes one Kubernetes cluster."""
 
@@ -92,6 +101,7 @@ class CloudspaceCheck(Check[CloudspaceOptions]):
     options_model: ClassVar[type[CheckOptions]] = CloudspaceOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "cloudspaces"
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Kubernetes cluster and its node pools ([details](cloudspaces.md))"
     example: ClassVar[str] = """\
 runners:
@@ -165,11 +175,10 @@ runners:
             self._ask_provider(timeout_s, Progress(log)),
         )
         reading = self._reading(seen, service_failure, known)
-        status, sentence = judge(reading)
         facts = reading.facts
         if facts.cluster is not None and facts.pools:
             self._was_complete = facts.ready >= facts.wanted or (self._was_complete and facts.ready > 0)
-        return Result(status, sentence, facts=facts)
+        return judge(reading)
 
     # ------------------------------------------------------------ asking
 

@@ -194,10 +194,10 @@ class Pool:
 
     @property
     def status(self) -> Status:
-        """Healthy with as many ready nodes as wanted."""
+        """Healthy if all expected nodes are ready, or at least `min` and at least one."""
         if self.ready is None:
             return Status.UNKNOWN
-        if self.ready >= self.wanted:
+        if self.ready >= self.wanted or (self.min is not None and self.ready >= max(self.min, 1)):
             return Status.HEALTHY
         return Status.DEGRADED if self.ready else Status.UNHEALTHY
 

@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from checks.base import Level, Status
+from checks.base import Level, Result, Status
 from checks.cloudspace.facts import CloudspaceFacts, Cluster, Leaving, Phase, ProviderFacts, ProviderPool, Waiting
 from checks.cloudspace.provider import Known
+from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy, unknown, worst_first
 from checks.network import Failure
 
-Finding = tuple[Status, str]
 PATIENCE_S = 120.0
 """So long a provider may be silent, or report an error after the beginning, before that counts."""
 LEFT_S = 600.0
@@ -23,7 +23,6 @@ LEFT_S = 600.0
 ERRORS = 3
 """So many answers in a row must say that a cloudspace failed."""
 SAID_AT_MOST = 3
-_WORST_FIRST = (Status.UNHEALTHY, Status.UNKNOWN, Status.DEGRADED, Status.HEALTHY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,20 +54,19 @@ class Reading:
         return None if now_wall_s is None or created_wall_s is None else max(0.0, now_wall_s - created_wall_s)
 
 
-def judge(reading: Reading) -> Finding:
-    """Its status, and why: what decides it alone, else all that is not well, the worst first."""
-    decided = _by_provider(reading) or _by_failure(reading)
-    if decided is not None:
-        return decided
+def judge(reading: Reading) -> Result:
+    """The result of a run: a finding that decides alone, or else all problems, the worst first."""
     name = reading.facts.name
+    if (decided := _by_provider(reading) or _by_failure(reading)) is not None:
+        return decided.result(reading.facts)
     if reading.level is Level.LIVENESS:
-        return Status.HEALTHY, f"{name}'s cluster API is responding"
-    found = sorted(_findings(reading), key=lambda finding: _WORST_FIRST.index(finding[0]))
-    if found:
-        return found[0][0], "; ".join(words for _, words in found[:SAID_AT_MOST])
+        return healthy(f"{name}'s cluster API is responding").result(reading.facts)
+    if found := worst_first(_findings(reading)):
+        return conclude(found, joined(found[:SAID_AT_MOST]), reading.facts)
     provider = reading.facts.provider
     kind = "on-demand " if provider is not None and provider.pools and all(pool.is_on_demand for pool in provider.pools) else ""
-    return Status.HEALTHY, f"{name} is ready: {reading.facts.ready} of {reading.facts.wanted} {kind}nodes"
+    enough = ", which meets the minimum" if reading.facts.ready < reading.facts.wanted else ""
+    return healthy(f"{name} is ready: {reading.facts.ready} of {reading.facts.wanted} {kind}nodes{enough}").result(reading.facts)
 
 
 # ------------------------------------------------------------ what decides alone
@@ -80,9 +78,9 @@ def _by_provider(reading: Reading) -> Finding | None:
     if provider is None:
         return None
     if phase is Phase.SUSPENDED:
-        return Status.UNHEALTHY, f"{facts.name} was stopped because the subscription is suspended; check billing"
+        return unhealthy(Cause.PROVIDER_PROBLEM, f"{facts.name} was stopped because the subscription is suspended; check billing")
     if phase is Phase.DELETING:
-        return Status.UNHEALTHY, f"{facts.name} is being deleted"
+        return unhealthy(Cause.PROVIDER_PROBLEM, f"{facts.name} is being deleted")
     if phase is Phase.BUILDING and not provider.was_ready:
         return _built(reading, provider)
     if facts.ready:
@@ -96,26 +94,29 @@ def _built(reading: Reading, provider: ProviderFacts) -> Finding:
     name, age_s = reading.facts.name, reading.age_s(provider.created_wall_s) or 0.0
     if age_s <= reading.build_s:
         usual = lasting(reading.build_s)
-        return Status.UNHEALTHY, f"{name} is still being provisioned after {lasting(age_s)} (building_takes: {usual})"
+        return unhealthy(Cause.STARTING_UP, f"{name} is still being provisioned after {lasting(age_s)} (building_takes: {usual})")
     won = " although its bid was won" if any(pool.won for pool in provider.pools) else ""
-    return Status.UNHEALTHY, (
-        f"{name} is probably stuck: it has been provisioning for {lasting(age_s)}{won} (building_takes: {lasting(reading.build_s)})"
+    return unhealthy(
+        Cause.PROVIDER_PROBLEM,
+        f"{name} is probably stuck: it has been provisioning for {lasting(age_s)}{won} (building_takes: {lasting(reading.build_s)})",
     )
 
 
 def _lost(name: str, provider: ProviderFacts) -> Finding:
     bid = next((pool.bid_usd_per_hour for pool in provider.pools if pool.bid_usd_per_hour), "")
-    return Status.UNHEALTHY, f"{name} has no servers: it lost the auction{f' with a bid of ${bid} an hour' if bid else ''}"
+    return unhealthy(Cause.NO_READY_NODES, f"{name} has no servers: it lost the auction{f' with a bid of ${bid} an hour' if bid else ''}")
 
 
 def _failed(reading: Reading, provider: ProviderFacts) -> Finding:
     name, known, age_s = reading.facts.name, reading.known, reading.age_s(provider.created_wall_s)
     if age_s is not None and age_s < PATIENCE_S:
-        return Status.UNKNOWN, f"{name} reports an error right after creation; this often clears by itself"
+        return unknown(Cause.PROVIDER_PROBLEM, f"{name} reports an error right after creation; this often clears by itself")
     if known.errors < ERRORS:
-        return Status.UNKNOWN, f"{name} reports an error{_reason(provider)}; it will count as unhealthy if the error persists"
+        return unknown(
+            Cause.PROVIDER_PROBLEM, f"{name} reports an error{_reason(provider)}; it will count as unhealthy if the error persists"
+        )
     lasts_s = known.failing_s if provider.was_ready or age_s is None else age_s
-    return Status.UNHEALTHY, f"{name} has had no working cluster for {lasting(lasts_s)}{_reason(provider)}"
+    return unhealthy(Cause.PROVIDER_PROBLEM, f"{name} has had no working cluster for {lasting(lasts_s)}{_reason(provider)}")
 
 
 def _reason(provider: ProviderFacts) -> str:
@@ -131,16 +132,16 @@ def _by_failure(reading: Reading) -> Finding | None:
         return failure.finding
     asked = reading.service_failure
     if asked is not None and asked.status is Status.UNKNOWN:
-        return Status.UNKNOWN, f"{failure.sentence}; the service could not be probed either: {asked.sentence}"
+        return unknown(Cause.CLUSTER_API_DOWN, f"{failure.sentence}; the service could not be probed either: {asked.sentence}")
     if facts.service_answers:
-        return Status.DEGRADED, f"{facts.name}'s cluster API is not responding, but the service is still available"
+        return degraded(Cause.CLUSTER_API_DOWN, f"{facts.name}'s cluster API is not responding, but the service is still available")
     if facts.service_answers is None:
         return failure.finding
     silent = reading.known.failure
     if silent is not None and silent.status is Status.UNHEALTHY:
         words = f"the provider itself may be down: {facts.name}, its service and the provider's API are unreachable"
-        return Status.UNHEALTHY, f"{words}, so moving to another region of this provider may not help"
-    return Status.UNHEALTHY, f"{facts.name} is down: neither its cluster API nor the service responds"
+        return unhealthy(Cause.PROVIDER_PROBLEM, f"{words}, so moving to another region of this provider may not help")
+    return unhealthy(Cause.CLUSTER_API_DOWN, f"{facts.name} is down: neither its cluster API nor the service responds")
 
 
 # ------------------------------------------------------------ what else is not well
@@ -160,11 +161,13 @@ def _findings(reading: Reading) -> Iterator[Finding]:
 def _of_nodes(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
     facts = reading.facts
     if not facts.pools:
-        yield Status.UNHEALTHY, f"{facts.name} has no nodes{f' yet ({cluster.joining} still joining)' if cluster.joining else ''}"
+        yield unhealthy(
+            Cause.NO_READY_NODES, f"{facts.name} has no nodes{f' yet ({cluster.joining} still joining)' if cluster.joining else ''}"
+        )
     elif all(pool.status is Status.HEALTHY for pool in facts.pools):
         return
     elif facts.ready:
-        yield Status.DEGRADED, _too_few(reading, cluster)
+        yield degraded(Cause.TOO_FEW_NODES, _too_few(reading, cluster))
     else:
         yield _none_ready(reading, cluster)
 
@@ -203,20 +206,21 @@ def _none_ready(reading: Reading, cluster: Cluster) -> Finding:
     if pools and facts.provider is not None and all(pool.is_lost for pool in pools):
         return _lost(facts.name, facts.provider)
     if gone := _stopped(cluster):
-        return Status.UNHEALTHY, f"{facts.name} has no ready node; {gone}"
+        return unhealthy(Cause.NO_READY_NODES, f"{facts.name} has no ready node; {gone}")
     young_s = [age_s for pool in pools if (age_s := reading.age_s(pool.created_wall_s)) is not None and age_s <= reading.build_s]
     if young_s and any(pool.is_undecided for pool in pools):
-        return Status.UNKNOWN, f"{facts.name}'s new node pool has no auction result yet ({lasting(max(young_s))})"
+        return unknown(Cause.STARTING_UP, f"{facts.name}'s new node pool has no auction result yet ({lasting(max(young_s))})")
     none = f"none of the {facts.wanted} nodes has joined the cluster"
     if young_s:
         usual = lasting(reading.build_s)
-        return Status.UNHEALTHY, f"{facts.name} has no nodes yet after {lasting(max(young_s))} (building_takes: {usual})"
+        return unhealthy(Cause.STARTING_UP, f"{facts.name} has no nodes yet after {lasting(max(young_s))} (building_takes: {usual})")
     if any(pool.won for pool in pools) and not reading.was_complete:
         is_bid = any(pool.bid_status is not None for pool in pools)
-        return Status.UNHEALTHY, (
-            f"the provider reports {facts.name} as Ready and its {'bid is won' if is_bid else 'servers are allocated'}, but {none}"
+        return unhealthy(
+            Cause.NO_READY_NODES,
+            f"the provider reports {facts.name} as Ready and its {'bid is won' if is_bid else 'servers are allocated'}, but {none}",
         )
-    return Status.UNHEALTHY, f"{facts.name} has no nodes: {none}"
+    return unhealthy(Cause.NO_READY_NODES, f"{facts.name} has no nodes: {none}")
 
 
 def _pools(reading: Reading) -> tuple[ProviderPool, ...]:
@@ -244,9 +248,9 @@ def _of_pods(facts: CloudspaceFacts, cluster: Cluster) -> Iterator[Finding]:
     ready = [node for node in cluster.nodes if node.is_ready]
     looks = f"{facts.name} has ready nodes but cannot start new pods"
     if cluster.unseen.count:
-        yield Status.UNHEALTHY, f"{looks}: {_waited(cluster.unseen)} without being scheduled"
+        yield unhealthy(Cause.PODS_NOT_SCHEDULED, f"{looks}: {_waited(cluster.unseen)} without being scheduled")
     if ready and all(node.is_cordoned for node in ready):
-        yield Status.UNHEALTHY, f"{looks}: all its ready nodes are cordoned"
+        yield unhealthy(Cause.PODS_NOT_SCHEDULED, f"{looks}: all its ready nodes are cordoned")
 
 
 def _waited(pods: Waiting) -> str:
@@ -257,7 +261,8 @@ def _waited(pods: Waiting) -> str:
 def _of_service(reading: Reading) -> Iterator[Finding]:
     failure = reading.service_failure
     if failure is not None:
-        yield failure.status, f"{reading.facts.name}'s cluster API responds, but its service check failed: {failure.sentence}"
+        words = f"{reading.facts.name}'s cluster API responds, but its service check failed: {failure.sentence}"
+        yield (unknown if failure.status is Status.UNKNOWN else unhealthy)(Cause.BACKEND_DOWN, words)
 
 
 def _of_provider(reading: Reading) -> Iterator[Finding]:
@@ -266,18 +271,18 @@ def _of_provider(reading: Reading) -> Iterator[Finding]:
         yield known.failure.finding
     elif known.failure is not None and (known.facts is None or known.silent_s > PATIENCE_S):
         if known.facts is None:
-            yield Status.UNKNOWN, f"cannot query the provider: {known.failure.sentence}"
+            yield unknown(Cause.PROVIDER_PROBLEM, f"cannot query the provider: {known.failure.sentence}")
         else:
             last = f"last known state: {known.facts.state}"
-            yield Status.UNKNOWN, f"the provider's API has been failing for {lasting(known.silent_s)}; {last}"
+            yield unknown(Cause.PROVIDER_PROBLEM, f"the provider's API has been failing for {lasting(known.silent_s)}; {last}")
     elif provider is not None:
         yield from _said(reading, provider)
     for leaving in _still_leaving(reading):
         when = "soon" if leaving.at_wall_s is None else f"at about {datetime.fromtimestamp(leaving.at_wall_s, UTC):%H:%M} UTC"
-        yield Status.DEGRADED, f"{facts.name} will lose node {leaving.node} {when} (the provider is reclaiming the server)"
+        yield degraded(Cause.NODE_PREEMPTED, f"{facts.name} will lose node {leaving.node} {when} (the provider is reclaiming the server)")
     for node in facts.cluster.nodes if facts.cluster is not None else ():
         if node.leaves:
-            yield Status.DEGRADED, f"{facts.name} will lose node {node.name} soon (the provider is reclaiming the server)"
+            yield degraded(Cause.NODE_PREEMPTED, f"{facts.name} will lose node {node.name} soon (the provider is reclaiming the server)")
 
 
 def _still_leaving(reading: Reading) -> Iterator[Leaving]:
@@ -292,15 +297,15 @@ def _still_leaving(reading: Reading) -> Iterator[Leaving]:
 def _said(reading: Reading, provider: ProviderFacts) -> Iterator[Finding]:
     facts = reading.facts
     if reading.phase is Phase.UNFAMILIAR:
-        yield Status.UNKNOWN, f'{facts.name} reports the unrecognised state "{provider.phase}"'
+        yield unknown(Cause.PROVIDER_PROBLEM, f'{facts.name} reports the unrecognised state "{provider.phase}"')
     if facts.region and provider.region and facts.region != provider.region:
-        yield Status.UNKNOWN, f"{facts.name} is in region {provider.region}, not {facts.region}; correct `region`"
+        yield unknown(Cause.CONFIGURATION_ERROR, f"{facts.name} is in region {provider.region}, not {facts.region}; correct `region`")
     if reading.phase is Phase.UPGRADING:
         nodes = f"all {facts.ready}" if facts.ready >= facts.wanted else f"{facts.ready} of {facts.wanted}"
-        yield Status.DEGRADED, f"{facts.name} is upgrading Kubernetes; {nodes} nodes are still ready"
+        yield degraded(Cause.PROVIDER_PROBLEM, f"{facts.name} is upgrading Kubernetes; {nodes} nodes are still ready")
     if reading.phase in {Phase.FAILED, Phase.WITHOUT_SERVERS}:
-        yield (
-            Status.DEGRADED,
+        yield degraded(
+            Cause.PROVIDER_PROBLEM,
             (f"{facts.name}'s provider reports {provider.reason or provider.phase}, but {facts.ready} nodes are still ready"),
         )
 
@@ -309,17 +314,19 @@ def _deep(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
     facts = reading.facts
     if cluster.unplaced.count:
         why = f" ({cluster.unplaced.why})" if cluster.unplaced.why else ""
-        yield Status.DEGRADED, f"{facts.name} has unschedulable pods: {_waited(cluster.unplaced)}{why}"
+        yield degraded(Cause.PODS_NOT_SCHEDULED, f"{facts.name} has unschedulable pods: {_waited(cluster.unplaced)}{why}")
     if (pods := cluster.other_schedulers).count:
-        yield Status.DEGRADED, f"{facts.name} has pods that another scheduler has not placed: {_waited(pods)} ({pods.why})"
+        yield degraded(
+            Cause.PODS_NOT_SCHEDULED, f"{facts.name} has pods that another scheduler has not placed: {_waited(pods)} ({pods.why})"
+        )
     for node in cluster.nodes:
         if node.is_ready and node.pressure:
-            yield Status.DEGRADED, f"{node.name} reports {' and '.join(node.pressure)}"
+            yield degraded(Cause.NODE_UNDER_PRESSURE, f"{node.name} reports {' and '.join(node.pressure)}")
     ends_wall_s = facts.access_ends_wall_s
     if ends_wall_s is not None and ends_wall_s - cluster.now_wall_s < reading.warn_before_expiry_s:
         left_s = max(0.0, ends_wall_s - cluster.now_wall_s)
-        yield (
-            Status.DEGRADED,
+        yield degraded(
+            Cause.CREDENTIALS_EXPIRE_SOON,
             (
                 f"the credentials for cluster {facts.name} expire in {lasting(left_s)} (warn_before_expiry: "
                 f"{lasting(reading.warn_before_expiry_s)}); renew {facts.access}"

@@ -8,23 +8,25 @@ that a new connection would be accepted.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import replace
+import time
+from collections.abc import Iterator, Mapping
+from dataclasses import fields, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, ClassVar
 
-from pydantic import AfterValidator, SecretStr, model_validator
+from pydantic import AfterValidator, Field, SecretStr, model_validator
 
 from agent.toolkit.option_types import Duration, Size
-from agent.toolkit.words import size_text
+from agent.toolkit.words import counted, size_text
 from checks.base import CheckOptions, Level, Result, Status
+from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 from checks.postgres.client import Connection, Target, ask, bounded_sql, parse_target
-from checks.postgres.facts import PLACES, ActivityFacts, PostgresFacts, ReceiverFacts, read_activity, read_facts
-from checks.postgres.maintenance import complaints as maintenance_complaints
-from checks.postgres.maintenance import read_maintenance_facts
+from checks.postgres.facts import PLACES, PostgresFacts, ReceiverFacts, read_facts
+from checks.postgres.maintenance import maintenance_findings, read_maintenance_facts
 from checks.postgres.pool import PooledConnection
+from checks.postgres.statistics import MEASUREMENTS, DeepFacts, read_activity, read_database_sizes, read_statistics
 from checks.secret_file import at_most_one, secret_of
 
 _READY = f"""SELECT ARRAY[pg_is_in_recovery(), current_setting('default_transaction_read_only') = 'on',
@@ -32,6 +34,7 @@ _READY = f"""SELECT ARRAY[pg_is_in_recovery(), current_setting('default_transact
 """In recovery; read only; full for ordinary roles, as far as this one may see."""
 LINK_SILENT_AT = 0.75
 """Share of wal_receiver_timeout without a message: a live link speaks at half of it at the latest."""
+SIZES_EVERY_S = 60.0
 
 
 class Role(StrEnum):
@@ -59,6 +62,8 @@ class PostgresOptions(CheckOptions):
     """A file whose first line is the password. It is read on every run, so the password can be rotated."""
     role: Role = Role.ANY
     """The role that the server must have to be ready."""
+    min_standbys: int = Field(default=0, ge=0)
+    """deep: report degraded if the server is a primary and fewer standbys are streaming from it."""
     max_lag: Size = 16 << 20
     """deep: report degraded if a standby's replication lag exceeds this size."""
     slow_after: Duration = 5.0
@@ -77,6 +82,7 @@ class PostgresCheck(TargetCheck[PostgresOptions]):
     options_model: ClassVar[type[CheckOptions]] = PostgresOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "database"
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a PostgreSQL server or pooler: availability, role, replication lag and resource limits"
     example: ClassVar[str] = """\
 pg-lag:
@@ -87,6 +93,7 @@ pg-lag:
   #password: secret                  # prefer password_file
   #password_file: /etc/quorate/monitor.password
   role: any                          # readiness: primary, standby or any
+  min_standbys: 0                    # deep: degraded if a primary has fewer streaming standbys
   max_lag: 16MiB                     # deep: degraded if a standby's replication lag is larger
   slow_after: 5s                     # deep: degraded if a query runs for longer
   requires: [gateway]
@@ -96,13 +103,15 @@ pg-lag:
         self._target = parse_target(options.dsn)
         super().__init__(level, options, self._target.name)
         self._kept = PooledConnection(knocks=level is Level.LIVENESS)
+        self._sizes: Mapping[str, int | None] | None = None
+        self._sizes_due_s = 0.0
 
     async def close(self) -> None:
         await self._kept.close()
 
     async def _ask(self, progress: Progress) -> Result:
+        question = {Level.LIVENESS: _alive, Level.READINESS: self._ready, Level.DEEP: self._deep}[self.level]
         target = replace(self._target, password=secret_of("password_file", self.options.password, self.options.password_file))
-        question = {Level.LIVENESS: _alive, Level.READINESS: self._ready, Level.DEEP: self._well}[self.level]
         return await self._kept.ask(target, progress, lambda connection: question(connection, target, progress.timeout_s, progress))
 
     async def _ready(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
@@ -110,57 +119,71 @@ pg-lag:
         in_recovery, read_only, is_full = await ask(connection, bounded_sql(_READY, timeout_s), target.name)
         role = self._judge_role(target.name, in_recovery=in_recovery, read_only=read_only)
         if not is_full or role.status is Status.UNHEALTHY:
-            return role
-        return Result(Status.DEGRADED, f"{role.sentence}; only reserved connections are left")
+            return role.result()
+        return degraded(Cause.CONNECTIONS_EXHAUSTED, f"{role.sentence}; only reserved connections are left").result()
 
-    def _judge_role(self, name: str, *, in_recovery: bool, read_only: bool) -> Result:
+    def _judge_role(self, name: str, *, in_recovery: bool, read_only: bool) -> Finding:
         role = self.options.role
         found = "a standby" if in_recovery else "a read-only primary" if read_only else "a primary"
         fits = role is Role.ANY or (role is Role.STANDBY and in_recovery) or (role is Role.PRIMARY and not in_recovery and not read_only)
-        if fits:
-            return Result(Status.HEALTHY, f"{name} is {found}")
-        return Result(Status.UNHEALTHY, f"{name} is {found} (expected role: {role})")
+        return healthy(f"{name} is {found}") if fits else unhealthy(Cause.WRONG_ROLE, f"{name} is {found} (expected role: {role})")
 
-    async def _well(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
-        progress.enter("reading the replication status")
-        facts = await read_facts(connection, timeout_s, target.name, bounded=True)
-        if not facts.sees_all:
-            raise ProbeFailed(
-                Reason.LOGIN, f"{target.name} hides replication and activity statistics from this role; grant pg_monitor to the role"
-            )
-        progress.enter("reading pg_stat_activity")
-        activity = await read_activity(connection, timeout_s, target.name)
-        progress.enter("reading the status of archiving, slots and transaction IDs")
-        standing = await read_maintenance_facts(connection, timeout_s, target.name)
+    async def _deep(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
+        facts = await self._read(connection, target.name, timeout_s, progress)
         role = self._judge_role(target.name, in_recovery=facts.in_recovery, read_only=facts.default_read_only)
-        complaints = (*self._complaints(facts, activity), *maintenance_complaints(standing))
-        facts = replace(facts, activity=activity)
-        if complaints and role.status is not Status.UNHEALTHY:
-            server = f"{target.name} ({'standby' if facts.in_recovery else 'primary'})"
-            return Result(Status.DEGRADED, f"{server}: {'; '.join(complaints)}", facts=facts)
-        return Result(role.status, "; ".join((role.sentence, *(complaints or (_praise(facts),)))), facts=facts)
+        findings = tuple(self._findings(facts))
+        if findings and role.status is Status.HEALTHY:
+            return conclude(findings, f"{target.name} ({'standby' if facts.in_recovery else 'primary'}): {joined(findings)}", facts)
+        return conclude((role, *findings), f"{role.sentence}; {joined(findings) or _summary(facts)}", facts)
 
-    def _complaints(self, facts: PostgresFacts, activity: ActivityFacts) -> Iterator[str]:
+    async def _read(self, connection: Connection, name: str, timeout_s: float, progress: Progress) -> DeepFacts:
+        progress.enter("reading the replication status")
+        status = await read_facts(connection, timeout_s, name, bounded=True)
+        if not status.sees_all:
+            words = f"{name} hides replication and activity statistics from this role; grant pg_monitor to the role"
+            raise ProbeFailed(Reason.LOGIN, words, Cause.PERMISSION_DENIED)
+        activity = await read_activity(connection, name, progress)
+        progress.enter("reading the status of archiving, slots and transaction IDs")
+        maintenance = await read_maintenance_facts(connection, timeout_s, name)
+        statistics = await read_statistics(connection, name, progress)
+        if time.monotonic() >= self._sizes_due_s:
+            self._sizes, self._sizes_due_s = None, time.monotonic() + SIZES_EVERY_S
+            self._sizes = await read_database_sizes(connection, name, progress)
+        values = {field.name: getattr(status, field.name) for field in fields(status)}
+        return DeepFacts(**values, activity=activity, maintenance=maintenance, statistics=statistics, database_bytes=self._sizes)
+
+    def _findings(self, facts: DeepFacts) -> Iterator[Finding]:
+        options, activity = self.options, facts.activity
+        if facts.is_replay_paused:
+            yield degraded(Cause.REPLAY_PAUSED, "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()")
+        if not facts.in_recovery and activity.standbys < options.min_standbys:
+            yield degraded(
+                Cause.TOO_FEW_STANDBYS, f"{counted(activity.standbys, 'standby')} streaming (min_standbys: {options.min_standbys})"
+            )
         if facts.in_recovery and facts.primary_conninfo:
-            yield from self._link_complaints(facts, activity)
+            yield from self._link_findings(facts)
         for replica in facts.replicas:
+            standby = f"standby {replica.application_name}"
             if not replica.is_streaming:
-                yield f"standby {replica.application_name} is not streaming yet (state {replica.state})"
-            elif replica.lag_bytes is None or replica.lag_bytes > self.options.max_lag:
+                yield degraded(Cause.REPLICATION_LAG, f"{standby} is not streaming yet (state {replica.state})")
+            elif replica.lag_bytes is None or replica.lag_bytes > options.max_lag:
                 lag = "unknown" if replica.lag_bytes is None else size_text(replica.lag_bytes)
-                yield f"replication lag of standby {replica.application_name} is {lag} (max_lag: {size_text(self.options.max_lag)})"
-        if activity.longest_query_s > self.options.slow_after:
-            yield f"a query has been running for {activity.longest_query_s:.1f} s (slow_after: {self.options.slow_after:g} s)"
+                yield degraded(Cause.REPLICATION_LAG, f"replication lag of {standby} is {lag} (max_lag: {size_text(options.max_lag)})")
+        if activity.longest_query_s > options.slow_after:
+            words = f"a query has been running for {activity.longest_query_s:.1f} s (slow_after: {options.slow_after:g} s)"
+            yield degraded(Cause.SLOW_QUERY, words)
+        yield from maintenance_findings(facts.maintenance)
 
-    def _link_complaints(self, facts: PostgresFacts, activity: ActivityFacts) -> Iterator[str]:
-        receiver = facts.receiver
+    def _link_findings(self, facts: DeepFacts) -> Iterator[Finding]:
+        receiver, max_lag = facts.receiver, self.options.max_lag
         if receiver is None or not receiver.is_streaming:
-            yield f"not streaming from its upstream{_age(facts)}"
+            yield degraded(Cause.REPLICATION_BROKEN, f"not streaming from its upstream{_age(facts)}")
             return
-        if _is_silent(receiver, activity.receiver_timeout_s):
-            yield f"no message from the upstream for {receiver.last_message_age_s:.1f} s{_age(facts)}"
-        if facts.behind_bytes is not None and facts.behind_bytes > self.options.max_lag:
-            yield f"replication lag is {size_text(facts.behind_bytes)} (max_lag: {size_text(self.options.max_lag)}){_age(facts)}"
+        if _is_silent(receiver, facts.activity.receiver_timeout_s):
+            yield degraded(Cause.REPLICATION_BROKEN, f"no message from the upstream for {receiver.last_message_age_s:.1f} s{_age(facts)}")
+        if facts.behind_bytes is not None and facts.behind_bytes > max_lag:
+            words = f"replication lag is {size_text(facts.behind_bytes)} (max_lag: {size_text(max_lag)}){_age(facts)}"
+            yield degraded(Cause.REPLICATION_LAG, words)
 
 
 async def _alive(connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
@@ -179,7 +202,7 @@ def _age(facts: PostgresFacts) -> str:
     return "" if facts.replay_age_s is None else f", and the last replayed commit is {facts.replay_age_s:.1f} s old"
 
 
-def _praise(facts: PostgresFacts) -> str:
+def _summary(facts: DeepFacts) -> str:
     if facts.in_recovery:
         return "no upstream is configured" if not facts.primary_conninfo else f"replication lag is {size_text(facts.behind_bytes or 0)}"
-    return f"{len(facts.replicas)} standby(s) streaming"
+    return f"{counted(facts.activity.standbys, 'standby')} streaming"

@@ -26,6 +26,7 @@ from agent.toolkit.names import is_address
 from agent.toolkit.waiting import shielded
 from agent.toolkit.words import clean
 from checks.base import RunLog
+from checks.findings import Cause
 from checks.network import (
     MAY_SERVE,
     OURS,
@@ -235,7 +236,7 @@ def explain_query(error: psycopg.Error, name: str) -> Failure:
     known = _CODES.get(error.sqlstate or "")
     words = _said(str(error))
     if known is not None:
-        return Failure(known[0], f"{name} {known[1].format(words=words)}")
+        return Failure(known[0], f"{name} {known[1].format(words=words)}", Cause.PERMISSION_DENIED if error.sqlstate == "42501" else None)
     if error.sqlstate is None:
         return explain_text(str(error), name) or Failure(Reason.CLOSED, f"{name} closed the connection: {words}")
     return Failure(Reason.FAILED, f"{name} returned an error: {words}")
@@ -373,8 +374,11 @@ async def _ask_recovery(target: Target, timeout_s: float, progress: Progress, lo
 
 
 def bounded_sql(sql: str, timeout_s: float) -> str:
-    """`sql` with a limit of the server's own before it, so that no backend stays behind when we have gone."""
-    return f"SET statement_timeout = {max(1, round(timeout_s * 1000))}; {sql}"
+    """`sql` with a limit of the server's own before it, so that no backend stays behind when we have gone.
+
+    The limit ends with the query's transaction, because a pooler may pass the session on to another client.
+    """
+    return f"SET LOCAL statement_timeout = {max(1, round(timeout_s * 1000))}; {sql}"
 
 
 def _not_seen(failure: Failure, progress: Progress) -> Writable:

@@ -70,18 +70,6 @@ class ReplicaFacts:
 
 
 @dataclass(frozen=True, slots=True)
-class ActivityFacts:
-    """Connection and query activity. Only the deep check reads it."""
-
-    longest_query_s: float
-    """Age of the longest running active query of other clients; 0: none."""
-    connections: int
-    max_connections: int
-    """For ordinary roles: without the reserved ones."""
-    receiver_timeout_s: float
-
-
-@dataclass(frozen=True, slots=True)
 class PostgresFacts(Facts):
     """A snapshot of one server's status."""
 
@@ -108,7 +96,6 @@ class PostgresFacts(Facts):
     """A standby that replays late on purpose (recovery_min_apply_delay)."""
     awaits_wal: bool = False
     """Primary: whether a process of it waits for the WAL to be written to disk, as far as this role may see."""
-    activity: ActivityFacts | None = None
     waiting_commit: str | None = None
     """Primary: when the oldest statement began whose commit waits for a synchronous standby; None if there is none."""
     is_read_only_for_all: bool = False
@@ -201,36 +188,20 @@ LEFT JOIN pg_stat_wal_receiver AS receiver ON true
 PLACES = """current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
     - coalesce(current_setting('reserved_connections', true)::int, 0)"""
 """How many connections there are for ordinary roles."""
-_ACTIVITY = f"""
-SELECT json_build_object(
-  'longest_query_s', greatest(0, coalesce(max(extract(epoch FROM clock_timestamp() - query_start))
-    FILTER (WHERE state = 'active' AND pid <> pg_backend_pid()), 0))::float8,
-  'connections', count(*),
-  'max_connections', {PLACES},
-  'receiver_timeout_s', (SELECT setting::float8 / 1000 FROM pg_settings WHERE name = 'wal_receiver_timeout')
-)::text
-FROM pg_stat_activity WHERE backend_type = 'client backend'
-"""  # noqa: S608 (the same)
 
 _FACTS_TYPE = TypeAdapter(PostgresFacts)
-_ACTIVITY_TYPE = TypeAdapter(ActivityFacts)
 _SETTINGS_TYPE = TypeAdapter(dict[str, str])
 
 
 async def read_facts(connection: Connection, timeout_s: float, name: str = "Postgres", *, bounded: bool = False) -> PostgresFacts:
     """The facts that a failover needs, in one round trip on an open connection in autocommit.
 
-    `bounded`: the server, too, ends this question, and the later ones of this connection, after `timeout_s`.
+    `bounded`: the server also cancels the query after `timeout_s`.
     Raises ProbeFailed, also when `timeout_s` passes; after a deadline or a cancellation the connection is dead and wants to be closed.
     """
     answer = await _ask_in_time(connection, bounded_sql(_FACTS, timeout_s) if bounded else _FACTS, timeout_s, name)
     facts = _parse(_FACTS_TYPE, answer, name)
     return replace(facts, primary_conninfo=None if facts.primary_conninfo is None else without_password(facts.primary_conninfo))
-
-
-async def read_activity(connection: Connection, timeout_s: float, name: str = "Postgres") -> ActivityFacts:
-    """How busy the server is. Raises as `read_facts` does."""
-    return await read_answer(connection, _ACTIVITY, timeout_s, name, _ACTIVITY_TYPE)
 
 
 async def read_numbers(connection: Connection, settings: tuple[str, ...], timeout_s: float) -> Mapping[str, int]:

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from pydantic import TypeAdapter
 
 from agent.toolkit.words import size_text
-from checks.postgres.client import Connection
+from checks.findings import Cause, Finding, degraded
+from checks.postgres.client import Connection, bounded_sql
 from checks.postgres.facts import PLACES, read_answer
 
 ARCHIVE_LATE_S = 30.0
@@ -71,24 +72,32 @@ _TYPE = TypeAdapter(MaintenanceFacts)
 
 async def read_maintenance_facts(connection: Connection, timeout_s: float, name: str = "Postgres") -> MaintenanceFacts:
     """The facts that change slowly, in one round trip. Raises ProbeFailed; after a deadline the connection wants to be closed."""
-    return await read_answer(connection, _STANDING, timeout_s, name, _TYPE)
+    return await read_answer(connection, bounded_sql(_STANDING, timeout_s), timeout_s, name, _TYPE)
 
 
 def complaints(facts: MaintenanceFacts) -> Iterator[str]:
-    """What somebody should look at while all is well, each with what to do."""
+    """The messages of `maintenance_findings`."""
+    return (finding.sentence for finding in maintenance_findings(facts))
+
+
+def maintenance_findings(facts: MaintenanceFacts) -> Iterator[Finding]:
+    """The problems in these facts, each with what to do."""
     if facts.archive_fails:
-        yield "archive_command is failing, so WAL accumulates on this server. See the server log for the cause"
+        words = "archive_command is failing, so WAL accumulates on this server. See the server log for the cause"
+        yield degraded(Cause.ARCHIVING_FAILED, words)
     elif facts.archive_waits_s > ARCHIVE_LATE_S:
-        yield f"a WAL file has been waiting to be archived for {facts.archive_waits_s:.0f} s. Check archive_command"
+        words = f"a WAL file has been waiting to be archived for {facts.archive_waits_s:.0f} s. Check archive_command"
+        yield degraded(Cause.ARCHIVING_LATE, words)
     for slot in facts.idle_slots:
         if slot.wal_status == "lost":
-            yield f"replication slot {slot.name} has lost WAL that its consumer needs. Drop the slot and reinitialise the consumer"
+            words = f"replication slot {slot.name} has lost WAL that its consumer needs. Drop the slot and reinitialise the consumer"
+            yield degraded(Cause.SLOT_LOST_WAL, words)
         elif slot.held_bytes >= HELD_BYTES:
-            yield f"inactive replication slot {slot.name} retains {size_text(slot.held_bytes)} of WAL. Drop it if it is no longer needed"
+            words = f"inactive replication slot {slot.name} retains {size_text(slot.held_bytes)} of WAL. Drop it if it is no longer needed"
+            yield degraded(Cause.SLOT_RETAINS_WAL, words)
     if facts.connections >= facts.places * FULL_AT:
-        yield f"{facts.connections} of {facts.places} non-reserved connections are in use. Raise max_connections or use a pooler"
+        words = f"{facts.connections} of {facts.places} non-reserved connections are in use. Raise max_connections or use a pooler"
+        yield degraded(Cause.CONNECTIONS_EXHAUSTED if facts.connections >= facts.places else Cause.CONNECTIONS_ALMOST_EXHAUSTED, words)
     if (left := TRANSACTIONS - facts.oldest_transaction) < FEW_TRANSACTIONS:
-        yield (
-            f"{max(0, left) // 1_000_000} million transaction IDs are left before wraparound protection blocks writes. VACUUM the "
-            "oldest tables"
-        )
+        words = f"{max(0, left) // 1_000_000} million transaction IDs are left before wraparound protection blocks writes"
+        yield degraded(Cause.TRANSACTION_IDS_ALMOST_EXHAUSTED, f"{words}. VACUUM the oldest tables")

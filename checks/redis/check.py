@@ -13,15 +13,17 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field, model_validator
 
 from agent.toolkit.option_types import Duration, Size
-from agent.toolkit.words import size_text
+from agent.toolkit.words import counted, size_text
 from checks.base import CheckOptions, Level, Result, Status
+from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy, worst_first
 from checks.network import ProbeFailed, Progress, Reason, as_written, host_alone
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.redis.client import DEFAULT_PORT, Refused, Session, Target, network_target, parse_url
-from checks.redis.facts import LinkFacts, MemoryFacts, RedisFacts, Role, parse_info
+from checks.redis.facts import LinkFacts, MemoryFacts, RedisFacts, Role
+from checks.redis.statistics import MEASUREMENTS, MeasuredFacts, parse_measured
 
 FULL_AT = 0.9
-"""Share of maxmemory in use that counts as degraded, where keys are not thrown out to make room."""
+"""The share of maxclients in use that counts as degraded, and of maxmemory unless any key may be evicted."""
 WRITTEN_KEY_TTL_S = 60
 _ALIVE_ALL_THE_SAME = frozenset({"MISCONF", "MASTERDOWN", "NOREPLICAS"})
 """Refusals of PING by a server that is alive but does not do all its work."""
@@ -65,6 +67,7 @@ class RedisCheck(AccessCheck[RedisOptions]):
     options_model: ClassVar[type[CheckOptions]] = RedisOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "redis"
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Redis or Valkey server: availability, role, replication, memory and persistence"
     example: ClassVar[str] = """\
 cache:
@@ -91,70 +94,85 @@ cache:
         super().__init__(level, options, _target_of(options))
 
     async def _ask(self, progress: Progress) -> Result:
+        if self.level is Level.LIVENESS:
+            return await self._ask_liveness(progress)
         async with self._session(progress) as session:
-            if self.level is Level.LIVENESS:
-                return await _alive(session, progress)
             facts = await _facts(session, progress)
             ready = self._judge(facts)
             if self.level is Level.READINESS or ready.status is Status.UNHEALTHY:
-                return ready
-            return await self._well(session, facts, ready, progress)
+                return ready.result(facts)
+            findings = await self._deep(session, facts, progress)
+        return conclude((ready, *findings), f"{ready.sentence}; {joined(findings) or _summary(facts)}", facts)
 
-    def _judge(self, facts: RedisFacts) -> Result:
-        """Whether it serves as what it should be."""
+    async def _ask_liveness(self, progress: Progress) -> Result:
+        async with self._session(progress) as session:
+            _, refusal = await _ping(session, progress)
+        if refusal is None:
+            return Result(Status.HEALTHY, f"{session.name} is responding")
+        return refusal._replace(status=Status.DEGRADED).result()
+
+    def _judge(self, facts: RedisFacts) -> Finding:
+        """Whether it is ready to serve in the expected role."""
         name, role = self._target.name, self.options.role
         if facts.is_loading:
             left = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
-            return Result(Status.UNHEALTHY, f"{name} is loading its dataset and cannot serve requests yet{left}", facts=facts)
+            return unhealthy(Cause.STARTING_UP, f"{name} is loading its dataset and cannot serve requests yet{left}")
         if role not in {Role.ANY, facts.role}:
-            return Result(Status.UNHEALTHY, f"{name} is a {_role_text(facts.role)} (expected role: {role})", facts=facts)
+            return unhealthy(Cause.WRONG_ROLE, f"{name} is a {_role_text(facts.role)} (expected role: {role})")
         if facts.link is not None and not facts.link.is_up:
-            return Result(Status.UNHEALTHY, f"{name} is a replica, but {_link_down(facts.link)}", facts=facts)
+            return unhealthy(Cause.REPLICATION_BROKEN, f"{name} is a replica, but {_link_down(facts.link)}")
         online = sum(replica.is_online for replica in facts.replicas)
         if facts.role is Role.MASTER and online < self.options.min_replicas:
-            words = f"{name} is a primary with {online} replica(s) online (min_replicas: {self.options.min_replicas})"
-            return Result(Status.DEGRADED, words, facts=facts)
-        return Result(Status.HEALTHY, f"{name} is a {_role_text(facts.role)}", facts=facts)
+            words = f"{name} is a primary with {counted(online, 'replica')} online (min_replicas: {self.options.min_replicas})"
+            return degraded(Cause.TOO_FEW_STANDBYS, words)
+        return healthy(f"{name} is a {_role_text(facts.role)}")
 
-    async def _well(self, session: Session, facts: RedisFacts, ready: Result, progress: Progress) -> Result:
-        latency_s, complaint = await _ping(session, progress)
-        complaints = (*filter(None, (complaint,)), *self._complaints(facts, latency_s))
-        if self.options.write_key is not None and facts.role is Role.MASTER:
+    async def _deep(self, session: Session, facts: MeasuredFacts, progress: Progress) -> list[Finding]:
+        latency_s, refusal = await _ping(session, progress)
+        if refusal is not None and facts.role is Role.REPLICA:  # it accepts no writes in any case
+            refusal = refusal._replace(status=Status.DEGRADED)
+        findings = worst_first((*([] if refusal is None else [refusal]), *self._findings(facts, latency_s)))
+        rejects_writes = any(finding.status is Status.UNHEALTHY for finding in findings)
+        if self.options.write_key is not None and facts.role is Role.MASTER and not rejects_writes:
             progress.enter("writing write_key")
-            await session.ask("SET", self.options.write_key, "quorate", "EX", WRITTEN_KEY_TTL_S)
-        status = Status.DEGRADED if complaints or ready.status is Status.DEGRADED else Status.HEALTHY
-        return Result(status, "; ".join((ready.sentence, *(complaints or (_praise(facts),)))), facts=facts)
+            try:
+                await session.ask("SET", self.options.write_key, "quorate", "EX", WRITTEN_KEY_TTL_S)
+            except Refused as refused:
+                findings.insert(0, refused.failure.finding)
+        return findings
 
-    def _complaints(self, facts: RedisFacts, latency_s: float) -> Iterator[str]:
-        yield from self._lag_complaints(facts)
-        memory = facts.memory
-        if memory.limit_bytes and not memory.evicts and memory.used_bytes > memory.limit_bytes * FULL_AT:
-            yield _memory_complaint(memory)
+    def _findings(self, facts: MeasuredFacts, latency_s: float) -> Iterator[Finding]:
+        yield from self._lag_findings(facts)
+        memory, statistics = facts.memory, facts.statistics
+        if facts.is_out_of_memory:
+            yield unhealthy(Cause.OUT_OF_MEMORY, f"out of memory, so writes are rejected: {_memory_text(memory)}")
+        elif memory.limit_bytes and not memory.evicts and memory.used_bytes > memory.limit_bytes * FULL_AT:
+            yield degraded(Cause.MEMORY_ALMOST_FULL, f"memory is almost full: {_memory_text(memory)}")
+        if facts.role is Role.MASTER and statistics.min_slaves_good_slaves == 0:
+            yield unhealthy(Cause.TOO_FEW_STANDBYS, "writes are rejected because no replica is current (min-replicas-to-write)")
+        if statistics.maxclients and (statistics.connected_clients or 0) > statistics.maxclients * FULL_AT:
+            words = f"{statistics.connected_clients} of {statistics.maxclients} connections are in use. Raise maxclients"
+            yield degraded(Cause.CONNECTIONS_ALMOST_EXHAUSTED, words)
         for way in facts.failed_saves:
-            yield f"{way} could not be written to disk"
+            yield degraded(Cause.PERSISTENCE_FAILED, f"{way} could not be written to disk")
         if latency_s > self.options.slow_after:
-            yield f"PING took {latency_s * 1000:.0f} ms (slow_after: {self.options.slow_after * 1000:g} ms)"
+            yield degraded(Cause.SLOW_RESPONSE, f"PING took {latency_s * 1000:.0f} ms (slow_after: {self.options.slow_after * 1000:g} ms)")
 
-    def _lag_complaints(self, facts: RedisFacts) -> Iterator[str]:
-        options = self.options
+    def _lag_findings(self, facts: RedisFacts) -> Iterator[Finding]:
+        options, link = self.options, facts.link
+        silent_after, max_lag = f"(silent_after: {options.silent_after:g} s)", f"(max_lag: {size_text(options.max_lag)})"
         for replica in facts.replicas:
+            name = f"replica {replica.address}"
             if not replica.is_online:
-                yield f"replica {replica.address} is not online yet (state {replica.state})"
+                yield degraded(Cause.REPLICATION_LAG, f"{name} is not online yet (state {replica.state})")
             elif replica.silent_s > options.silent_after:
-                yield (
-                    f"replica {replica.address} has sent no acknowledgement for {replica.silent_s:g} s (silent_after: "
-                    f"{options.silent_after:g} s)"
-                )
+                yield degraded(Cause.REPLICATION_BROKEN, f"{name} has sent no acknowledgement for {replica.silent_s:g} s {silent_after}")
             elif replica.lag_bytes > options.max_lag:
-                yield (
-                    f"replication lag of replica {replica.address} is {size_text(replica.lag_bytes)} (max_lag: "
-                    f"{size_text(options.max_lag)})"
-                )
-        if facts.link is not None:
-            if facts.link.silent_s is not None and facts.link.silent_s > options.silent_after:
-                yield f"no data from the primary for {facts.link.silent_s:g} s (silent_after: {options.silent_after:g} s)"
-            if facts.link.unapplied_bytes > options.max_lag:
-                yield f"{size_text(facts.link.unapplied_bytes)} of received data is not applied yet (max_lag: {size_text(options.max_lag)})"
+                yield degraded(Cause.REPLICATION_LAG, f"replication lag of {name} is {size_text(replica.lag_bytes)} {max_lag}")
+        if link is not None and link.silent_s is not None and link.silent_s > options.silent_after:
+            yield degraded(Cause.REPLICATION_BROKEN, f"no data from the primary for {link.silent_s:g} s {silent_after}")
+        if link is not None and link.unapplied_bytes > options.max_lag:
+            yield degraded(Cause.REPLICATION_LAG, f"{size_text(link.unapplied_bytes)} of received data is not applied yet {max_lag}")
 
 
 def _target_of(options: RedisOptions) -> Target:
@@ -163,30 +181,25 @@ def _target_of(options: RedisOptions) -> Target:
     return network_target(options.host or "", options.port, tls=options.tls, db=options.db)
 
 
-async def _ping(session: Session, progress: Progress) -> tuple[float, str]:
-    """How long the answer took, and what a server that is alive all the same said in its place; empty: PONG."""
+async def _ping(session: Session, progress: Progress) -> tuple[float, Finding | None]:
+    """How long the reply took, and the refusal that a live server sent instead of PONG."""
     progress.enter("sending PING")
-    began_s, complaint = progress.elapsed_s, ""
+    began_s, refusal = progress.elapsed_s, None
     try:
         if await session.ask("PING") != "PONG":
             raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Redis response to PING")
     except Refused as refused:
         if refused.code not in _ALIVE_ALL_THE_SAME:
             raise
-        complaint = refused.failure.sentence
-    return progress.elapsed_s - began_s, complaint
+        refusal = refused.failure.finding
+    return progress.elapsed_s - began_s, refusal
 
 
-async def _alive(session: Session, progress: Progress) -> Result:
-    _, complaint = await _ping(session, progress)
-    return Result(Status.DEGRADED, complaint) if complaint else Result(Status.HEALTHY, f"{session.name} is responding")
-
-
-async def _facts(session: Session, progress: Progress) -> RedisFacts:
+async def _facts(session: Session, progress: Progress) -> MeasuredFacts:
     progress.enter("reading INFO")
     said = await session.ask("INFO")
     try:
-        return parse_info(said)
+        return parse_measured(said)
     except (ValueError, KeyError):
         raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Redis response to INFO") from None
 
@@ -195,9 +208,8 @@ def _role_text(role: Role) -> str:
     return "primary" if role is Role.MASTER else role.value
 
 
-def _memory_complaint(memory: MemoryFacts) -> str:
-    problem = "out of memory" if memory.used_bytes >= memory.limit_bytes else "memory is almost full"
-    return f"{problem}: {size_text(memory.used_bytes)} used, maxmemory {size_text(memory.limit_bytes)}, policy {memory.policy}"
+def _memory_text(memory: MemoryFacts) -> str:
+    return f"{size_text(memory.used_bytes)} used, maxmemory {size_text(memory.limit_bytes)}, policy {memory.policy}"
 
 
 def _link_down(link: LinkFacts) -> str:
@@ -208,7 +220,7 @@ def _link_down(link: LinkFacts) -> str:
     return f"its link to {upstream} has been down{since}" if since else f"it has never connected to {upstream}"
 
 
-def _praise(facts: RedisFacts) -> str:
+def _summary(facts: RedisFacts) -> str:
     if facts.link is not None:
         return f"its link to {facts.link.host}:{facts.link.port} is up"
-    return f"{len(facts.replicas)} replica(s) online"
+    return f"{counted(len(facts.replicas), 'replica')} online"

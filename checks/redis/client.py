@@ -34,6 +34,7 @@ from redis.exceptions import (
 from redis.exceptions import ConnectionError as RedisConnectionError
 
 from agent.toolkit.words import clean
+from checks.findings import Cause
 from checks.network import RESOLVER, Failure, ProbeFailed, Progress, Reason, Resolver, abort, explain_os_error
 from checks.tls_trust import explain_certificate, explain_handshake
 
@@ -90,11 +91,21 @@ def network_target(host: str, port: int, *, tls: bool, db: int) -> Target:
     return Target(f"Redis at [{host}]:{port}" if ":" in host else f"Redis at {host}:{port}", host, port, None, tls, db)
 
 
+_CAUSES = {
+    "MASTERDOWN": Cause.REPLICATION_BROKEN,
+    "MISCONF": Cause.PERSISTENCE_FAILED,
+    "NOPERM": Cause.PERMISSION_DENIED,
+    "NOREPLICAS": Cause.TOO_FEW_STANDBYS,
+    "OOM": Cause.OUT_OF_MEMORY,
+}
+"""By the first word of an error reply."""
+
+
 class Refused(ProbeFailed):
     """The server replied with an error. `code` is its first word, such as MISCONF, or ERR if it has none; `words` is the full text."""
 
     def __init__(self, failure: Failure, code: str, words: str = "") -> None:
-        super().__init__(failure.reason, failure.sentence)
+        super().__init__(failure.reason, failure.sentence, _CAUSES.get(code))
         self.code = code
         self.words = words
 

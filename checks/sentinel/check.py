@@ -12,7 +12,8 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field
 
-from checks.base import CheckOptions, Level, Result, Status
+from checks.base import CheckOptions, Level, Measurement, Result, Status, Unit
+from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, host_alone
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.sentinel.client import DEFAULT_PORT, read_facts, target_at
@@ -29,6 +30,16 @@ class SentinelOptions(AccessOptions):
     tls: bool = False
 
 
+MEASUREMENTS: tuple[Measurement[SentinelFacts], ...] = (
+    Measurement("master_down", Unit.NONE, "1 while a quorum of Sentinels considers the master down.", lambda f: f.is_down),
+    Measurement("sentinels", Unit.NONE, "Sentinels that this one knows of, including itself.", lambda f: f.sentinels, is_key=True),
+    Measurement("quorum", Unit.NONE, "Sentinels that must agree that the master is down.", lambda f: f.quorum),
+    Measurement("replicas", Unit.NONE, "Known replicas of the master.", lambda f: len(f.instances) - 1),
+    Measurement("eligible_replicas", Unit.NONE, "Replicas that could be promoted.", lambda f: f.eligible_replicas, is_key=True),
+    Measurement("epoch", Unit.NONE, "The master's configuration epoch, which rises with each failover.", lambda f: f.epoch),
+)
+
+
 class SentinelCheck(AccessCheck[SentinelOptions]):
     """Probes one Sentinel about one master."""
 
@@ -36,6 +47,7 @@ class SentinelCheck(AccessCheck[SentinelOptions]):
     options_model: ClassVar[type[CheckOptions]] = SentinelOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "redis"
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Redis Sentinel: the state of its master, and whether a failover is possible"
     example: ClassVar[str] = """\
 cache-sentinel:
@@ -55,35 +67,38 @@ cache-sentinel:
         super().__init__(level, options, target_at(options.host, options.port, tls=options.tls))
 
     async def _ask(self, progress: Progress) -> Result:
+        if self.level is Level.LIVENESS:
+            return await self._ask_liveness(progress)
         async with self._session(progress) as session:
-            if self.level is Level.LIVENESS:
-                progress.enter("sending PING")
-                if await session.ask("PING") != "PONG":
-                    raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Sentinel response")
-                return Result(Status.HEALTHY, f"{session.name} is responding")
             progress.enter(f"querying master {self.options.master}")
             facts = await read_facts(session, self.options.master)
         return self._judge(facts)
 
+    async def _ask_liveness(self, progress: Progress) -> Result:
+        async with self._session(progress) as session:
+            progress.enter("sending PING")
+            if await session.ask("PING") != "PONG":
+                raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Sentinel response")
+        return Result(Status.HEALTHY, f"{session.name} is responding")
+
     def _judge(self, facts: SentinelFacts) -> Result:
         name, master = self._target.name, self.options.master
         if facts.is_down:
-            return Result(
-                Status.UNHEALTHY, f"{name} reports that a quorum of Sentinels considers {master} at {facts.master} down", facts=facts
-            )
+            words = f"{name} reports that a quorum of Sentinels considers {master} at {facts.master} down"
+            return unhealthy(Cause.PRIMARY_DOWN, words).result(facts)
         if facts.is_tilted:
             words = f"{name} is in TILT mode after a clock jump and takes no part in failovers for 30 s"
-            return Result(Status.DEGRADED, words, facts=facts)
-        complaints = list(complaints_of(facts)) if self.level is Level.DEEP else []
-        status = Status.DEGRADED if complaints else Status.HEALTHY
-        return Result(status, "; ".join((f"{name} reports {facts.master} as the master of {master}", *complaints)), facts=facts)
+            return degraded(Cause.QUORUM_AT_RISK, words).result(facts)
+        findings = [healthy(f"{name} reports {facts.master} as the master of {master}")]
+        findings += _failover_findings(facts) if self.level is Level.DEEP else ()
+        return conclude(findings, joined(findings), facts)
 
 
-def complaints_of(facts: SentinelFacts) -> Iterator[str]:
-    """What would keep a failover from being agreed upon or done."""
+def _failover_findings(facts: SentinelFacts) -> Iterator[Finding]:
     if facts.refusal:
-        yield f"a failover cannot be authorised: {facts.refusal}"
+        yield degraded(Cause.FAILOVER_IMPOSSIBLE, f"a failover cannot be authorised: {facts.refusal}")
     if facts.sentinels % 2 == 0:
-        yield f"there are {facts.sentinels} Sentinels, and an even number tolerates no more failures than one fewer"
-    if not any(each.priority and not each.is_stale and not each.is_down for each in facts.instances[1:]):
-        yield "no replica is eligible for promotion"
+        words = f"there are {facts.sentinels} Sentinels, and an even number tolerates no more failures than one fewer"
+        yield degraded(Cause.WRONG_NUMBER_OF_SERVERS, words)
+    if not facts.eligible_replicas:
+        yield degraded(Cause.FAILOVER_IMPOSSIBLE, "no replica is eligible for promotion")

@@ -62,6 +62,11 @@ class SentinelFacts(Facts):
         """All that it knows of, itself among them."""
         return self.others + 1
 
+    @property
+    def eligible_replicas(self) -> int:
+        """The number of replicas that Sentinel could promote."""
+        return sum(each.priority > 0 and not each.is_stale and not each.is_down for each in self.instances[1:])
+
 
 def address_of(host: str, port: str | int) -> str:
     """HOST:PORT as it is written everywhere."""

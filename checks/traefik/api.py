@@ -8,10 +8,10 @@ from typing import TypeVar
 from pydantic import TypeAdapter
 
 from agent.toolkit.words import clean
-from checks.base import Status
+from checks.findings import Cause, Finding, degraded, unhealthy
 from checks.http_client import HttpResponse, HttpSession, parse_json
 from checks.network import ProbeFailed, Reason, some
-from checks.traefik.facts import Finding, Router, Service, State
+from checks.traefik.facts import Router, Service, State
 
 PAGES_LIMIT = 50
 """Lists come in pages of a hundred; what is beyond is not read, and said."""
@@ -41,6 +41,7 @@ def parse(adapter: TypeAdapter[T], answer: HttpResponse, name: str) -> T:
         raise ProbeFailed(
             Reason.LOCAL,
             f"{name} does not serve its API at this URL, or is still starting. Enable it (`api: {{}}`) or use the URL of its entry point",
+            Cause.ENDPOINT_NOT_FOUND,
         )
     if answer.code != 200:
         raise ProbeFailed(Reason.FAILED, f"the API of {name} returned HTTP {answer.code}")
@@ -50,19 +51,19 @@ def parse(adapter: TypeAdapter[T], answer: HttpResponse, name: str) -> T:
 def refused(answer: HttpResponse, name: str) -> ProbeFailed:
     """To be raised for 401 and 403."""
     words = "wrong or missing password" if answer.code == 401 else "forbidden"
-    return ProbeFailed(Reason.LOGIN, f"{name} rejected the login: {words}")
+    return ProbeFailed(Reason.LOGIN, f"{name} rejected the login: {words}", None if answer.code == 401 else Cause.PERMISSION_DENIED)
 
 
 def of_named(kind: str, name: str, entries: Sequence[Router | Service]) -> Iterator[Finding]:
     """Routers or services that must be there and be enabled."""
     if not entries:
-        yield Status.UNHEALTHY, f"{kind} {name} does not exist"
+        yield unhealthy(Cause.NOT_FOUND, f"{kind} {name} does not exist")
     for entry in entries:
         words = clean("; ".join(entry.error))
         if entry.status is State.DISABLED:
-            yield Status.UNHEALTHY, f"{kind} {entry.name} is disabled: {words}"
+            yield unhealthy(Cause.CONFIGURATION_ERROR, f"{kind} {entry.name} is disabled: {words}")
         elif entry.status is State.WARNING:
-            yield Status.DEGRADED, f"{kind} {entry.name} has a warning: {words}"
+            yield degraded(Cause.CONFIGURATION_ERROR, f"{kind} {entry.name} has a warning: {words}")
 
 
 def of_servers(service: Service, *, must_serve: bool) -> Iterator[Finding]:
@@ -70,8 +71,10 @@ def of_servers(service: Service, *, must_serve: bool) -> Iterator[Finding]:
     if service.servers is None:
         return
     if service.servers == 0:
-        yield (Status.UNHEALTHY if must_serve else Status.DEGRADED), f"service {service.name} has no servers"
+        yield (unhealthy if must_serve else degraded)(Cause.BACKEND_DOWN, f"service {service.name} has no servers")
     elif len(service.down) >= service.servers:
-        yield Status.UNHEALTHY, f"all {service.servers} server(s) of service {service.name} are DOWN"
+        yield unhealthy(Cause.BACKEND_DOWN, f"all {service.servers} server(s) of service {service.name} are DOWN")
     elif service.down:
-        yield Status.DEGRADED, f"{len(service.down)} of {service.servers} servers of service {service.name} are DOWN: {some(service.down)}"
+        yield degraded(
+            Cause.BACKEND_DOWN, f"{len(service.down)} of {service.servers} servers of service {service.name} are DOWN: {some(service.down)}"
+        )

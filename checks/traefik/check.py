@@ -20,20 +20,21 @@ from yarl import URL
 from agent.toolkit.option_types import Duration
 from agent.toolkit.words import clean
 from checks.base import CheckOptions, Level, Result, Status
+from checks.default_level import DefaultLevelOptions, FallbackCheck
+from checks.findings import Cause, Finding, conclude, degraded, unhealthy, worst_first
 from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, HttpUrl, time_of
-from checks.network import ProbeFailed, Progress, Reason, TargetCheck, host_alone, some
+from checks.network import ProbeFailed, Progress, Reason, host_alone, some
 from checks.secret_file import at_most_one, secret_of
 from checks.tls_trust import TlsCheckOptions
 from checks.traefik.api import listed, of_named, of_servers, parse, refused
 from checks.traefik.clients import RequestOptions, all_served, ask, expiring, server_name
-from checks.traefik.facts import Finding, Named, Overview, Router, Service, TraefikFacts, found
+from checks.traefik.facts import MEASUREMENTS, Named, Overview, Router, Service, TraefikFacts, found
 from checks.traefik.metrics import not_taken, read_metrics
 
 _OVERVIEW = TypeAdapter(Overview)
 _NAMES = TypeAdapter(tuple[Named, ...])
 _ROUTERS = TypeAdapter(tuple[Router, ...])
 _SERVICES = TypeAdapter(tuple[Service, ...])
-_WORST_FIRST = (Status.UNHEALTHY, Status.UNKNOWN, Status.DEGRADED, Status.HEALTHY)
 Judged = tuple[TraefikFacts, list[Finding]]
 
 
@@ -43,7 +44,7 @@ def _server_names(value: tuple[str, ...]) -> tuple[str, ...]:
     return value
 
 
-class TraefikOptions(TlsCheckOptions):
+class TraefikOptions(TlsCheckOptions, DefaultLevelOptions):
     """Options of `type: traefik`."""
 
     url: BaseUrl
@@ -100,13 +101,15 @@ class TraefikOptions(TlsCheckOptions):
         return tuple(dict.fromkeys([*map(server_name, self.certificates), *implied]))
 
 
-class TraefikCheck(TargetCheck[TraefikOptions]):
+class TraefikCheck(FallbackCheck[TraefikOptions]):
     """Probes one Traefik instance."""
 
     kind: ClassVar[str] = "traefik"
     options_model: ClassVar[type[CheckOptions]] = TraefikOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "traefik"
+    default_level: ClassVar[Level] = Level.DEEP
+    measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Traefik instance: routers, services, certificates and client requests"
     example: ClassVar[str] = """\
 edge:
@@ -144,17 +147,28 @@ edge:
         self._entry = HttpClient(f"the entry point at {entry_host}", f"{scheme}:", replace(tls, server_name=None), at=entry_host)
         self._metrics = HttpClient(options.metrics_url or "", options.metrics_url or "", tls)
 
-    async def _ask(self, progress: Progress) -> Result:
+    def _headers(self) -> dict[str, str]:
         password = secret_of("password_file", self.options.password, self.options.password_file)
         headers: dict[str, str] = {}
         if self.options.user is not None and password is not None:
             headers["Authorization"] = aiohttp.encode_basic_auth(self.options.user, password.get_secret_value(), "utf-8")
+        return headers
+
+    async def _ask_liveness(self, progress: Progress) -> Result:
+        async with self._client.open(progress, self._headers()) as session:
+            ping = await session.get("/ping")
+        return self._alive(ping, drains=_drains(ping, self.options.terminating_status))
+
+    async def _ask(self, progress: Progress) -> Result:
+        headers = self._headers()
         async with self._client.open(progress, headers) as session:
             ping = await session.get("/ping")
             drains = _drains(ping, self.options.terminating_status)
             if drains or self.level is Level.LIVENESS:
                 return self._alive(ping, drains=drains)
             answer = await session.get("/api/overview")
+            if answer.code == 401 and not headers:
+                raise replace(refused(answer, session.name).failure, cause=Cause.PERMISSION_DENIED).error
             overview = parse(_OVERVIEW, answer, session.name)
             entry_points = await self._entry_points(session)
             facts = TraefikFacts(overview, await self._routers(session), await self._services(session))
@@ -217,8 +231,8 @@ edge:
     def _alive(self, ping: HttpResponse, *, drains: bool) -> Result:
         name = self._client.name
         if drains:
-            status = Status.DEGRADED if self.level is Level.LIVENESS else Status.UNHEALTHY
-            return Result(status, f"{name} is draining connections before it shuts down")
+            report = degraded if self.level is Level.LIVENESS else unhealthy
+            return report(Cause.SHUTTING_DOWN, f"{name} is draining connections before it shuts down").result()
         if ping.code == 200 and ping.text.strip() == "OK":
             return Result(Status.HEALTHY, f"{name} is responding")
         if ping.code == 404:  # so it answers, too, until it has read its first configuration
@@ -226,17 +240,18 @@ edge:
                 Reason.LOCAL,
                 f"{name} does not serve /ping at this URL, or is still starting. Enable it (`ping: {{}}`) or use the URL of its "
                 "entry point",
+                Cause.ENDPOINT_NOT_FOUND,
             )
         if ping.code in {401, 403}:
             raise refused(ping, name)
         said = clean(ping.text, 80)
-        return Result(Status.UNHEALTHY, f"{name} returned HTTP {ping.code} for /ping{f': {said}' if said else ''}")
+        return unhealthy(Cause.UNEXPECTED_STATUS, f"{name} returned HTTP {ping.code} for /ping{f': {said}' if said else ''}").result()
 
     def _findings(self, facts: TraefikFacts, entry_points: frozenset[str]) -> Iterator[Finding]:
         options = self.options
         for name in options.entry_points:
             if name not in entry_points:
-                yield Status.UNHEALTHY, f"entry point {name} does not exist"
+                yield unhealthy(Cause.NOT_FOUND, f"entry point {name} does not exist")
         for name in options.routers:
             yield from of_named("router", name, found(facts.routers, name))
         for name in options.services:
@@ -254,9 +269,9 @@ edge:
             if service.name not in named:
                 yield from of_servers(service, must_serve=False)
         if facts.overview.errors:
-            yield Status.DEGRADED, f"{facts.overview.errors} error(s) in its routers, services and middlewares"
+            yield degraded(Cause.CONFIGURATION_ERROR, f"{facts.overview.errors} error(s) in its routers, services and middlewares")
         if facts.overview.warnings:
-            yield Status.DEGRADED, f"{facts.overview.warnings} warning(s) in its routers, services and middlewares"
+            yield degraded(Cause.CONFIGURATION_ERROR, f"{facts.overview.warnings} warning(s) in its routers, services and middlewares")
 
 
 def _drains(ping: HttpResponse, terminating_status: int) -> bool:
@@ -267,8 +282,7 @@ def _drains(ping: HttpResponse, terminating_status: int) -> bool:
 def _conclude(name: str, facts: TraefikFacts, findings: Sequence[Finding]) -> Result:
     """The worst finding is the status; all are said, the worst first."""
     if findings:
-        ordered = sorted(findings, key=lambda finding: _WORST_FIRST.index(finding[0]))
-        return Result(ordered[0][0], f"{name}: {some((words for _, words in ordered), '; ')}", facts=facts)
+        return conclude(findings, f"{name}: {some((each.sentence for each in worst_first(findings)), '; ')}", facts)
     unchecked = [service.name for service in facts.services if service.servers and not service.is_checked]
     caveat = f"; no health check is configured for {some(unchecked)}" if unchecked else ""
     http = facts.overview.http

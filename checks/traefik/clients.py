@@ -13,11 +13,12 @@ from collections.abc import Iterable, Iterator
 from yarl import URL
 
 from agent.toolkit.tls import Tls
-from checks.base import CheckOptions, Status
+from checks.base import CheckOptions
+from checks.findings import Cause, Finding, degraded, unhealthy
 from checks.http_client import HttpClient, HttpResponse, HttpUrl, StatusCodes
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, abort, explain_os_error, split_address
 from checks.tls_trust import OTHER_NAMES, explain_certificate, explain_handshake, time_left
-from checks.traefik.facts import Certificate, Finding
+from checks.traefik.facts import Certificate
 
 DEFAULT_NAME = b"TRAEFIK DEFAULT CERT"
 """Whom the certificate is for that Traefik signs itself and serves where it has none for a name."""
@@ -40,13 +41,19 @@ async def served(name: str, port: int, client: HttpClient, progress: Progress) -
         found, _ = await _shown(address, name, port, client.context)
     except ssl.SSLCertVerificationError as error:
         if error.verify_code == OTHER_NAMES:
-            raise ProbeFailed(Reason.FAILED, f"the certificate served for {name} is not valid for this name") from None
+            raise ProbeFailed(
+                Reason.FAILED, f"the certificate served for {name} is not valid for this name", Cause.CERTIFICATE_INVALID
+            ) from None
         if DEFAULT_NAME in (await _shown(address, name, port, Tls(verify=False).context()))[1]:
-            raise ProbeFailed(Reason.FAILED, f"there is no certificate for {name}, so Traefik serves its default certificate") from None
+            raise ProbeFailed(
+                Reason.FAILED, f"there is no certificate for {name}, so Traefik serves its default certificate", Cause.CERTIFICATE_INVALID
+            ) from None
         raise explain_certificate(error, name).error from None
     except ssl.SSLError as error:
         if error.reason == _NAME_REFUSED:
-            raise ProbeFailed(Reason.FAILED, f"there is no certificate for {name}, so Traefik refuses the connection") from None
+            raise ProbeFailed(
+                Reason.FAILED, f"there is no certificate for {name}, so Traefik refuses the connection", Cause.CERTIFICATE_INVALID
+            ) from None
         raise explain_handshake(error.reason, name).error from None
     except OSError as error:
         raise explain_os_error(error, f"the entry point at {at}:{port}").error from None
@@ -83,14 +90,13 @@ def expiring(
     for certificate in certificates:
         left_s = certificate.expires_wall_s - now_wall_s
         if left_s < degraded_before_s:
-            status = Status.UNHEALTHY if left_s < unhealthy_before_s else Status.DEGRADED
-            ends = "has expired" if left_s <= 0 else f"expires in {time_left(left_s)}"
-            limit = (
-                f"unhealthy_before_expiry: {time_left(unhealthy_before_s)}"
-                if status is Status.UNHEALTHY
-                else f"degraded_before_expiry: {time_left(degraded_before_s)}"
-            )
-            yield status, f"the certificate for {certificate.names} {ends}" + (f" ({limit})" if left_s > 0 else "")
+            is_urgent = left_s < unhealthy_before_s
+            report, subject = unhealthy if is_urgent else degraded, f"the certificate for {certificate.names}"
+            key, limit_s = ("unhealthy_before_expiry", unhealthy_before_s) if is_urgent else ("degraded_before_expiry", degraded_before_s)
+            if left_s <= 0:
+                yield report(Cause.CERTIFICATE_EXPIRED, f"{subject} has expired")
+            else:
+                yield report(Cause.CERTIFICATE_EXPIRES_SOON, f"{subject} expires in {time_left(left_s)} ({key}: {time_left(limit_s)})")
 
 
 OWN_ANSWERS = {
@@ -129,16 +135,19 @@ async def ask(request: RequestOptions, client: HttpClient, progress: Progress) -
             await served(URL(request.url).host or "", URL(request.url).port or 443, client, progress)
         except ProbeFailed as failed:  # it knows Traefik's ways better
             return failed.failure.finding
-    return failure.status, f"{request.url}: {failure.sentence}"
+    return failure.finding._replace(sentence=f"{request.url}: {failure.sentence}")
 
 
 def judge(request: RequestOptions, answer: HttpResponse) -> Finding | None:
     """What is wrong with an answer. A service that says word for word what Traefik says is taken for Traefik."""
     own = OWN_ANSWERS.get((answer.code, answer.text.strip()))
     if own is not None:
-        return Status.UNHEALTHY, f"{request.url} returned HTTP {answer.code} from Traefik itself ({own})"
+        cause = Cause.NOT_FOUND if answer.code == 404 else Cause.BACKEND_DOWN
+        return unhealthy(cause, f"{request.url} returned HTTP {answer.code} from Traefik itself ({own})")
     if not answer.is_one_of(request.expect_status):
-        return Status.UNHEALTHY, f"{request.url} returned HTTP {answer.code}, expected {' or '.join(request.expect_status)}"
+        return unhealthy(
+            Cause.UNEXPECTED_STATUS, f"{request.url} returned HTTP {answer.code}, expected {' or '.join(request.expect_status)}"
+        )
     if request.expect_text is not None and request.expect_text.encode() not in answer.body:
-        return Status.UNHEALTHY, f"{request.url} returned HTTP {answer.code}, but the body does not contain expect_text"
+        return unhealthy(Cause.UNEXPECTED_CONTENT, f"{request.url} returned HTTP {answer.code}, but the body does not contain expect_text")
     return None

@@ -12,11 +12,9 @@ from enum import StrEnum
 from pydantic import Field
 from pydantic.dataclasses import dataclass as parsed
 
-from checks.base import Facts, Status
+from checks.base import Facts, Measurement, Unit
 
 UP = "UP"
-Finding = tuple[Status, str]
-"""One thing that is not well, and how much that matters."""
 
 
 class State(StrEnum):
@@ -137,6 +135,43 @@ class TraefikFacts(Facts):
     certificates: tuple[Certificate, ...] = ()
     reloaded_wall_s: float | None = None
     """When it last took a configuration, in whole seconds."""
+
+
+def _balanced(facts: TraefikFacts) -> list[Service]:
+    """The services that have servers. Those with a server that is down come first, so that the limit on series omits others."""
+    return sorted((service for service in facts.services if service.servers is not None), key=lambda service: not service.down)
+
+
+def _expiries(facts: TraefikFacts) -> dict[str, float]:
+    expiries: dict[str, float] = {}
+    for certificate in sorted(facts.certificates, key=lambda each: each.expires_wall_s):
+        expiries.setdefault(certificate.names, certificate.expires_wall_s)
+    return expiries
+
+
+MEASUREMENTS: tuple[Measurement[TraefikFacts], ...] = (
+    Measurement("routers", Unit.NONE, "HTTP routers.", lambda f: f.overview.http.routers.total, is_key=True),
+    Measurement("services", Unit.NONE, "HTTP services.", lambda f: f.overview.http.services.total),
+    Measurement("errors", Unit.NONE, "Routers, services and middlewares with an error.", lambda f: f.overview.errors),
+    Measurement("warnings", Unit.NONE, "Routers, services and middlewares with a warning.", lambda f: f.overview.warnings),
+    Measurement(
+        "servers_down",
+        Unit.NONE,
+        "Servers of all services that fail Traefik's health check.",
+        lambda f: sum(len(service.down) for service in f.services) if f.services else None,
+        is_key=True,
+    ),
+    Measurement("servers", Unit.NONE, "Servers of a service.", lambda f: {s.name: s.servers for s in _balanced(f)}, labels=("service",)),
+    Measurement(
+        "servers_up",
+        Unit.NONE,
+        "Servers of a service that receive requests.",
+        lambda f: {s.name: (s.servers or 0) - len(s.down) for s in _balanced(f)},
+        labels=("service",),
+    ),
+    Measurement("certificate_expiry", Unit.TIMESTAMP, "When a certificate expires.", _expiries, labels=("name",)),
+    Measurement("reload", Unit.TIMESTAMP, "The last reload; needs metrics_url.", lambda f: f.reloaded_wall_s, title="reloaded"),
+)
 
 
 def found(entries: Iterable[Router] | Iterable[Service], name: str) -> tuple[Router | Service, ...]:

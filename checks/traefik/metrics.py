@@ -14,10 +14,10 @@ from pathlib import Path
 from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample
 
-from checks.base import Status
+from checks.findings import Cause, Finding, degraded, unknown
 from checks.http_client import HttpSession
 from checks.network import ProbeFailed, Reason
-from checks.traefik.facts import Certificate, Finding
+from checks.traefik.facts import Certificate
 
 RELOADED = "traefik_config_last_reload_success"
 NOT_AFTER = "traefik_tls_certs_not_after"
@@ -76,12 +76,12 @@ def not_taken(paths: Iterable[Path], reloaded_wall_s: float, now_wall_s: float, 
             files = [each for each in path.rglob("*") if each.suffix in _FILE_TYPES and each.is_file()] if path.is_dir() else [path]
             changed = {each: each.stat().st_mtime for each in files}
         except OSError as error:
-            yield Status.UNKNOWN, f"cannot read {path} (config_files): {error.strerror}"
+            yield unknown(Cause.PROBE_FAILED, f"cannot read {path} (config_files): {error.strerror}")
             continue
         for file, changed_s in changed.items():
             if int(changed_s) > reloaded_wall_s and now_wall_s - changed_s > patience_s:
-                yield (
-                    Status.DEGRADED,
+                yield degraded(
+                    Cause.CONFIGURATION_NOT_LOADED,
                     (
                         f"no configuration was reloaded after {file} changed (reload_within: {patience_s:g} s). See Traefik's log, "
                         "unless the change has no effect"

@@ -1,39 +1,47 @@
-"""Measures the memory and CPU time of agents and their check workers: `python -m tests.bench.weight`.
+"""Measures the memory and CPU time of agents and their check workers: `python -m tests.bench.weight [CHECKS]`.
 
-Three agents run a Postgres group on Consul. The primary's and one standby's run 50 checks every 5 s, in equal numbers of postgres (deep),
-http and tcp checks. The other standby's runs none, which shows the cost of the group alone.
+Three agents run a Postgres group on Consul. The primary's and one standby's run 50 checks (or CHECKS) every 5 s, in equal numbers of
+postgres (deep), http and tcp checks. The other standby's runs none, which shows the cost of the group alone. Afterwards it times the
+requests that Prometheus and the web UI make.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
+import statistics
 import sys
 import time
 
+import aiohttp
 import yaml
 
 from agent.demo import client
 from agent.demo.cluster import MEMBERS, Cluster
+from agent.monitoring.history_file import FILE_NAME
 from agent.toolkit.processes import cpu_time_s, stat_fields
+from agent.web.api import METRICS_KEPT_S
 from tests.integration.test_weight import add_consul_and_checks, pss_mb, status_of, workers_of
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.servers.postgres import find_bin_dir
 
 CHECKS = 50
+REQUESTS = 15
 WARM_UP_S = 20
 MEASURE_S = 60
 
 
-def configure(cluster: Cluster, urls: tuple[str, ...]) -> None:
+def configure(cluster: Cluster, urls: tuple[str, ...], count: int) -> None:
     add_consul_and_checks(cluster, urls, 0)
     tree = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
     checks = {}
     for name in MEMBERS[:2]:
         http = {"type": "http", "url": f"{urls[0]}/v1/status/leader"}
         kinds = (tree["checks"][f"{name}-alive"], http, {"type": "tcp", "address": urls[0].removeprefix("http://")})
-        checks |= {f"{name}-{number}": {**kinds[number % 3], "on": [name], "every": "5s"} for number in range(CHECKS)}
+        # Postgres starts a process for each run, so more of these checks at 5 s would measure only the server's load on this machine.
+        intervals = (f"{5 * max(1, count // CHECKS)}s", "5s", "5s")
+        checks |= {f"{name}-{number}": {**kinds[number % 3], "on": [name], "every": intervals[number % 3]} for number in range(count)}
     tree["checks"] = checks
     for group in tree["groups"].values():
         group.pop("lease", None)
@@ -59,6 +67,25 @@ async def measure(cluster: Cluster) -> None:
     sys.stdout.write(f"agent + worker; load {os.getloadavg()[0]:.1f}\n")
 
 
+async def time_requests(cluster: Cluster) -> None:
+    address = cluster.api[MEMBERS[0]]
+    async with aiohttp.ClientSession(headers={"Accept": "application/openmetrics-text;version=1.0.0"}, raise_for_status=True) as session:
+        for path in ("/metrics", "/api/v1/status", "/api/v1/overview"):
+            times_ms = []
+            for _ in range(REQUESTS):
+                await asyncio.sleep(METRICS_KEPT_S + 0.1)  # so that no response comes from the cache
+                began_s = time.monotonic()
+                async with session.get(f"http://{address}{path}") as response:
+                    body = await response.read()
+                times_ms.append(1000 * (time.monotonic() - began_s))
+            size = f"{len(body) >> 10} KiB, {len(body.splitlines())} lines"
+            sys.stdout.write(f"{path}: median {statistics.median(times_ms):.0f} ms, maximum {max(times_ms):.0f} ms; {size}\n")
+    status = await client.ask_status(address)
+    assert status is not None
+    sys.stdout.write(f"{status.check_verdicts[0].line}; epoch {status.groups[0].epoch}\n")
+    sys.stdout.write(f"history files: {[path.stat().st_size for path in cluster.folder.rglob(FILE_NAME)]} bytes\n")
+
+
 async def main() -> None:
     postgres_bin = find_bin_dir()
     assert postgres_bin is not None, "Postgres was not found; set PG_BIN"
@@ -66,9 +93,10 @@ async def main() -> None:
         cluster = Cluster(postgres_bin, lambda _: None)
         try:
             await cluster.prepare()
-            configure(cluster, consul.urls)
+            configure(cluster, consul.urls, int(sys.argv[1]) if sys.argv[1:] else CHECKS)
             cluster.start()
             await measure(cluster)
+            await time_requests(cluster)
         finally:
             await cluster.take_down()
 

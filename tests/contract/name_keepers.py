@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from actions.endpoint import LeaderEndpoint
-from tests.servers.name_servers import ZONE
+from tests.servers.name_servers import ZONE, answers
 
 NAME = f"db.{ZONE}"
 MARK = f"_quorate.{NAME}"
@@ -24,7 +24,9 @@ ADDRESSES: Mapping[str, tuple[str, ...]] = {
     "pg2": ("192.0.2.12",),
     "pg3": ("192.0.2.13", "2001:db8::13"),
 }
-COMMON: Mapping[str, Any] = {"name": "db", "addresses": ADDRESSES}
+ALIASES: Mapping[str, tuple[str, ...]] = {"east": ("lb.east.invalid",), "west": (f"ns1.{ZONE}",)}
+"""By site: a host name outside the zone, and one inside it, which name servers resolve in the same answer."""
+COMMON: Mapping[str, Any] = {"name": "db", "addresses": {**ADDRESSES, **ALIASES}}
 
 
 class Keeper(abc.ABC):
@@ -32,6 +34,7 @@ class Keeper(abc.ABC):
 
     compares = True
     """Whether it changes nothing when something else stands there than was read."""
+    has_aliases = True
 
     @abc.abstractmethod
     def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
@@ -39,7 +42,7 @@ class Keeper(abc.ABC):
 
     @abc.abstractmethod
     def told(self) -> set[str]:
-        """The addresses that a client is told."""
+        """The addresses that a client is told, or the target of the CNAME with or without its final dot."""
 
     @abc.abstractmethod
     def by_hand(self, address: str, mark: str | None = None) -> None:
@@ -48,6 +51,10 @@ class Keeper(abc.ABC):
     @abc.abstractmethod
     def stop(self) -> None:
         """It answers no more."""
+
+
+def told_by(address: str, port: int) -> set[str]:
+    return set(answers(address, port, NAME, "CNAME")) or {value for kind in ("A", "AAAA") for value in answers(address, port, NAME, kind)}
 
 
 def send(method: str, url: str, body: object, headers: Mapping[str, str]) -> None:

@@ -9,13 +9,16 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
 from actions import postgres
 from actions.postgres.action import PostgresAction
+from actions.postgres.clone import Clone
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import Fence, Seal, Start, Stop, Unseal
+from actions.postgres.pgbackrest import Stanza
 from actions.postgres.promotion import Promote, SetSyncNames
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
@@ -78,6 +81,11 @@ def the(who: str) -> Callable[[World], object]:
     return lambda world: getattr(world, who).upstream
 
 
+def clone_without_repository(world: World) -> Clone:
+    """It falls back to a base backup. integration/test_restore.py has a clone from a repository."""
+    return Clone(Stanza(world.primary.instance, "main", Path("/nowhere.conf")), world.primary.session, world.standby.upstream)
+
+
 SITUATIONS: Mapping[type[PostgresAction[object]], Situation] = {
     Start: Situation("standby", of(Start, "standby"), stop_standby, ("start",)),
     StartIsolated: Situation("standby", of(StartIsolated, "standby"), None, ("stop", "start")),
@@ -92,6 +100,7 @@ SITUATIONS: Mapping[type[PostgresAction[object]], Situation] = {
     SetSyncNames: Situation("primary", of(SetSyncNames, "primary", ("standby",)), None, ("set_sync_names",)),
     Rewind: Situation("primary", of(Rewind, "primary", the("standby")), part_ways),
     Copy: Situation("primary", of(Copy, "primary", the("standby")), part_ways),
+    Clone: Situation("primary", clone_without_repository, part_ways),
 }  # type: ignore[dict-item]
 DYING = [pytest.param(kind, step, id=f"{kind.__name__}-{step}") for kind, situation in SITUATIONS.items() for step in situation.steps]
 KINDS = [pytest.param(kind, id=kind.__name__) for kind in SITUATIONS]

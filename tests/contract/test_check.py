@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import asyncio
 import importlib
 import subprocess
@@ -16,6 +17,7 @@ from pydantic import ValidationError
 
 from checks.base import AnyCheck, Level, Result, RunLog, Status
 from checks.loading import known_kinds, load_kind
+from checks.measuring import describe
 from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.misbehaving import GARBAGE, answering, blackhole, hung, refused
 
@@ -61,6 +63,7 @@ def assert_well_formed(result: Result) -> None:
     assert result.sentence.isprintable()
     assert len(result.sentence) < 500
     assert result.log
+    assert bool(result.causes) == (result.status is not Status.HEALTHY)
     assert result.latency_s >= 0
     assert "hunter2" not in repr(result)
 
@@ -84,6 +87,28 @@ def test_a_kind_says_its_name_its_levels_and_its_options(kind: str) -> None:
     assert check_type.kind == kind
     assert check_type.levels
     assert check_type.options_model.__doc__
+
+
+@pytest.mark.parametrize("kind", OWN)
+def test_a_type_declares_its_default_level_and_its_key_measurements(kind: str) -> None:
+    check_type = load_kind(kind)
+    metrics = [describe(kind, each).metric for each in check_type.measurements]
+    assert check_type.default_level in check_type.levels
+    assert len(set(metrics)) == len(metrics)
+    assert kind in ONLY_CONNECTS or 1 <= sum(each.is_key for each in check_type.measurements) <= 3
+
+
+def test_a_result_that_is_not_healthy_cannot_be_built_without_a_cause() -> None:
+    """Only checks.findings constructs one, and its functions require a Cause."""
+    built = [
+        f"{path.name}:{node.lineno}"
+        for path in (Path(__file__).parents[2] / "checks").rglob("*.py")
+        if path.name != "findings.py"
+        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
+        if isinstance(node, ast.Call) and ast.unparse(node.func) in {"Result", "Finding"}
+        if [ast.unparse(argument) for argument in node.args[:1]] != ["Status.HEALTHY"]
+    ]
+    assert built == []
 
 
 @pytest.mark.parametrize("kind", OPTIONS)
@@ -123,6 +148,7 @@ async def test_a_target_that_refuses_is_unhealthy(kind: str, level: Level) -> No
     assert_well_formed(result)
     assert result.status is Status.UNHEALTHY
     assert "refuses connections" in result.sentence
+    assert result.causes == ("connection_refused",)
 
 
 @pytest.mark.parametrize(("kind", "level"), CASES)

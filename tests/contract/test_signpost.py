@@ -13,7 +13,7 @@ import pytest
 from actions.base import ActionError, ActionTooLate, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Overtaken
 from actions.loading import Folder, known_kinds
-from tests.contract.name_keepers import ADDRESSES, Keeper, Keepers
+from tests.contract.name_keepers import ADDRESSES, ALIASES, Keeper, Keepers
 from tests.guards import GUARD, no_step
 from tests.plugins.left_out import does_not_apply
 from tests.polling import PATIENCE_S, eventually_async
@@ -84,6 +84,21 @@ async def test_the_next_leader_leaves_nothing_of_the_last(keeper: Keeper, signpo
     await signpost.update(SECOND, GUARD)
     await arrives(signpost, SECOND)
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg2"])
+
+
+async def test_addresses_and_aliases_replace_each_other_in_one_write(keeper: Keeper, signpost: LeaderEndpoint) -> None:
+    """pg1 and pg3 have their own entries, which win over those of their sites."""
+    if not keeper.has_aliases:
+        does_not_apply("it has no CNAME records")
+    path = [("e1", "east"), ("pg1", "east"), ("w1", "west"), ("e2", "east"), ("w1", "west"), ("pg3", "west")]
+    writes: list[None] = []
+    for epoch, (node, site) in enumerate(path, 1):
+        leader = Leader("pg-main", epoch, node, "192.0.2.99", 5432, site)
+        await signpost.update(leader, Guard(lambda: writes.append(None), no_step))
+        assert ((await arrives(signpost, leader)).epoch, len(writes)) == (epoch, epoch)
+        assert {each.removesuffix(".") for each in await asyncio.to_thread(keeper.told)} == set(ADDRESSES.get(node, ALIASES[site]))
+        with pytest.raises(Overtaken):
+            await signpost.update(Leader("pg-main", epoch - 1, "e3", "192.0.2.98", 5432, "east"), GUARD)
 
 
 async def test_what_is_half_done_is_seen_and_mended(keeper: Keeper, signpost: LeaderEndpoint) -> None:

@@ -24,7 +24,19 @@ from tests.install.parts import SBIN, CannotObtain, Missing, Part, Say, cache_bi
 CONSUL_VERSION = "1.19.2"
 TRAEFIK_VERSION = "3.6.12"
 FAKETIME = "libfaketime"
-DEFAULT_PARTS = ("Postgres 15", "Consul", "Redis", "nftables", "iproute2", "promtool", "HAProxy", "BIND")
+DEFAULT_PARTS = (
+    "Postgres 15",
+    "Consul",
+    "Redis",
+    "nftables",
+    "iproute2",
+    "promtool",
+    "Prometheus",
+    "HAProxy",
+    "BIND",
+    "pgBackRest",
+    "restic",
+)
 """What `make test` gets. A test that needs another part belongs to `make test-all`: see tests/extended.py."""
 DEBIAN_TREE = cache_bin().parent / "debian-tree"
 DEBIAN_PYTHONS = ("3.11", "3.13")
@@ -247,7 +259,7 @@ PARTS: Mapping[str, Part] = {
             stand_in="Postgres 16 from the Python package that make demo uses",
         ),
         _unpacked("promtool", "check alert rules and the text of /metrics", "prometheus", "usr/bin/promtool"),
-        _unpacked("Prometheus", "see which alerts fire when nobody takes writes", "prometheus", "usr/bin/prometheus"),
+        _unpacked("Prometheus", "evaluate the alert rules and the dashboards", "prometheus", "usr/bin/prometheus"),
         _installed(
             "Alertmanager",
             "hear the alerts of a real Alertmanager, and ask it back",
@@ -301,6 +313,16 @@ PARTS: Mapping[str, Part] = {
             cost="pip download (70 MB into the cache, about 20 s)",
         ),
         _unpacked("Redis", "check a real Redis", "redis-server redis-tools", "usr/bin/redis-server usr/bin/redis-cli"),
+        _unpacked("pgBackRest", "back up and restore Postgres", "pgbackrest", "usr/bin/pgbackrest"),
+        _unpacked("restic", "back up and restore Redis", "restic", "usr/bin/restic"),
+        Part(
+            name="SeaweedFS",
+            purpose="store backups in a real S3 server",
+            how="put weed on PATH, or micromamba, which gets it from conda-forge",
+            find=lambda: find_program("weed"),
+            obtain=lambda _: install_program("weed", "seaweedfs"),
+            cost="micromamba create seaweedfs (200 MB into the cache, about 20 s)",
+        ),
         Part(
             name="Valkey",
             purpose="check and lead a real Valkey",

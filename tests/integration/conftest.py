@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.servers.browser import Browser
 from tests.servers.kubernetes import KubernetesServer
 from tests.servers.redis_member import RedisMember
 
@@ -46,3 +47,11 @@ def kubernetes(kubernetes_cluster: KubernetesServer) -> KubernetesServer:
     """The same, without nodes and pods."""
     kubernetes_cluster.clear()
     return kubernetes_cluster
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    from tests.plugins.left_out import require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
+
+    with Browser(require_part("Chromium")) as one:
+        yield one

@@ -384,8 +384,8 @@ async def test_a_placeholder_of_a_promotion_that_never_was_does_not_keep_it_from
     assert files.known_histories(c.server.data_dir) == (2, 3)
     await b.do(stop_receiving(b))
     await promote(b)
-    await c.do(follow(c, b))
-    assert files.newest_timeline(c.server.data_dir) == 2
+    await c.do(follow(c, b))  # returns as soon as WAL arrives, which may still be of timeline 1
+    await eventually_async(lambda: files.newest_timeline(c.server.data_dir) == 2)
     assert files.known_histories(c.server.data_dir) == (2,)
     assert a.server.pid() is not None
 

@@ -27,7 +27,7 @@ from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
 from agent.toolkit.clock import SystemClock
 from tests.plugins.left_out import require_part
-from tests.polling import eventually_async
+from tests.polling import eventually, eventually_async
 from tests.servers.alertmanager import Alertmanager
 from tests.servers.http_answers import answering_http
 from tests.servers.prometheus import Prometheus
@@ -91,10 +91,42 @@ def test_the_route_in_the_manual_takes_no_alert_from_another_receiver(tmp_path: 
     before = receivers(merged)
     (example,) = re.findall(r"(?s)```yaml\n(route:.*?)```", (root / "docs/remediations.md").read_text(encoding="utf-8"))
     added = yaml.safe_load(example)
+    assert receivers(added) == ["quorate", "team"], "the example is a complete file"
     first, *last = added["route"]["routes"]
     merged["route"]["routes"] = [first, *merged["route"].get("routes", ()), *last]
     merged["receivers"] += added["receivers"]
     assert receivers(merged) == ["quorate", *before]
+
+
+def test_the_shipped_configuration_routes_groups_and_inhibits() -> None:
+    disk = {"alertname": "QuorateRunsOut", "check": "data", "resource": "disk"}
+    alerts = {
+        "urgent": disk | {"instance": "pg1", "within": "3h", "severity": "critical"},
+        "inhibited": disk | {"instance": "pg1", "within": "18h", "severity": "warning"},
+        "pg2": disk | {"instance": "pg2", "within": "18h", "severity": "warning"},
+        "inhibited too": disk | {"instance": "pg2", "within": "2d", "severity": "warning"},
+        "pg3": disk | {"instance": "pg3", "within": "2d", "severity": "warning"},
+        "inodes": disk | {"instance": "pg1", "within": "2d", "severity": "warning", "resource": "inodes"},
+        "degraded": {"alertname": "QuorateCheckDegraded", "check": "shop", "instance": "pg1", "severity": "warning"},
+        "explained": {"alertname": "QuorateCheckSlower", "check": "shop", "instance": "pg1", "severity": "info"},
+        "slower": {"alertname": "QuorateCheckSlower", "check": "shop", "instance": "pg2", "severity": "info"},
+        "lag": {"alertname": "QuorateReplicationLag", "group": "main", "severity": "warning"},
+    }
+    expected = [
+        *(("by-day", names) for names in (["degraded"], ["inodes"], ["lag"], ["pg2", "pg3"])),
+        ("for-information", ["slower"]),
+        ("on-call", ["urgent"]),
+    ]
+    with Alertmanager(require_part("Alertmanager")) as alertmanager:
+        alertmanager.start_with(Path(__file__).parents[2] / "alerts/alertmanager.yml")
+        for name, labels in alerts.items():
+            alertmanager.tell(labels | {"name": name})
+
+        def notifications() -> list[tuple[str, list[str]]]:
+            groups = json.loads(alertmanager.request("/api/v2/alerts/groups?inhibited=false"))
+            return sorted((each["receiver"]["name"], sorted(alert["labels"]["name"] for alert in each["alerts"])) for each in groups)
+
+        eventually(lambda: notifications() == expected)
 
 
 async def _says(urls: tuple[str, ...], wanted: OpenAlerts) -> bool:

@@ -125,7 +125,7 @@ async def test_scaling_up_and_down_is_no_loss(kubernetes: KubernetesServer) -> N
     kubernetes.add_node("new", "runners", ready="False")
     kubernetes.add_node("old", "runners", ready="Unknown", taints=[{"key": "ToBeDeletedByClusterAutoscaler", "effect": "NoSchedule"}])
     assert said(await probe(make(kubernetes))) == (Status.HEALTHY, "alpha-east is ready: 3 of 3 nodes")
-    impatient = make(kubernetes, building_takes=0.001)
+    impatient = make(kubernetes, building_takes=0.001, provider=None)  # with a minimum of three, the pool would pass
     result = await eventually_async(lambda: _when(impatient, Status.DEGRADED))
     assert result.sentence == "alpha-east has 3 of 4 nodes ready; new has not become ready"
 

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from unittest.mock import ANY
 
 import pytest
 import trustme
@@ -22,6 +23,9 @@ async def handle(request: web.Request) -> web.StreamResponse:
     match request.path:
         case "/well":
             return web.Response(text="all is well")
+        case "/slow":
+            await asyncio.sleep(float(request.query.get("s", "0.05")))
+            return web.Response(text="late")
         case "/moved":
             raise web.HTTPFound("/well")
         case "/echo":
@@ -71,11 +75,18 @@ async def ask(url: str, timeout_s: float = 60.0, **options: object) -> Result:
         await check.close()
 
 
+@pytest.mark.parametrize(("slow_after", "expected"), [("10ms", (Status.DEGRADED, ("slow_response",))), ("50s", (Status.HEALTHY, ()))])
+async def test_a_slow_response_is_degraded(slow_after: str, expected: object) -> None:
+    async with serving() as server:
+        result = await ask(f"{server}/slow", slow_after=slow_after)
+    assert (result.status, result.causes) == expected
+
+
 async def test_an_expected_answer_is_healthy() -> None:
     async with serving() as server:
         result = await ask(f"{server}/well", expect_text="is well")
     assert (result.status, result.sentence) == (Status.HEALTHY, f"{server}/well returned HTTP 200")
-    assert result.facts == HttpFacts(200, len("all is well"))
+    assert result.facts == HttpFacts(200, len("all is well"), ANY)
 
 
 async def test_an_unexpected_code_or_text_is_unhealthy() -> None:
@@ -117,7 +128,7 @@ async def test_an_endless_body_is_read_only_so_far() -> None:
     async with serving() as server:
         result = await ask(f"{server}/endless", 10.0, expect_text="never")
     assert result.status is Status.UNHEALTHY
-    assert result.facts == HttpFacts(200, BODY_LIMIT_BYTES)
+    assert result.facts == HttpFacts(200, BODY_LIMIT_BYTES, ANY)
 
 
 async def test_a_body_that_never_ends_is_cut_at_the_deadline_and_is_not_read_when_no_text_is_expected() -> None:

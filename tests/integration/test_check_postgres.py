@@ -348,6 +348,12 @@ async def test_a_question_has_a_limit_of_the_servers_own(pair: tuple[PostgresSer
     assert caught.value.failure.reason is Reason.TIMEOUT
 
 
+async def test_the_limit_does_not_stay_in_a_session_that_a_pooler_may_pass_on(pair: tuple[PostgresServer, PostgresServer]) -> None:
+    async with connected(pair[0].dsn()) as connection:
+        assert await ask(connection, bounded_sql("SHOW statement_timeout", 20), "x") == "20s"
+        assert await ask(connection, "SHOW statement_timeout", "x") == "0"
+
+
 async def test_a_server_that_ends_in_the_middle_is_told(postgres: PostgresServer) -> None:
     async with connected(postgres.socket_dsn()) as connection:
         postgres.kill()
@@ -484,3 +490,13 @@ def test_a_killed_server_leaves_nothing(postgres_bin: Path) -> None:
         server.close()
     assert not any(line.split()[1] == segment for line in Path("/proc/sysvipc/shm").read_text(encoding="utf-8").splitlines())
     assert not server.directory.exists()
+
+
+async def test_min_standbys_applies_only_to_a_primary(pair: tuple[PostgresServer, PostgresServer]) -> None:
+    primary, standby = pair
+    results = [await probe(server, Level.DEEP, min_standbys=least) for server, least in ((primary, 1), (primary, 2), (standby, 2))]
+    assert [(each.status, each.causes) for each in results] == [
+        (Status.HEALTHY, ()),
+        (Status.DEGRADED, ("too_few_standbys",)),
+        (Status.HEALTHY, ()),
+    ]

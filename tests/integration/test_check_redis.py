@@ -143,7 +143,7 @@ async def test_the_wrong_role_and_too_few_replicas(pair: tuple[RedisServer, Redi
     assert (result.status, result.sentence.endswith("is a primary (expected role: replica)")) == (Status.UNHEALTHY, True)
     assert (await probe(pair[1], Level.DEEP, role="master")).status is Status.UNHEALTHY
     lonely = await probe(alone, Level.READINESS, min_replicas=2)
-    assert (lonely.status, lonely.sentence.endswith("0 replica(s) online (min_replicas: 2)")) == (Status.DEGRADED, True)
+    assert (lonely.status, lonely.sentence.endswith("0 replicas online (min_replicas: 2)")) == (Status.DEGRADED, True)
 
 
 async def test_a_replica_without_its_master_says_since_when(binary: Path) -> None:
@@ -188,8 +188,7 @@ async def test_a_full_memory_is_told_unless_keys_make_room(alone: RedisServer) -
     refused = await probe(alone, Level.DEEP, write_key="k")
     alone.do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
     cache = await probe(alone, Level.DEEP)
-    assert (full.status, "policy noeviction" in full.sentence) == (Status.DEGRADED, True)
-    assert (refused.status, refused.sentence.endswith("out of memory (maxmemory)")) == (Status.UNHEALTHY, True)
+    assert [(each.status, each.causes) for each in (full, refused)] == [(Status.UNHEALTHY, ("out_of_memory",))] * 2
     assert cache.status is Status.HEALTHY
 
 
@@ -203,7 +202,7 @@ async def test_a_snapshot_that_fails_is_told_and_stops_writes(alone: RedisServer
     eventually(lambda: "rdb_last_bgsave_status:err" in alone.do("INFO", "persistence"))
     alive, deep = await probe(alone), await probe(alone, Level.DEEP)
     assert (alive.status, alive.sentence.endswith("rejects writes: it cannot save its data to disk")) == (Status.DEGRADED, True)
-    assert deep.status is Status.DEGRADED
+    assert (deep.status, deep.causes) == (Status.UNHEALTHY, ("persistence_failed",))
     assert "rejects writes: it cannot save its data to disk; the RDB snapshot could not be written to disk" in deep.sentence
 
 

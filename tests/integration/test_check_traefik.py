@@ -17,6 +17,7 @@ import trustme
 from checks.base import Level, Result, RunLog, Status
 from checks.traefik.check import TraefikCheck, TraefikOptions
 from checks.traefik.facts import TraefikFacts
+from tests.integration.test_check_measurements import run
 from tests.polling import eventually_async
 from tests.servers.misbehaving import answering
 from tests.servers.traefik import TraefikServer
@@ -319,3 +320,12 @@ async def test_an_api_that_says_something_else_is_the_targets_fault(body: bytes,
     async with answering(head + body, after_bytes=20) as port:
         result = await probe(f"http://127.0.0.1:{port}")
     assert (result.status, words in result.sentence) == (Status.UNHEALTHY, True)
+
+
+async def test_a_check_with_only_a_url_reports_a_server_that_is_down(traefik: TraefikServer) -> None:
+    with backend() as working:
+        traefik.change(dynamic(working, NOBODY))
+        await reached(traefik, Level.DEEP, Status.DEGRADED, "1 of 2 servers")
+        result, values = await run(type="traefik", url=traefik.url)
+    assert (result.status, result.causes) == (Status.DEGRADED, ("backend_down",))
+    assert [values[name] for name in ("servers web@file", "servers_up web@file", "servers_down")] == [2, 1, 1]

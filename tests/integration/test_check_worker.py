@@ -244,7 +244,9 @@ async def test_tracebacks_and_output_are_logged_within_limits(tmp_path: Path) ->
         await eventually_async(lambda: all(len(node.results[name]) >= 3 for name in checks))
     (raised,) = node.logged("check.raised")
     assert (raised["check"], raised["exception"].splitlines()[-1]) == ("bug", "KeyError: 'missing'")
-    assert node.results["bug"][0] == Result(Status.UNKNOWN, "the check failed with an internal error (KeyError)", log=("fault: raise",))
+    assert node.results["bug"][0] == Result(
+        Status.UNKNOWN, "the check failed with an internal error (KeyError)", log=("fault: raise",), causes=("internal_error",)
+    )
     assert len(node.logged("check_worker.printed", worker="shared")) == OUTPUT_LINES_PER_MINUTE
     assert node.results["typo"][0].sentence.startswith("invalid configuration")
 

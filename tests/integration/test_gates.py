@@ -111,8 +111,9 @@ async def test_the_manuals_script_waits_until_both_regions_are_well(regions: Reg
     assert job.stderr is not None
     async with asyncio.timeout(READY_S):
         assert "closed" in (await job.stderr.readline()).decode()
-        assert "west" in (await job.stderr.readline()).decode()
-        assert "n3 reports unhealthy" in (await job.stderr.readline()).decode(), "this node does not run the check itself"
+        line = (await job.stderr.readline()).decode()
+        assert "west" in line
+        assert "n3 reports unhealthy" in line, "this node does not run the check itself"
     await holds_async(lambda: job.returncode is None and not regions.applied, 1.0, "the job waits")
     regions.status["west"] = 200
     async with asyncio.timeout(READY_S):

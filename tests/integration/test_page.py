@@ -1,35 +1,28 @@
-"""The status page in a real browser, over an agent that says what a test wants: its parts, its orders, and an agent that is gone.
+"""The web UI in a real browser, with an agent whose status the test sets: groups, operator requests, and an unreachable agent.
 
-What a person sees while a real group is in trouble: test_page_of_a_group.py.
+test_page_checks.py covers the list of checks, and test_page_of_a_group.py a real group.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+import time
+from collections.abc import AsyncIterator
 from dataclasses import replace
 
 import pytest
 
-from agent.reporting.status import GroupStatus, OtherCheck, OtherNode, WritesStatus
+from agent.coordination.history import HistoryReason, HistoryStep
+from agent.reporting.other_nodes import with_hosts
+from agent.reporting.status import GroupStatus, OtherNode, WritesStatus
 from agent.reporting.verdict import judged
 from agent.web import live
-from tests.polling import eventually_async
-from tests.servers.browser import Browser
-from tests.unit.agent.reporting.samples import check_status, document
-from tests.unit.agent.web.face import ASKS, Face, serving
+from tests.servers.browser import Browser, Page
+from tests.unit.agent.reporting.samples import WALL_S, document
+from tests.unit.agent.web.face import ASKS, CRASHED, Face, serving
 
 pytestmark = pytest.mark.slow
-WITHIN_S = 30.0
 GONE = WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="its service is crashed")
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    from tests.plugins.left_out import require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
-
-    with Browser(require_part("Chromium")) as one:
-        yield one
 
 
 @pytest.fixture
@@ -49,28 +42,6 @@ async def page(browser: Browser, face: Face) -> AsyncIterator[Page]:
         assert await asyncio.to_thread(browser.errors) == []
 
 
-class Page:
-    """A page that is open."""
-
-    def __init__(self, browser: Browser) -> None:
-        self._browser = browser
-
-    async def run(self, script: str, *arguments: object) -> object:
-        return await asyncio.to_thread(self._browser.run, script, *arguments)
-
-    async def text(self, selector: str) -> str:
-        return " ".join((await asyncio.to_thread(self._browser.text, selector)).split())
-
-    async def says(self, selector: str, words: str) -> None:
-        async def found() -> bool:
-            return words in await self.text(selector)
-
-        await eventually_async(found, WITHIN_S, f"{selector} says {words}")
-
-    async def press(self, selector: str) -> None:
-        await asyncio.to_thread(self._browser.click, selector)
-
-
 def group(**changes: object) -> GroupStatus:
     return judged(replace(document().groups[0], **changes), "pg1")  # type: ignore[arg-type]
 
@@ -79,9 +50,19 @@ async def test_an_agent_that_is_gone_is_no_green_page(browser: Browser, face: Fa
     page = Page(browser)
     async with serving(face) as port:
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
-        await page.says("h1", "pg-main")
+        await page.lists("#statuses button", ["All 2", "2 healthy"])
     await page.says("#silence", "This agent is unreachable. The data below is")
-    assert "unreachable" in str(await page.run("return document.title"))
+    assert await page.tab() == ("unknown", "? This agent is unreachable")
+    await page.lists("#statuses button", ["All 2", "2 stale"])
+
+
+async def test_a_status_that_cannot_be_shown_is_reported_and_the_page_recovers(page: Page, face: Face) -> None:
+    await page.run("window.kept = Array.prototype.flatMap; Array.prototype.flatMap = null; window.times.click()")
+    assert (await page.tab())[0] == "unknown"
+    await page.run("Array.prototype.flatMap = window.kept")
+    face.document = replace(document(), groups=(group(writes=GONE),))
+    await page.says("h1", "WRITE OUTAGE")
+    assert (await page.tab())[0] == "bad"
 
 
 async def test_an_order_is_asked_twice_and_recorded_with_its_reason(page: Page, face: Face) -> None:
@@ -134,23 +115,33 @@ async def test_text_of_servers_and_people_stays_text(page: Page, face: Face) -> 
     assert await page.run("return document.images.length") == 0
 
 
-async def test_checks_of_all_nodes_failing_ones_first_with_their_last_runs_and_log(page: Page, face: Face) -> None:
-    there = OtherNode("pg2", 1.0, "0.1", 3, (OtherCheck("disk", "degraded", 90.0, "91 % full"),), "http://127.0.0.1:1/")
-    checks = (check_status("pg-alive", status="unhealthy"), check_status("gateway"))
-    face.document = replace(document(), checks=checks, others=(there, OtherNode("pg3", 600.0, "0.1", 3)))
-    await page.says("#checks", "results from pg3. 4 healthy on 2 nodes")
-    rows = await page.run(
-        "return [...document.querySelectorAll('#checks > .lines > li')].map((row) => row.innerText.replace(/\\s+/g, ' '))"
+async def test_the_topology_has_role_lag_sync_state_timeline_address_and_version(page: Page, face: Face) -> None:
+    face.document = with_hosts(replace(document(), others=(OtherNode("pg2", 1.0, "0.2.0"),)), {"pg1": "192.0.2.1", "pg2": "192.0.2.2"})
+    await page.lists(
+        ".member",
+        [
+            "pg1 leader 192.0.2.1 · quorate 0.1.0 healthy timeline 2 LSN 0/3000148",
+            "pg2 sync standby 192.0.2.2 · quorate 0.2.0 healthy lag 72 B timeline 2 LSN 0/3000100",
+            "edge1 witness healthy",
+        ],
     )
-    assert isinstance(rows, list)
-    assert [row.strip().split(" says so")[0] for row in rows] == [
-        "✖ pg-alive on pg1 unhealthy for 60 s pg-alive",
-        "! disk on pg2 degraded for 90 s 91 % full",
-    ]
-    assert await page.run("return document.querySelector('.bars').getAttribute('aria-label')") == "1 of the last 2 runs were not healthy"
-    await page.press("#checks li summary")
-    await page.says("#checks .log", "asked answered")
-    await page.says("#checks dl", "version 15.3")
+
+
+async def test_recent_failovers_stay_in_the_banner_and_their_phases_are_to_scale(page: Page, face: Face) -> None:
+    steps = (HistoryStep("detected", 0.02), HistoryStep("elected", 1.5), HistoryStep("promoted", 2.0))
+    face.entries = (
+        replace(CRASHED, ended_wall_s=WALL_S - 90_000),
+        replace(CRASHED, ended_wall_s=WALL_S - 7200),
+        replace(CRASHED, ended_wall_s=WALL_S - 3600, reason=HistoryReason.SWITCHOVER),
+        replace(CRASHED, ended_wall_s=WALL_S - 240, leader="pg1", previous_leader="pg2", duration_s=2.0, lost_bytes=2048, steps=steps),
+    )
+    face.document = replace(document(), groups=(group(epoch=4),))
+    await page.says("#banner", "2 failovers in the last 24 hours pg1 replaced pg2 as the leader 4 min ago")
+    assert "2.00 s of downtime and 2.0 KiB of data lost" in await page.text("#banner")
+    shares = "return [...document.querySelectorAll('.phases span')].map((one) => one.offsetWidth / one.parentNode.offsetWidth)"
+    assert await page.run(shares) == pytest.approx([0.01, 0.74, 0.25], abs=0.005)
+    await page.press("#times")
+    await page.says("#banner", f"the leader {time.strftime('%Y-%m-%d %H:%M:%S', time.localtime(WALL_S - 240))}, with")
 
 
 async def test_who_stands_on_a_button_stays_there_and_hears_each_change_once(page: Page, face: Face) -> None:

@@ -1,8 +1,8 @@
 """The status page while a real group is in trouble: a failover, a pause, a dead leader in it, a lost host, and nobody who takes writes.
 
-In each state a person sees the verdict and the next step without scrolling, on a phone and at a desk. The pictures of docs/status.md
-are taken here: `PICTURES=docs/images .venv/bin/python -m pytest tests/integration/test_page_of_a_group.py` renews those that the folder
-has; an empty one gets all.
+In each state the verdict and the next step are visible without scrolling, on a phone and on a desktop. This test takes the pictures of a
+failover and an outage in docs/status.md: `PICTURES=docs/images .venv/bin/python -m pytest tests/integration/test_page_of_a_group.py`
+replaces those that the directory has, and fills an empty one with all.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Page:
         """Wait until the page that is open says this by itself; then it does so on each screen, all in sight."""
 
         async def is_said() -> bool:
-            text = " ".join((await self._do(self._browser.text, "article")).split())
+            text = " ".join((await self._do(self._browser.text, "main")).split())
             return await self._level() == level and all(words in text for words in (*said, command))
 
         await eventually_async(is_said, WITHIN_S, f"{name}: {level}, {said}, {command}\n{await self._do(self._browser.text, 'body')}")
@@ -59,19 +59,17 @@ class Page:
             await self._picture(f"{name.replace(' ', '-')}-{width}.webp")
         assert await self._do(self._browser.errors) == []
 
-    async def tells_of_checks(self, *said: str) -> None:
-        """Of this node's own and of the others', with how the last runs went."""
+    async def lists_as_unhealthy(self, check: str) -> None:
+        """On every node, with its latencies."""
+        script = "return [...document.querySelectorAll('.check[data-status=unhealthy]:has(.line)')].map((row) => row.dataset.key)"
 
-        async def is_said() -> bool:
-            text = " ".join((await self._do(self._browser.text, "#checks")).split())
-            return all(words in text for words in said) and bool(
-                await self._do(self._browser.run, "return document.querySelector('.bars')")
-            )
+        async def is_listed() -> bool:
+            return await self._do(self._browser.run, script) == [f"{node}/{check}" for node in sorted(self._group.api)]
 
-        await eventually_async(is_said, WITHIN_S, str(said))
+        await eventually_async(is_listed, WITHIN_S, f"{check} is unhealthy on every node")
 
     async def _level(self) -> object:
-        return await self._do(self._browser.run, "return document.querySelector('article')?.className")
+        return await self._do(self._browser.run, "return document.getElementById('banner').dataset.level")
 
     async def _picture(self, file: str) -> None:
         if self._pictures is not None and (file in self._renewed or not self._renewed):
@@ -114,7 +112,7 @@ async def group(redis_binary: Path, tmp_path: Path, shop: asyncio.Server) -> Asy
     tokens.chmod(0o600)
 
     port = shop.sockets[0].getsockname()[1]
-    check = {"type": "tcp", "address": f"127.0.0.1:{port}", "level": "liveness", "every": "1s", "rise": 1, "fall": 1}
+    check = {"type": "tcp", "address": f"127.0.0.1:{port}", "level": "liveness", "every": "1s", "rise": 1, "fall": 1, "severity": "warning"}
     sections = {"api": {"tokens_file": str(tokens)}, "checks": {"shop": check}}
     async with running_redis_group(redis_binary, tmp_path, sections=sections) as running:
         yield running
@@ -125,7 +123,7 @@ async def test_whoever_is_woken_sees_what_is_wrong_and_what_to_do(group: RedisGr
     with Browser(require_part("Chromium")) as browser:
         page, witness = Page(browser, group), next(name for name in group.api if name != first)
         await page.open(witness)
-        await page.shows("well", "good", f"primary: {first}", "No action", "Failover candidate")
+        await page.shows("well", "good", f"primary: {first}", "Failover candidate")
 
         group.kill(first)
         second = await group.leader(but=first)
@@ -152,7 +150,8 @@ async def test_whoever_is_woken_sees_what_is_wrong_and_what_to_do(group: RedisGr
         await page.shows("switched over", "good", f"primary: {third}", f"switchover to {third}", "anna: disk swap")
 
         shop.close()
-        await page.tells_of_checks("shop", f"on {last} unhealthy", f"on {third} unhealthy")
+        await page.lists_as_unhealthy("shop")
+        await page.shows("a check fails", "fair", "shop is unhealthy", command="quorate check shop")
 
         standby = next(name for name in group.api if name not in {third, last})
         end(group, standby)

@@ -97,7 +97,7 @@ def in_words(outcome: running.Outcome) -> str:
     """For a person: the timeline, then the figures."""
     lines = [f"{entry['at_s']:9.3f}  {entry['what']}" for entry in outcome.timeline]
     figures = {key: value for key, value in outcome.as_json().items() if key not in {"timeline", "failed", "outages_s"}}
-    lines += ["", *(f"{key:<20}{value}" for key, value in figures.items())]
+    lines += ["", *(f"{key:<21}{value}" for key, value in figures.items())]
     lines += [f"outage_s of {phase:<43} {value}" for phase, value in outcome.outages_s.items()]
     lines += [f"FAILED: {sentence}" for sentence in outcome.failed]
     return "\n".join(lines)

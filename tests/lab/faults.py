@@ -11,6 +11,7 @@ from tests.lab.host import BACKEND, LabHost
 from tests.lab.lab import Lab
 from tests.lab.network import LabFailed
 from tests.lab.steps import CLIENT, Fault, Step
+from tests.lab.wire import now_ns
 
 COMMAND_TIMEOUT_S = 60.0
 LOOPS_PER_CORE = 2
@@ -144,6 +145,39 @@ def _host_up(lab: Lab, step: Step) -> str:
     return f"hosts up: {', '.join(host.name for host in hosts) or 'all are up'}"
 
 
+def _in_site(lab: Lab, site: str | None) -> list[LabHost]:
+    return [host for host in lab.hosts.values() if host.host.site == site]
+
+
+def _site_down(lab: Lab, step: Step) -> str:
+    """All cables are pulled first, so that no host has time to react to the death of another."""
+    hosts = [host for host in _in_site(lab, step.site) if host.is_up]
+    lab.network.link(*(host.name for host in hosts), up=False)
+    for host in hosts:
+        host.crash()
+    return _said(f"site {step.site} down", hosts)
+
+
+def _site_up(lab: Lab, step: Step) -> str:
+    hosts = [host for host in _in_site(lab, step.site) if not host.is_up]
+    for host in hosts:
+        host.boot()
+    return _said(f"site {step.site} up", hosts)
+
+
+def _site_isolated(lab: Lab, step: Step) -> str:
+    inside = [host.name for host in _in_site(lab, step.site)]
+    lab.network.partition(inside, lab.hosts.keys() - inside)
+    return f"site {step.site} is cut off from all other sites"
+
+
+def _link_cut(lab: Lab, step: Step) -> str:
+    """It also applies to hosts that are down and boot later."""
+    assert step.between is not None
+    lab.network.partition(*([host.name for host in _in_site(lab, site)] for site in step.between))
+    return f"the link between {' and '.join(step.between)} is cut"
+
+
 def _partition(lab: Lab, step: Step) -> str:
     a = lab.select(step.a)
     b = [name for name in lab.select(step.b) if name not in a]
@@ -202,6 +236,7 @@ def _dns_up(lab: Lab, _step: Step) -> str:
 
 def _heal(lab: Lab, _step: Step) -> str:
     lab.network.heal()
+    lab.healed_ns = now_ns()
     for host in lab.hosts.values():
         host.heal()
     lab.signposts.go_on()
@@ -228,6 +263,10 @@ _FAULTS: Mapping[Fault, Callable[[Lab, Step], str]] = {
     Fault.CONFIG_CHANGE: _on_each("configuration changed", _config_change),
     Fault.HOST_DOWN: _host_down,
     Fault.HOST_UP: _host_up,
+    Fault.SITE_DOWN: _site_down,
+    Fault.SITE_UP: _site_up,
+    Fault.SITE_ISOLATED: _site_isolated,
+    Fault.LINK_CUT: _link_cut,
     Fault.PARTITION: _partition,
     Fault.ONE_WAY: _one_way,
     Fault.LOSS: _loss,

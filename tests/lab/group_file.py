@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 import yaml
@@ -18,22 +18,45 @@ INTERFACE = "eth0"
 
 
 def configuration(
-    scenario: Scenario, addresses: Mapping[str, str], own: str, places: Mapping[str, Path], keys: Keys, dns: Tree | None = None
+    scenario: Scenario,
+    addresses: Mapping[str, str],
+    own: str,
+    places: Mapping[str, Path],
+    keys: Keys,
+    dns: Tree | None = None,
+    *,
+    other_keys: Mapping[str, Keys] | None = None,
 ) -> Tree:
     """The file as host `own` has it: it differs only in the order of Consul's addresses, the own server first.
 
-    `places`: state, secrets. `keys`: what the engine says. `dns`: the name that follows the leader.
+    `places`: state, secrets. `keys`: what the engine says. `dns`: the name that follows the leader. `other_keys`: of `other_groups`.
     """
-    others = [name for name in addresses if name != own]
-    urls: list[JsonValue] = [f"http://{addresses[name]}:{CONSUL_PORT}" for name in (own, *others)]
+
+    def urls_of(cluster: Collection[str]) -> list[JsonValue]:
+        return [f"http://{addresses[name]}:{CONSUL_PORT}" for name in sorted(addresses, key=lambda name: name != own) if name in cluster]
+
+    consul: Tree = {"url": urls_of(addresses)}
+    nodes: dict[str, Tree] = {name: {"address": address, "api": f"{address}:{API_PORT}"} for name, address in addresses.items()}
+    for name, host in scenario.hosts.items():
+        if host.site is not None:
+            nodes[name]["site"] = host.site
+    if scenario.consul == "per_site":
+        consul = {"sites": {str(host.site): {"url": urls_of(scenario.consul_cluster_of(name))} for name, host in scenario.hosts.items()}}
+    given = {key: value for key, value in scenario.group.items() if key != "vip" and not (key == FOLLOWERS and isinstance(value, dict))}
+    groups: Tree = {GROUP: merged(_group(scenario, scenario.engine, keys, _followers(scenario, str(urls_of([own])[0]), dns)), given)}
+    checks = dict(keys.checks)
+    for name, its_keys in (other_keys or {}).items():
+        other = scenario.other_groups[name]
+        groups[name] = merged(_group(scenario, other.engine, its_keys, _site_followers(name, other.vips, dns)), other.group)
+        checks |= its_keys.checks
     secrets = places["secrets"]
     return {
         "state_dir": str(places["state"]),
-        "coordination": {"consul": {"url": urls}},
+        "coordination": {"consul": consul},
         "api": {"tokens_file": str(secrets / "tokens.yaml"), "peer_key_file": str(secrets / "peer")},
-        "nodes": {name: {"address": address, "api": f"{address}:{API_PORT}"} for name, address in addresses.items()},
-        **({"checks": keys.checks} if keys.checks else {}),
-        "groups": {GROUP: _group(scenario, keys, _followers(scenario, str(urls[0]), dns))},
+        "nodes": dict(nodes),
+        **({"checks": checks} if checks else {}),
+        "groups": groups,
     }
 
 
@@ -48,20 +71,27 @@ def _followers(scenario: Scenario, consul: str, dns: Tree | None) -> list[JsonVa
     return [{kind: options} for kind, options in given if options is not None]
 
 
-def _group(scenario: Scenario, keys: Keys, followers: list[JsonValue]) -> Tree:
-    given = {key: value for key, value in scenario.group.items() if key != "vip" and not (key == FOLLOWERS and isinstance(value, dict))}
+def _site_followers(name: str, vips: Mapping[str, str], dns: Tree | None) -> list[JsonValue]:
+    """A VIP for each site and, if there is a name server, a name that points to the VIP of the leader's site."""
+    followers: list[JsonValue] = [{"vip": {"address": vip, "interface": INTERFACE, "site": site}} for site, vip in vips.items()]
+    if vips and dns is not None:
+        followers.append({"dns": {**dns, "name": name, "addresses": {site: [vip.split("/")[0]] for site, vip in vips.items()}}})
+    return followers
+
+
+def _group(scenario: Scenario, engine: str, keys: Keys, followers: list[JsonValue]) -> Tree:
     base: Tree = {
-        "engine": scenario.engine,
+        "engine": engine,
         "members": {
             name: {**({"priority": priority} if keys.chooses else {}), **keys.members.get(name, {})}
             for name, priority in priorities(scenario).items()
         },
         "witnesses": list(scenario.witnesses),
-        scenario.engine: keys.section,
+        engine: keys.section,
     }
     if followers:
         base[FOLLOWERS] = followers
-    return merged(base, given)
+    return base
 
 
 def priorities(scenario: Scenario) -> dict[str, int]:

@@ -57,6 +57,10 @@ class LabHost:
     """How often its agent died at a step where it was to die."""
     clock: misery.Clock | None = None
     """What its agent's wall clock says; None: what this machine's says."""
+    other_groups: list[LabHost] = field(default_factory=list)
+    """This host as a member of each group beside `main`."""
+    vip: str | None = None
+    """The address that `watch_address` samples."""
 
     def __post_init__(self) -> None:
         self.misery = misery.Misery(self.host)
@@ -125,8 +129,8 @@ class LabHost:
         for unit in ("watchdog", "agent"):
             self.dead.discard(unit)
             self.start_unit(unit)
-        if not self.is_witness:
-            self.engine.start_beside(self, self._environment)
+        for member in () if self.is_witness else (self, *self.other_groups):
+            member.engine.start_beside(member, self._environment)
 
     def stop_quorate(self) -> None:
         """End agent and watchdog as their units are stopped, for good."""
@@ -155,8 +159,9 @@ class LabHost:
 
     def watch_address(self, address: str) -> None:
         """Note from now on when it stands here."""
+        self.vip = address
         command = [sys.executable, "-m", "tests.lab.vip_sampler", self.name, address, str(self.folder / "vip.samples")]
-        self.host.keep("vip", command, self.folder / "vip.log", self._environment)
+        self.host.keep(f"vip {address}", command, self.folder / "vip.log", self._environment)
 
     # ------------------------------------------------------------------ what is done to it
 
@@ -256,6 +261,9 @@ class LabHost:
         self.misery.booted()
         self.start_consul()
         self.start_quorate()
+        for member in self.other_groups:
+            if member.vip is not None:
+                member.watch_address(member.vip)
 
     def heal(self) -> None:
         """Undo what was done to it and can be undone."""
@@ -295,6 +303,18 @@ class LabHost:
         """For the client, without a password and without what only costs time."""
         base = f"host={address or self.address} port={PORT} user=plain dbname=postgres sslmode=disable gssencmode=disable"
         return f"{base} options='{options}'" if options else base
+
+    def consul_elections(self) -> int:
+        """How many elections its Consul server has won so far."""
+        return self._log("consul.log").count("entering leader state")
+
+    def failsafe_periods(self) -> int:
+        """How often its agent has entered failsafe mode so far, in any group."""
+        return self._log("agent.log").count("-> failsafe")
+
+    def _log(self, name: str) -> str:
+        file = self.folder / name
+        return file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""
 
     def last_words(self, lines: int = 25) -> str:
         """The ends of its logs, for a message."""

@@ -29,14 +29,15 @@ import yaml
 from agent.configuration.loader import load
 from agent.toolkit.errors import ConfigurationError
 from tests.install import needs
-from tests.lab import cgroups, disks
+from tests.lab import cgroups, disks, pager
 from tests.lab.alerting import Alerting
 from tests.lab.engines import ENGINES
-from tests.lab.engines.base import LeaderIsNamedBy
+from tests.lab.engines.base import LeaderIsNamedBy, Tree
 from tests.lab.group_file import API_PORT, CONSUL_PORT, configuration, members_in
 from tests.lab.host import LabHost, place_of, write_secrets
 from tests.lab.misery import Clock
 from tests.lab.network import ROOT, LabFailed, Network, why_impossible
+from tests.lab.other_groups import RunningGroup
 from tests.lab.scenario import GROUP, BadScenario, Scenario
 from tests.lab.servers.consul.consul import ServerPlan
 from tests.lab.signposts import CONSUL_DNS_PORT, Signposts
@@ -56,6 +57,7 @@ SMALL: Mapping[Disk, tuple[int, int]] = {Disk.DATA: (1536 << 20, 0o755), Disk.ST
 FIRST_ROWS = 10
 SCRIPT_S = 60.0
 FUNCTIONS = Path(__file__).with_name("operator.sh")
+NOTIFICATIONS = "notifications.log"
 SAID_CHARACTERS = 2000
 MEMORY_BYTES = 3 << 30
 """Of a lab that is in memory, at most."""
@@ -77,14 +79,17 @@ class Lab:
     """Everything of one scenario. `in_memory`: nothing of it waits for this machine's disk. `untimed`: see `patience_s`."""
 
     def __init__(self, scenario: Scenario, say: Say, *, in_memory: bool = False, untimed: bool = False) -> None:
-        if (missing := what_is_missing(scenario.engine)) is not None:
-            raise LabFailed("; ".join(missing))
+        for engine in (scenario.engine, *(other.engine for other in scenario.other_groups.values())):
+            if (missing := what_is_missing(engine)) is not None:
+                raise LabFailed("; ".join(missing))
         self.scenario = scenario
         self.engine = ENGINES[scenario.engine]()
         self.say = say
         self.said: list[Said] = []
         self.suspect: tuple[str, int] | None = None
         """Who led when the last fault began after which it may have to be fenced, and when that was."""
+        self.healed_ns: int | None = None
+        """When the last `heal` restored the network."""
         self.complaints: list[str] = []
         """Scripts that failed."""
         self.phases: list[tuple[str, int]] = []
@@ -99,6 +104,7 @@ class Lab:
         if in_memory:
             disks.mount_small(self.folder, MEMORY_BYTES, 0o755)
         self.hosts: dict[str, LabHost] = {}
+        self.other_groups: list[RunningGroup] = []
         self.client: Client
         self.signposts: Signposts
         self.observer: Observer
@@ -118,8 +124,7 @@ class Lab:
         for host in self.hosts.values():
             host.start_consul()
         self.progress("services")
-        for host in self.hosts.values():
-            host.prepare(self.scenario.settings)
+        self._prepare_services()
         self.signposts.start()
         self._write_configuration()
         for script in self.scenario.before:
@@ -142,6 +147,13 @@ class Lab:
         self.start_client()
         self.progress(f"whole, led by {self.leader()}")
 
+    def _prepare_services(self) -> None:
+        for host in self.hosts.values():
+            host.prepare(self.scenario.settings)
+        for group in self.other_groups:
+            for member in group.members:
+                member.prepare(group.given.settings)
+
     def _wait_for_the_group(self) -> None:
         self.progress("the group")
         self._wait(self.is_whole, WHOLE_S, "the group is whole", pause_s=0.2)
@@ -158,7 +170,15 @@ class Lab:
             if listener is not None:
                 listener.start()
         self.client.start()
-        self._wait(lambda: len(self.client.ledger()) >= FIRST_ROWS, PATIENCE_S, "the first rows are acknowledged")
+        for group in self.other_groups:
+            group.client.start()
+            for member in group.members if group.given.vips else ():
+                member.watch_address(group.given.vips[str(member.host.site)])
+        self._wait(lambda: all(len(each.ledger()) >= FIRST_ROWS for each in self.clients), PATIENCE_S, "the first rows are acknowledged")
+
+    @property
+    def clients(self) -> list[Client]:
+        return [self.client, *(group.client for group in self.other_groups)]
 
     def make_hosts(self) -> None:
         """They are up; nothing runs on them yet."""
@@ -166,11 +186,15 @@ class Lab:
         addresses = {name: f"192.0.2.{FIRST_NUMBER + place}" for place, name in enumerate(names)}
         binary = needs.find("Consul")
         assert binary is not None
+        self.network.add_sites({link.between: link.round_trip for link in self.scenario.links})
         for place, name in enumerate(names):
             self._make_folder(self.folder / name)
-            host = self.network.add(name, FIRST_NUMBER + place)
+            host = self.network.add(name, FIRST_NUMBER + place, self.scenario.hosts[name].site)
             data = self.folder / name / "consul"
-            plan = ServerPlan(name, data, binary, host.address, tuple(addresses.values()), len(names), cleans_up=False)
+            cluster = tuple(addresses[each] for each in self.scenario.consul_cluster_of(name))
+            plan = ServerPlan(
+                name, data, binary, host.address, cluster, len(cluster), cleans_up=False, quick_gossip=not self.scenario.sites
+            )
             if self.scenario.followers.consul_service is not None:
                 plan = replace(plan, dns_port=CONSUL_DNS_PORT)
             file = self.folder / name / "quorate.yaml"
@@ -185,6 +209,9 @@ class Lab:
         plan = self.engine.plan(self.folder / CLIENT, self.members(), vip, self.scenario.workload.every)
         plan = replace(plan, wait_for=self.scenario.workload.wait_for)
         self.client = Client(self.network.add(CLIENT, CLIENT_NUMBER), plan, self.engine.client)
+        for name, given in self.scenario.other_groups.items():
+            folder = self.folder / f"{CLIENT}.{name}"
+            self.other_groups.append(RunningGroup(name, given, self.members(), self.client.host, folder, self.scenario.workload.every))
         if self.scenario.expect.told_off_s_max is not None:
             urls = {name: f"http://{address}:{API_PORT}" for name, address in addresses.items()}
             self.telling = Telling(self.observer, urls, self.folder / "secrets" / "operator", GROUP)
@@ -204,11 +231,23 @@ class Lab:
         secrets = write_secrets(self.folder)
         addresses = {name: host.address for name, host in self.hosts.items()}
         keys = self.engine.keys(self.members(), secrets)
+        other_keys = {group.name: group.engine.keys(group.members, secrets) for group in self.other_groups}
+        channels = self._start_pager() if self.scenario.expect.notified_after_s_max is not None else {}
         for name, host in self.hosts.items():
             places = {"state": host.state_dir, "secrets": secrets}
-            tree = configuration(self.scenario, addresses, name, places, keys, self.signposts.dns)
+            tree = configuration(self.scenario, addresses, name, places, keys, self.signposts.dns, other_keys=other_keys) | channels
             host.config_file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
         self._check_configuration(next(iter(self.hosts.values())).config_file)
+
+    def _start_pager(self) -> Tree:
+        """Returns the part of quorate.yaml that sends notifications to it."""
+        host = self.client.host
+        command = [sys.executable, "-m", "tests.lab.pager", host.address, str(self.folder / NOTIFICATIONS)]
+        host.keep("pager", command, self.folder / "pager.log", {"PYTHONPATH": str(ROOT)})
+        return {"notifications": {"pager": {"webhook": {"url": f"http://{host.address}:{pager.PORT}/"}}}}
+
+    def notifications(self) -> list[pager.Notification]:
+        return pager.received(self.folder / NOTIFICATIONS)
 
     @staticmethod
     def _check_configuration(file: Path) -> None:
@@ -278,7 +317,9 @@ class Lab:
 
     def run_script(self, host: LabHost, script: str) -> None:
         """A bash script as root on this host; what it says goes into the timeline. One that fails is a complaint."""
-        settings = {**self.environment_of(host), "LAB": str(self.folder), **self.engine.environment(host)}
+        settings = {**self.environment_of(host), "LAB": str(self.folder)}
+        for member in (*host.other_groups, host):
+            settings |= member.engine.environment(member)
         settings["SCRIPT_S"] = f"{self.patience_s(SCRIPT_S):.0f}"
         settings["PATH"] = os.pathsep.join((str(Path(sys.executable).parent), settings.pop("BIN", ""), os.environ["PATH"]))
         words = [f"{key}={value}" for key, value in settings.items()]
@@ -374,8 +415,14 @@ class Lab:
     def save_logs(self, target: Path) -> None:
         """Copy every log, note and configuration to a folder that outlives the lab."""
         for pattern in (
+            "*.log",
             "*/*.log",
             "*/pg/*.log",
+            *(
+                pattern
+                for name in self.scenario.other_groups
+                for pattern in (f"*/{name}/*.log", f"*/{name}/pg/*.log", f"{CLIENT}.{name}/*")
+            ),
             "*/quorate.yaml",
             "client/*",
             "observer/*",
@@ -391,7 +438,8 @@ class Lab:
     def close(self) -> None:
         """End and remove everything."""
         with suppress(AttributeError):  # what was never made
-            self.client.close()
+            for client in self.clients:
+                client.close()
             self.observer.close()
         self.network.close(before_removal=self._unmount)
         cgroups.remove(os.getpid())

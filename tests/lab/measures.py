@@ -8,9 +8,11 @@ question of the last one before it refused.
 from __future__ import annotations
 
 import math
+from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import combinations, pairwise
+from pathlib import Path
 
 LATE_NS = 100_000_000
 """A round of samples that begins later than this was blind."""
@@ -97,6 +99,12 @@ def read_samples(text: str) -> Samples:
     return Samples({name: run.spans for name, run in runs.items()}, late)
 
 
+def read_sample_files(files: Iterable[Path]) -> Samples:
+    """What several samplers wrote. A file may be missing."""
+    texts = [file.read_text(encoding="utf-8") for file in files if file.exists()]
+    return read_samples("".join(text[: text.rfind("\n") + 1] for text in texts))
+
+
 def _whole_lines(text: str) -> list[str]:
     return text[: text.rfind("\n") + 1].splitlines()
 
@@ -147,17 +155,32 @@ def lost(ledger: Iterable[Acknowledged], present: frozenset[int]) -> list[int]:
     return sorted(row.identity for row in ledger if row.identity not in present)
 
 
+def lost_by_phase(ledger: Sequence[Acknowledged], present: frozenset[int], phases: Sequence[tuple[str, int]]) -> dict[str, int]:
+    """A lost row was written before the fault that lost it, so it counts for the phase in which the next surviving row was written."""
+    counts, beginnings = {name: 0 for name, _ in phases}, [began_ns for _, began_ns in phases]
+    phase = len(phases) - 1
+    for row in reversed(ledger if phases else ()):
+        if row.identity in present:
+            phase = max(0, bisect_right(beginnings, row.at_ns) - 1)
+        else:
+            counts[phases[phase][0]] += 1
+    return counts
+
+
 def overlap_s(samples: Samples) -> float:
     """Seconds in which two members took writes; each pair's time counts."""
-    names = sorted(samples.spans)
-    total_ns = 0
-    for number, one in enumerate(names):
-        for other in names[number + 1 :]:
-            for a in samples.spans[one]:
-                for b in samples.spans[other]:
-                    (a_from, a_to), (b_from, b_to) = a.proven, b.proven
-                    total_ns += max(0, min(a_to, b_to) - max(a_from, b_from))
-    return total_ns / 1e9
+    return sum(end - begin for begin, end in _overlaps(samples)) / 1e9
+
+
+def overlap_after_s(samples: Samples, from_ns: int) -> float:
+    """From that moment to the last one in which two members took writes."""
+    return max([0, *(end - from_ns for _, end in _overlaps(samples))]) / 1e9
+
+
+def _overlaps(samples: Samples) -> list[tuple[int, int]]:
+    pairs = ((a.proven, b.proven) for one, other in combinations(samples.spans.values(), 2) for a in one for b in other)
+    common = ((max(a_from, b_from), min(a_to, b_to)) for (a_from, a_to), (b_from, b_to) in pairs)
+    return [(begin, end) for begin, end in common if end > begin]
 
 
 def blind_s(samples: Samples) -> float:

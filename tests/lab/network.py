@@ -7,6 +7,7 @@
         network.one_way(["h1"], ["h2"])            # the same from h1 to h2 alone
         network.lose(["h1"], 0.3)                  # 30 % of the packets to and from h1
         network.heal()
+        network.add_sites({("east", "west"): 0.05})   # round trips in seconds; then network.add("e1", 13, site="east")
         h1.crash(); h1.boot()                      # everything on it dies at once; it comes back with another boot id
         h1.keep("web", ["python3", "-m", "http.server"], log)     # restarted when it ends
 
@@ -15,6 +16,9 @@ the kernel removes them with their last process, and process 1 of each (init.py)
 can leave is a folder, whose name carries its pid: the next lab sweeps it. The bridge is in a namespace of its own, where hosts cannot
 reach the cuts, and hosts have nft to themselves. Needs root. Addresses: 192.0.2.N and 2001:db8::N, N below 255. Any number of labs side
 by side.
+
+Each site has its own bridge, a delayed link (relay.py) to each other site, and a direct cable to the main bridge. All of these are isolated
+ports, so a frame crosses at most one of them: sites do not relay for each other, and a host without a site reaches all sites without delay.
 """
 
 from __future__ import annotations
@@ -40,6 +44,7 @@ ORDER_TIMEOUT_S = 20.0
 END_TIMEOUT_S = 60.0
 """For the kernel to take a host apart: on a busy machine that takes its time."""
 RUN_TIMEOUT_S = 30.0
+TAP_QUEUE_FRAMES = 10_000
 
 
 class LabFailed(Exception):
@@ -157,8 +162,9 @@ class Space:
 class Host:
     """One host. Up from the beginning; `crash` and `boot` as often as wanted."""
 
-    def __init__(self, network: Network, name: str, number: int) -> None:
+    def __init__(self, network: Network, name: str, number: int, site: str | None = None) -> None:
         self.name = name
+        self.site = site
         self.number = number
         self.address = f"192.0.2.{number}"
         self.address6 = f"2001:db8::{number}"
@@ -252,19 +258,45 @@ class Network:
         self._on_event = on_event
         self._cuts: set[tuple[str, str]] = set()
         self._losses: dict[str, float] = {}
+        self._bridges: dict[str | None, str] = {None: "br0"}
+        """By site."""
         boot_id_file = self.folder / "bridge.boot_id"
         boot_id_file.write_text(f"{uuid.uuid4()}\n", encoding="ascii")
         try:
             self._bridge = Space("bridge", boot_id_file)
-            self._bridge.ip("link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0", "link set br0 up")
+            self._add_bridge("br0")
             self._load_cuts()
         except BaseException:
             self.close()
             raise
 
-    def add(self, name: str, number: int) -> Host:
+    def _add_bridge(self, name: str) -> None:
+        self._bridge.ip(f"link add {name} type bridge stp_state 0 forward_delay 0 mcast_snooping 0", f"link set {name} up")
+
+    def _add_isolated_port(self, port: str, bridge: str) -> None:
+        self._bridge.ip(f"link set {port} master {bridge}", f"link set {port} type bridge_slave isolated on", f"link set {port} up")
+
+    def add_sites(self, round_trips_s: Mapping[tuple[str, str], float]) -> None:
+        """Create the sites that these pairs name, and a link with that round trip between each pair. Call it once."""
+        for site in dict.fromkeys(site for pair in round_trips_s for site in pair):
+            bridge = self._bridges[site] = f"br{len(self._bridges)}"
+            self._add_bridge(bridge)
+            self._bridge.ip(f"link add {bridge}.br0 type veth peer name br0.{bridge}")
+            self._add_isolated_port(f"{bridge}.br0", bridge)
+            self._add_isolated_port(f"br0.{bridge}", "br0")
+        for pair, round_trip_s in round_trips_s.items():
+            one, other = (self._bridges[site] for site in pair)
+            taps = {f"{one}.{other}": one, f"{other}.{one}": other}
+            for tap, bridge in taps.items():
+                self._bridge.ip(f"tuntap add dev {tap} mode tap", f"link set {tap} txqueuelen {TAP_QUEUE_FRAMES}")
+                self._add_isolated_port(tap, bridge)
+            command = [sys.executable, "-m", "tests.lab.relay", *taps, str(round_trip_s)]
+            log, environment = str(self.folder / "relay.log"), {"PYTHONPATH": str(ROOT)}
+            self._bridge.order(do="keep", name="|".join(pair), command=command, log=log, environment=environment, restart=True)
+
+    def add(self, name: str, number: int, site: str | None = None) -> Host:
         """A host that is up, on 192.0.2.`number`."""
-        host = Host(self, name, number)
+        host = Host(self, name, number, site)
         self.hosts[name] = host
         host.boot()
         return host
@@ -278,7 +310,8 @@ class Network:
         """A fresh cable from the bridge to the host's eth0. Addresses without duplicate detection: they are there at once."""
         pid = host.space.pid
         self._bridge.ip(
-            f"link add {host.name} type veth peer name eth0 address {host.mac} netns {pid}", f"link set {host.name} master br0 up"
+            f"link add {host.name} type veth peer name eth0 address {host.mac} netns {pid}",
+            f"link set {host.name} master {self._bridges[host.site]} up",
         )
         host.space.ip(
             "link set lo up",
@@ -294,9 +327,9 @@ class Network:
         if done.returncode != 0 and "Cannot find device" not in done.stderr:
             raise LabFailed(f"{host.name}: its cable cannot be taken away: {done.stderr.strip()[:200]}")
 
-    def link(self, name: str, *, up: bool) -> None:
-        """The host's cable in or out; its addresses and processes stay."""
-        self._bridge.ip(f"link set {name} {'up' if up else 'down'}")
+    def link(self, *names: str, up: bool) -> None:
+        """Connect or disconnect the cables of these hosts. Their addresses and processes stay."""
+        self._bridge.ip(*(f"link set {name} {'up' if up else 'down'}" for name in names))
 
     def partition(self, a: Iterable[str], b: Iterable[str]) -> None:
         """From now on not a packet passes between a host of `a` and one of `b`. Adds to earlier cuts."""
@@ -330,8 +363,13 @@ class Network:
             if host.is_up:
                 self.link(host.name, up=True)
 
+    def _drop_rule(self, source: Host, target: Host) -> str:
+        """A frame from another site arrives on that site's port, so only its address identifies the sender."""
+        sender = f'iifname "{source.name}"' if source.site == target.site else f"ether saddr {source.mac}"
+        return f'  {sender} oifname "{target.name}" drop'
+
     def _load_cuts(self) -> None:
-        drops = [f'  iifname "{source}" oifname "{target}" drop' for source, target in sorted(self._cuts)]
+        drops = [self._drop_rule(self.hosts[source], self.hosts[target]) for source, target in sorted(self._cuts)]
         for name, share in sorted(self._losses.items()):
             drops += [f'  {way} "{name}" numgen random mod 100 < {round(100 * share)} drop' for way in ("iifname", "oifname")]
         chain = "chain forward {\n  type filter hook forward priority 0; policy accept;\n" + "\n".join(drops) + "\n}"

@@ -25,10 +25,10 @@ redis() { redis-cli -s "$SOCKET" "$@"; }
 # json EXPRESSION: print a Python expression, in which the keys of the JSON object on standard input are names.
 json() { python -Sc 'import json, sys; print(eval(sys.argv[1], json.load(sys.stdin)))' "$1"; }
 
-# status EXPRESSION: the same for the group's status.
+# status EXPRESSION: the same for the status of the group $GROUP (default: main).
 status() {
     local document
-    document=$(quorate status main --output json) && json "$1" <<< "$document"
+    document=$(quorate status "${GROUP:-main}" --output json) && json "$1" <<< "$document"
 }
 
 # recorded REASON EXPRESSION: whether the expression is true of the last `entry` of the history with that reason.
@@ -47,7 +47,7 @@ advises() {
 # obey PATTERN [OPTION...]: wait for that advice, and type it with --yes and the options.
 obey() {
     eventually advises "$1"
-    quorate status main
+    quorate status "${GROUP:-main}"
     echo "typed at uptime $(cut -d ' ' -f 1 /proc/uptime): $ADVICE"
     $ADVICE --yes --reason drill "${@:2}" 2>&1 < /dev/null
 }
@@ -55,8 +55,45 @@ obey() {
 # refused COMMAND...: whether a quorate command is refused.
 refused() { prints refused json outcome < <("$@" --output json < /dev/null); }
 
-# rebuild_until_healthy: for `eventually`, where chance decides whether a member that returns has extra writes.
+# rebuild_until_healthy [GROUP...]: for `eventually`, where chance decides whether a member that returns has extra writes.
 rebuild_until_healthy() {
-    if advises 'quorate reinit *'; then obey "$ADVICE" --accept-data-loss || exit; fi
+    local GROUP
+    for GROUP in "${@:-main}"; do
+        if advises 'quorate reinit *'; then obey "$ADVICE" --accept-data-loss || exit; fi
+    done
     quorate status --check > /dev/null
 }
+
+# drill OUTCOME KIND [OPTION...]: run a drill, and expect that outcome. Its report is left in $LAB/KIND.drill.json.
+drill() {
+    local code=0 file=$LAB/$2.drill.json
+    quorate drill main "${@:2}" --yes --output json 2>&1 > "$file" < /dev/null || code=$?
+    json '"\n".join((sentence, *report))' < "$file"
+    prints "$1" json outcome < "$file"
+    test "$code" = "$([[ $1 == succeeded ]] && echo 0 || echo 1)"
+}
+
+# reported KIND EXPRESSION: whether the expression is true of the last report of that drill.
+reported() { prints True json "$2" < "$LAB/$1.drill.json"; }
+
+# failed_guards KIND [OPTION...]: the guards that would refuse the drill now, separated by commas.
+failed_guards() {
+    { quorate drill main "$@" --dry-run --output json || true; } | json '",".join(line[:14].strip() for line in lines if "FAILED" in line)'
+}
+
+# job EXPRESSION: print a Python expression about the group's open job, or else about the one that ended last.
+job() { quorate job list main --output json | json "eval('''$1''', (open + reports)[0])"; }
+
+# led_by PATTERN GROUP...: whether the leader of each group matches the pattern and accepts writes.
+led_by() {
+    local GROUP
+    for GROUP in "${@:2}"; do
+        [[ $(status "leader if writes['taken'] else ''") == $1 ]] || return
+    done
+}
+
+# address NAME: print the address of NAME.example.test on the lab's name server.
+address() { python -c 'import sys, dns.resolver as r; print(*r.resolve_at("192.0.2.200", sys.argv[1]))' "$1.example.test"; }
+
+# timed COMMAND...: run it, and print how long it took.
+timed() { TIMEFORMAT="$*: %R s"; time "$@" < /dev/null; }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -14,7 +15,8 @@ from tests.lab import faults, measures
 from tests.lab.lab import Lab, Say, without
 from tests.lab.measures import Samples
 from tests.lab.network import LabFailed
-from tests.lab.scenario import TAIL_S, Expect, Scenario
+from tests.lab.other_groups import RunningGroup
+from tests.lab.scenario import GROUP, TAIL_S, Expect, Scenario
 from tests.lab.steps import FENCES, Event, Step
 from tests.lab.telling import told_outage_s
 from tests.lab.watching import Said
@@ -33,6 +35,16 @@ SETTLE_S = 20.0
 
 
 @dataclass
+class GroupOutcome:
+    """The figures of a group beside `main`, as in Outcome. A service stores no rows, so it loses none."""
+
+    outages_s: dict[str, float]
+    lost_by_phase: dict[str, int] | None
+    writable_overlap_s: float
+    overlap_after_heal_s: float | None = None
+
+
+@dataclass
 class Outcome:
     """What a run prints last. Times in seconds; `at_s` of the timeline counts from the first step's zero. None: could not be told."""
 
@@ -44,7 +56,9 @@ class Outcome:
     """Of each phase."""
     acknowledged: int = 0
     acknowledged_lost: int | None = None
+    lost_by_phase: dict[str, int] | None = None
     writable_overlap_s: float = 0.0
+    overlap_after_heal_s: float | None = None
     writable_locally_s: float = 0.0
     vip_overlap_s: float | None = None
     vip_lag_s: float | None = None
@@ -56,7 +70,12 @@ class Outcome:
     watched_s: float = 0.0
     leader_changes: int = 0
     all_streaming: bool = False
+    drill_rtos_s: dict[str, float | None] = field(default_factory=dict)
     consul_outage_s: float = 0.0
+    consul_elections: int = 0
+    failsafe_periods: int = 0
+    notified_after_s: float | None = None
+    other_groups: dict[str, GroupOutcome] = field(default_factory=dict)
     told_outage_s: float | None = None
     """As the agents told it while it lasted; of the history's last entry: the next one. Both are only looked at where that is expected."""
     history_outage_s: float | None = None
@@ -78,9 +97,11 @@ def run(
     with Lab(scenario, say, in_memory=untimed, untimed=untimed) as lab:
         try:
             lab.start()
-            zero_ns = now_ns()
+            zero_ns, counts = now_ns(), _count_instabilities(lab)
             first_ns, missed = _do_steps(lab, zero_ns)
-            outcome = _read_back(lab, name, zero_ns, first_ns or zero_ns, missed)
+            elections, periods = (after - before for before, after in zip(counts, _count_instabilities(lab), strict=True))
+            outcome = Outcome(name, consul_elections=elections, failsafe_periods=periods)
+            _read_back(lab, outcome, zero_ns, first_ns or zero_ns, missed)
         finally:
             if logs is not None:
                 lab.save_logs(logs)
@@ -89,6 +110,12 @@ def run(
         if keep is not None:
             _keep(lab, outcome, keep)
         return outcome
+
+
+def _count_instabilities(lab: Lab) -> tuple[int, int]:
+    """Consul's elections and quorate's failsafe periods so far."""
+    hosts = lab.hosts.values()
+    return sum(host.consul_elections() for host in hosts), sum(host.failsafe_periods() for host in hosts)
 
 
 def _keep(lab: Lab, outcome: Outcome, until: threading.Event) -> None:
@@ -108,7 +135,7 @@ def _do_steps(lab: Lab, zero_ns: int) -> tuple[int | None, list[str]]:
     running: list[threading.Thread] = []
     leader, since_ns = lab.leader(), zero_ns
     for step in lab.scenario.ordered_steps:
-        _sleep_until(lab, zero_ns + int(step.at * 1e9))
+        _sleep_until(lab, max(zero_ns + int(step.at * 1e9), since_ns + int(step.wait * 1e9)))
         if step.after is not None and not _comes(lab, _has_come(lab, step.after, leader, since_ns), _patience_s(lab, step.after)):
             missed.append(f"{step.name}: not done, there was no `{step.after.value}` within {_patience_s(lab, step.after):g} s")
             break
@@ -169,19 +196,28 @@ def _sleep_until(lab: Lab, end_ns: int) -> None:
         time.sleep(min(left_s, WATCH_S))
 
 
-def _read_back(lab: Lab, name: str, zero_ns: int, first_ns: int, missed: list[str]) -> Outcome:
+def _read_back(lab: Lab, outcome: Outcome, zero_ns: int, first_ns: int, missed: list[str]) -> None:
     """Durations are those of the time until now: how long it takes to settle is in none, but for an outage that is still open."""
     end_ns = now_ns()
-    outcome = Outcome(name, all_streaming=_settles(lab, first_ns, end_ns))
+    outcome.all_streaming = _settles(lab, first_ns, end_ns)
     lab.note("the end: the client stops")
-    lab.client.stop()
+    for client in lab.clients:
+        client.stop()
     ledger, samples = lab.client.ledger(), lab.client.samples()
     closed_ns = measures.closed_ns(ledger, end_ns, now_ns())
     outcome.outage_s = round(measures.outage_s(ledger, first_ns, closed_ns), 3)
     outcome.outages_s = measures.outages_s(ledger, lab.phases, closed_ns)
+    for phase in outcome.outages_s:
+        if (report := lab.folder / f"{phase}.drill.json").exists():
+            outcome.drill_rtos_s[phase] = json.loads(report.read_text(encoding="utf-8") or "{}").get("results", {}).get("rto_s")
     outcome.watched_s = round((now_ns() - zero_ns) / 1e9, 3)
     outcome.acknowledged = len(ledger)
-    outcome.acknowledged_lost = _count_lost(lab, ledger)
+    if (lost := _find_lost(lab, ledger)) is not None:
+        outcome.acknowledged_lost = len(lost)
+        outcome.lost_by_phase = measures.lost_by_phase(ledger, frozenset(row.identity for row in ledger) - {*lost}, lab.phases)
+    outcome.overlap_after_heal_s = _overlap_after_heal_s(lab, samples)
+    outcome.other_groups = {group.name: _read_other_group(lab, group, end_ns) for group in lab.other_groups}
+    outcome.notified_after_s = measures.alerted_after_s(ledger, (each.at_ns for each in lab.notifications() if each.is_outage))
     outcome.writable_overlap_s = round(measures.overlap_s(samples), 3)
     outcome.writable_locally_s = round(measures.writable_locally_s(samples, _samples_in(lab, "local/samples"), first_ns, end_ns), 3)
     if lab.scenario.expect.vip_overlap_s_max is not None:
@@ -207,7 +243,21 @@ def _read_back(lab: Lab, name: str, zero_ns: int, first_ns: int, missed: list[st
     outcome.timeline = timeline_of(lab, samples, zero_ns)
     outcome.failed = [*missed, *lab.complaints, *judge(lab.scenario, outcome)]
     outcome.ok = not outcome.failed
-    return outcome
+
+
+def _read_other_group(lab: Lab, group: RunningGroup, end_ns: int) -> GroupOutcome:
+    ledger, samples = group.client.ledger(), group.samples()
+    rows = frozenset(row.identity for row in ledger) if group.given.engine == "service" else group.rows(READ_BACK_TIMEOUT_S)
+    return GroupOutcome(
+        measures.outages_s(ledger, lab.phases, end_ns),
+        None if rows is None else measures.lost_by_phase(ledger, rows, lab.phases),
+        round(measures.overlap_s(samples), 3),
+        _overlap_after_heal_s(lab, samples),
+    )
+
+
+def _overlap_after_heal_s(lab: Lab, samples: Samples) -> float | None:
+    return None if lab.healed_ns is None else round(measures.overlap_after_s(samples, lab.healed_ns), 3)
 
 
 def _settles(lab: Lab, first_ns: int, since_ns: int) -> bool:
@@ -228,12 +278,12 @@ def _changes(lab: Lab, first_ns: int) -> int:
     return measures.leader_changes(measures.holders_since(lab.observer.holders, first_ns))
 
 
-def _count_lost(lab: Lab, ledger: list[measures.Acknowledged]) -> int | None:
+def _find_lost(lab: Lab, ledger: list[measures.Acknowledged]) -> list[int] | None:
     """Read by the one primary; where it is asked for and there is none in this moment, by the next one."""
     deadline_ns = now_ns() + int(lab.patience_s(SETTLE_S) * 1e9) if lab.scenario.expect.acknowledged_lost_max is not None else 0
     while (found := lost_of(lab, ledger, READ_BACK_TIMEOUT_S)) is None and now_ns() < deadline_ns:
         time.sleep(WATCH_S)
-    return None if found is None else len(found)
+    return found
 
 
 def lost_of(lab: Lab, ledger: list[measures.Acknowledged], timeout_s: float) -> list[int] | None:
@@ -244,14 +294,15 @@ def lost_of(lab: Lab, ledger: list[measures.Acknowledged], timeout_s: float) -> 
 
 
 def _samples_in(lab: Lab, name: str) -> Samples:
-    texts = [file.read_text(encoding="utf-8") for host in lab.members() if (file := host.folder / name).exists()]
-    return measures.read_samples("".join(text[: text.rfind("\n") + 1] for text in texts))
+    return measures.read_sample_files(host.folder / name for host in lab.members())
 
 
 def timeline_of(lab: Lab, samples: Samples, zero_ns: int) -> list[dict[str, Any]]:
     """Everything that was seen from `zero_ns` on, in order."""
     said = [*lab.said, *lab.observer.said, *lab.client.notes(), *lab.signposts.said()]
-    for member, spans in samples.spans.items():
+    said += [Said(each.at_ns, f"notification from {each.node}: {each.text}") for each in lab.notifications()]
+    others = {f"{member} ({group.name})": spans for group in lab.other_groups for member, spans in group.samples().spans.items()}
+    for member, spans in {**samples.spans, **others}.items():
         for span in spans:
             said.append(Said(span.first_answered_ns, f"{member} takes writes"))
             said.append(Said(span.last_answered_ns, f"{member} took its last write"))
@@ -262,11 +313,13 @@ def judge(scenario: Scenario, outcome: Outcome) -> list[str]:
     """One sentence for each expectation that does not hold. Pure."""
     expect = scenario.expect
     over_consul_s = round(outcome.outage_s - outcome.consul_outage_s, 3)
+    others = outcome.other_groups.items()
     most = (
         ("outage_s", outcome.outage_s, expect.outage_s_max),
         ("outage_s over Consul's own", over_consul_s, expect.outage_s_over_consul_max),
         ("acknowledged_lost", outcome.acknowledged_lost, expect.acknowledged_lost_max),
         ("writable_overlap_s", outcome.writable_overlap_s, expect.writable_overlap_s_max),
+        *((f"writable_overlap_s of {name}", each.writable_overlap_s, expect.writable_overlap_s_max) for name, each in others),
         ("writable_locally_s", outcome.writable_locally_s, expect.writable_locally_s_max),
         ("vip_overlap_s", outcome.vip_overlap_s, expect.vip_overlap_s_max),
         ("leader_changes", outcome.leader_changes, expect.leader_changes_max),
@@ -279,14 +332,38 @@ def judge(scenario: Scenario, outcome: Outcome) -> list[str]:
         elif limit is not None and value is not None and value > limit:
             failed.append(f"{what}: {value:g}, at most {limit:g} expected")
     failed += _judge_the_rest(expect, outcome)
+    for name, group in ((GROUP, outcome), *others):
+        failed += (f"{name}: {sentence}" for sentence in _judge_group(expect, group))
+    if expect.drill_off_s_max is not None:
+        failed += _judge_drills(expect.drill_off_s_max, outcome)
     if outcome.acknowledged == 0:
         failed.append("acknowledged: 0, the writer never succeeded")
     return failed
 
 
+def _judge_group(expect: Expect, group: Outcome | GroupOutcome) -> Iterator[str]:
+    """The expectations that apply to every group. A figure that could not be measured fails its limit."""
+    figures = [("overlap_after_heal_s", group.overlap_after_heal_s, expect.overlap_after_heal_s_max)]
+    for phase, limits in expect.phases.items():
+        figures.append((f"outage_s of {phase}", group.outages_s.get(phase), limits.outage_s_max))
+        figures.append((f"acknowledged_lost of {phase}", (group.lost_by_phase or {}).get(phase), limits.acknowledged_lost_max))
+    for what, value, limit in figures:
+        if limit is not None and (value is None or value > limit):
+            yield f"{what}: {value}, at most {limit:g} expected"
+    if group.writable_overlap_s < (expect.writable_overlap_s_min or 0):
+        yield f"writable_overlap_s: {group.writable_overlap_s:g}, at least {expect.writable_overlap_s_min:g} expected"
+
+
+def _judge_drills(off_s_max: float, outcome: Outcome) -> Iterator[str]:
+    for phase, outage_s in outcome.outages_s.items():
+        rto_s = outcome.drill_rtos_s.get(phase)
+        if rto_s is None or abs(rto_s - outage_s) > off_s_max:
+            yield f"drill_rtos_s of {phase}: {rto_s}, and the client was without writes for {outage_s:g} s"
+
+
 def _judge_the_rest(expect: Expect, outcome: Outcome) -> Iterator[str]:
     """What must happen: that it did not is None or too little."""
-    for what in ("fenced_after_s", "new_primary_after_s", "vip_lag_s", "dns_lag_s"):
+    for what in ("fenced_after_s", "new_primary_after_s", "vip_lag_s", "dns_lag_s", "notified_after_s"):
         value, limit = getattr(outcome, what), getattr(expect, f"{what}_max")
         if limit is not None and (value is None or value > limit):
             yield f"{what}: {value}, at most {limit:g} expected"
@@ -299,7 +376,7 @@ def _judge_the_rest(expect: Expect, outcome: Outcome) -> Iterator[str]:
             yield f"{what}: {value}, and the client was without writes for {outcome.outage_s:g} s"
     if expect.critical_alerts is not None and set(expect.critical_alerts) != set(outcome.alerts):
         yield f"alerts: {outcome.alerts}, {list(expect.critical_alerts)} expected"
-    for what in ("leader_changes", "all_streaming"):
+    for what in ("leader_changes", "all_streaming", "consul_elections", "failsafe_periods"):
         value, wanted = getattr(outcome, what), getattr(expect, what)
         if wanted is not None and value != wanted:
             yield f"{what}: {value}, {wanted} expected"

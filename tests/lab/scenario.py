@@ -7,7 +7,7 @@ error with its line and the nearest known one, and a key given twice is refused.
 from __future__ import annotations
 
 import math
-from itertools import accumulate
+from itertools import accumulate, combinations
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -42,6 +42,24 @@ class HostPart(Part):
     """One host."""
 
     witness: bool = False
+    site: Name | None = None
+
+
+class Link(Part):
+    """The link between two sites."""
+
+    between: tuple[Name, Name]
+    round_trip: Moment
+
+
+class OtherGroup(Part):
+    """A group beside `main`, with the same members and witnesses."""
+
+    engine: Literal["postgres", "redis", "service"]
+    group: dict[str, JsonValue] = Field(default_factory=dict)
+    settings: dict[str, str | int] = Field(default_factory=dict)
+    vips: dict[Name, str] = Field(default_factory=dict)
+    """By site. The client tries each in turn."""
 
 
 class Start(Part):
@@ -69,6 +87,13 @@ class Workload(Part):
     wait_for: int = 0
 
 
+class PhaseLimits(Part):
+    """Limits for one phase, in every group."""
+
+    outage_s_max: float | None = None
+    acknowledged_lost_max: int | None = None
+
+
 class Expect(Part):
     """What must be so for the run to be ok. What is not given is not asked."""
 
@@ -77,6 +102,8 @@ class Expect(Part):
     outage_s_over_consul_max: float | None = None
     acknowledged_lost_max: int | None = None
     writable_overlap_s_max: float | None = None
+    writable_overlap_s_min: float | None = None
+    overlap_after_heal_s_max: float | None = None
     writable_locally_s_max: float | None = None
     vip_overlap_s_max: float | None = None
     vip_lag_s_max: float | None = None
@@ -88,6 +115,11 @@ class Expect(Part):
     crashes_min: int | None = None
     all_streaming: bool | None = None
     told_off_s_max: float | None = None
+    drill_off_s_max: float | None = None
+    consul_elections: int | None = None
+    failsafe_periods: int | None = None
+    notified_after_s_max: float | None = None
+    phases: dict[str, PhaseLimits] = Field(default_factory=dict)
     critical_alerts: tuple[str, ...] | None = None
     """All that fire from the first step to the end, by Prometheus."""
 
@@ -95,7 +127,8 @@ class Expect(Part):
     def untimed(self) -> Expect:
         """The same however slow the machine is: what must come may take its time, and what must never be still must not."""
         limits = {name: value for name, value in self if name.endswith("_s_max") and value}
-        return self.model_copy(update=dict.fromkeys(limits, math.inf))
+        phases = {name: each.model_copy(update={"outage_s_max": None}) for name, each in self.phases.items()}
+        return self.model_copy(update={**dict.fromkeys(limits, math.inf), "phases": phases})
 
 
 class Script(Part):
@@ -113,10 +146,13 @@ class Scenario(Part):
     hosts: Annotated[dict[Name, HostPart], Field(min_length=1, max_length=MOST_HOSTS)] = Field(
         default_factory=lambda: {name: HostPart() for name in ("h1", "h2", "h3")}
     )
+    links: tuple[Link, ...] = ()
+    consul: Literal["shared", "per_site"] = "shared"
     start: Start = Start()
     group: dict[str, JsonValue] = Field(default_factory=dict)
     settings: dict[str, str | int] = Field(default_factory=dict)
     """Of each member's server, over the lab's own."""
+    other_groups: dict[Name, OtherGroup] = Field(default_factory=dict)
     before: tuple[Script, ...] = ()
     workload: Workload = Workload()
     steps: tuple[Step, ...] = ()
@@ -130,6 +166,14 @@ class Scenario(Part):
     @property
     def witnesses(self) -> tuple[str, ...]:
         return tuple(name for name, host in self.hosts.items() if host.witness)
+
+    @property
+    def sites(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(host.site for host in self.hosts.values() if host.site is not None))
+
+    def consul_cluster_of(self, name: str) -> tuple[str, ...]:
+        """The hosts whose Consul servers form a cluster with this host's."""
+        return tuple(other for other, host in self.hosts.items() if self.consul == "shared" or host.site == self.hosts[name].site)
 
     @property
     def ordered_steps(self) -> tuple[Step, ...]:
@@ -219,7 +263,12 @@ def _judge(scenario: Scenario) -> list[Problem]:
         found.append(Problem(("start", "leader"), f"expected a host that runs the service: {', '.join(scenario.members)}"))
     if scenario.start.consul_leader is not None and scenario.start.consul_leader not in scenario.hosts:
         found.append(Problem(("start", "consul_leader"), f"expected a host: {', '.join(scenario.hosts)}"))
+    found += _judge_sites(scenario)
     found += _judge_followers(scenario)
+    if GROUP in scenario.other_groups:
+        found.append(Problem(("other_groups", GROUP), "expected another name"))
+    phases = {step.phase for step in scenario.steps}
+    found += [Problem(("expect", "phases", name), "no step has this `phase`") for name in scenario.expect.phases if name not in phases]
     if scenario.workload.every <= 0:
         found.append(Problem(("workload", "every"), "expected more than 0s"))
     for number, script in enumerate(scenario.before):
@@ -228,6 +277,22 @@ def _judge(scenario: Scenario) -> list[Problem]:
         found += [Problem(("steps", number, *path), sentence) for path, sentence in _judge_step(step, scenario)]
     if isinstance(scenario.until, float) and any(step.at >= scenario.until for step in scenario.steps):
         found.append(Problem(("until",), "expected a time after the last step"))
+    return found
+
+
+def _judge_sites(scenario: Scenario) -> list[Problem]:
+    sites = scenario.sites
+    found = [Problem(("hosts", name), "expected a `site`") for name, host in scenario.hosts.items() if sites and host.site is None]
+    pairs = sorted(combinations(sorted(sites), 2))
+    if len(sites) == 1:
+        found.append(Problem(("hosts",), "expected at least two sites, or none"))
+    elif sorted(tuple(sorted(link.between)) for link in scenario.links) != pairs:
+        found.append(Problem(("links",), f"expected one for each pair of sites: {', '.join(map(' and '.join, pairs)) or 'there is none'}"))
+    if scenario.consul == "per_site" and len(pairs) != 1:
+        found.append(Problem(("consul",), "per_site needs exactly two sites"))
+    for name, other in scenario.other_groups.items():
+        if other.vips and other.vips.keys() != set(sites):
+            found.append(Problem(("other_groups", name, "vips"), "expected one for each site"))
     return found
 
 
@@ -252,6 +317,8 @@ def _judge_step(step: Step, scenario: Scenario) -> list[tuple[tuple[str, ...], s
     found = list(judge(step))
     if step.fault in {Fault.DNS_DOWN, Fault.DNS_UP} and not scenario.followers.dns:
         found.append((("fault",), f"there is no dns in `group.{FOLLOWERS}`"))
+    for key in ("site", "between"):
+        found += [((key,), f"{site}: no host is in this site") for site in names_of(getattr(step, key)) if site not in scenario.sites]
     for key in SELECTORS:
         found += [((written(key),), sentence) for sentence in _judge_selector(getattr(step, key), scenario)]
     return found

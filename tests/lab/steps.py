@@ -36,6 +36,10 @@ class Fault(StrEnum):
     FREEZE_HOST = "freeze_host"
     HOST_DOWN = "host_down"
     HOST_UP = "host_up"
+    SITE_DOWN = "site_down"
+    SITE_UP = "site_up"
+    SITE_ISOLATED = "site_isolated"
+    LINK_CUT = "link_cut"
     PARTITION = "partition"
     ONE_WAY = "one_way"
     LOSS = "loss"
@@ -86,7 +90,7 @@ class Disk(StrEnum):
 ROLES = frozenset(role.value for role in Role)
 FENCES = frozenset(
     (
-        *(Fault.PARTITION, Fault.ONE_WAY, Fault.KILL_AGENT, Fault.KILL_WATCHDOG),
+        *(Fault.PARTITION, Fault.ONE_WAY, Fault.SITE_ISOLATED, Fault.LINK_CUT, Fault.KILL_AGENT, Fault.KILL_WATCHDOG),
         *(Fault.FREEZE_AGENT, Fault.FREEZE_WATCHDOG, Fault.FREEZE_SERVICE, Fault.FREEZE_HOST, Fault.DISK_FULL),
     )
 )
@@ -97,6 +101,8 @@ NEEDS: Mapping[Fault, tuple[str, ...]] = {
     **dict.fromkeys((Fault.KILL_SERVICE, Fault.KILL_BACKEND, Fault.KILL_AGENT, Fault.KILL_WATCHDOG, Fault.HOST_DOWN, Fault.HOST_UP), HOST),
     **dict.fromkeys((Fault.END_SERVICE, Fault.QUORATE_DOWN, Fault.QUORATE_UP), HOST),
     **dict.fromkeys((Fault.FREEZE_SERVICE, Fault.FREEZE_AGENT, Fault.FREEZE_WATCHDOG, Fault.FREEZE_HOST, Fault.CPU_HOG), HOST),
+    **dict.fromkeys((Fault.SITE_DOWN, Fault.SITE_UP, Fault.SITE_ISOLATED), ("site",)),
+    Fault.LINK_CUT: ("between",),
     Fault.KILL_AGENT_DURING: ("host", "during"),
     Fault.PARTITION: ("a", "b"),
     Fault.ONE_WAY: ("from_", "to"),
@@ -115,7 +121,7 @@ MAY_HAVE: Mapping[Fault, tuple[str, ...]] = {
     Fault.CONSUL_UP: HOST,
     Fault.DNS_DOWN: ("stay",),
 }
-WHEN_AND_WHAT = frozenset({"at", "after", "phase", "fault", "command", "shell"})
+WHEN_AND_WHAT = frozenset({"at", "wait", "after", "phase", "fault", "command", "shell"})
 SELECTORS = ("host", "a", "b", "from_", "to")
 
 _SHARE = re.compile(r"([0-9]{1,2}|100)%", re.ASCII)
@@ -168,6 +174,8 @@ class Step(Part):
     """One fault, command or script: not before `at`, and not before what `after` names has come about since the step before."""
 
     at: Moment = 0.0
+    wait: Moment = 0.0
+    """Not before this long after the previous step."""
     after: Event | None = None
     phase: Annotated[str, Field(min_length=1)] | None = None
     """What begins with it: its longest outage is reported by this name."""
@@ -175,6 +183,8 @@ class Step(Part):
     command: str | None = None
     shell: str | None = None
     host: Selector | None = None
+    site: str | None = None
+    between: tuple[str, str] | None = None
     a: Selector | None = None
     b: Selector | None = None
     from_: Selector | None = Field(None, alias="from")
@@ -203,15 +213,16 @@ class Step(Part):
         sides = ((self.a, "|", self.b), (self.from_, "->", self.to))
         about = [f"{words(one)} {sign} {words(other)}" for one, sign, other in sides if one is not None]
         about += [words(self.host)] if self.host is not None else []
-        about += [str(value) for value in (self.during, self.of) if value is not None]
+        about += self.between or ()
+        about += [str(value) for value in (self.site, self.during, self.of) if value is not None]
         about += ["and its watchdog"] if self.watchdog else []
         return " ".join((self.fault.value, *about))
 
 
 def judge(step: Step) -> Iterator[tuple[tuple[str, ...], str]]:
     """What is wrong with the step by itself: the key and a sentence."""
-    if not step.model_fields_set & {"at", "after"}:
-        yield (), "expected `at` or `after`"
+    if not step.model_fields_set & {"at", "wait", "after"}:
+        yield (), "expected `at`, `wait` or `after`"
     if sum(what is not None for what in (step.fault, step.command, step.shell)) != 1:
         yield (), "expected exactly one of `fault`, `command` and `shell`"
         return

@@ -157,3 +157,14 @@ def test_the_longest_time_without() -> None:
     assert measures.longest_without_s([(0, True)], 1 * S, 10 * S) == 0
     assert measures.longest_without_s(changes, 1 * S, 5 * S) == 1, "what comes after the end is no part of it"
     assert measures.longest_without_s(changes, 1 * S, 8 * S) == 2
+
+
+def test_a_lost_row_counts_for_the_phase_in_which_writes_resumed() -> None:
+    ledger, phases = rows(1, 2, 3, 15, 21, 22, 31), [("site lost", 4 * S), ("failback", 20 * S), ("end", 30 * S)]
+    assert measures.lost_by_phase(ledger, frozenset({0, 3, 4, 5}), phases) == {"site lost": 2, "failback": 0, "end": 1}
+    assert measures.lost_by_phase(ledger, frozenset(), []) == {}
+
+
+def test_a_split_brain_is_measured_from_the_heal_to_its_end() -> None:
+    samples = read_samples(took("e1", 1, 12) + took("w1", 5, 20))
+    assert [measures.overlap_after_s(samples, at_s * S) for at_s in (10, 13)] == [2.0, 0.0]

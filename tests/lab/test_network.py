@@ -301,3 +301,36 @@ def _lives(pid: int) -> bool:
     with contextlib.suppress(OSError):
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     return False
+
+
+ROUND_TRIP = f"""
+import socket, sys, time
+with socket.create_connection((sys.argv[1], {PORT}), timeout={PATIENCE_S}) as wire:
+    wire.recv(100)
+    sent_s = time.monotonic()
+    wire.sendall(b"x")
+    wire.recv(100)
+    print(time.monotonic() - sent_s)
+"""
+
+
+def test_sites_are_delayed_and_a_cut_link_leaves_the_other_paths() -> None:
+    if why := why_impossible():
+        left_out(why, "run as root on Linux with iproute2 and nftables")
+    with Network() as network:
+        network.add_sites({("east", "west"): 0.08, ("east", "north"): 0.03, ("west", "north"): 0.05})
+        east, west, north = (network.add(site, number, site) for number, site in enumerate(("east", "west", "north"), start=11))
+        client = network.add("client", 200)
+        for host in (east, west):
+            serve(host, network.folder)
+        eventually(lambda: reaches(east, west.address))
+        assert float(east.run([sys.executable, "-c", ROUND_TRIP, west.address]).stdout) >= 0.08
+        west.crash()
+        network.partition(["east"], ["west"])
+        west.boot()
+        serve(west, network.folder)
+        for source in (client, north):
+            eventually(lambda source=source: reaches(source, east.address) and reaches(source, west.address))  # type: ignore[misc]
+        assert (reaches(east, west.address), reaches(west, east.address)) == (False, False)
+        network.heal()
+        eventually(lambda: reaches(west, east.address))

@@ -51,3 +51,5 @@ def test_an_installer_of_tools_brings_agent_and_watchdog(desk: Path, tmp_path: P
     assert shell("quorate --version", tmp_path) == f"quorate {__version__}\n"
     assert "--state-dir" in shell("quorate watchdog --help", tmp_path)
     assert " is valid (" in shell(f"quorate config check {desk}/quorate/config/examples/postgres-three-hosts/quorate.yaml", tmp_path)
+    shell("quorate files grafana --to grafana; quorate files config/systemd --to systemd", tmp_path)
+    shell(f"diff -r grafana {desk}/quorate/grafana; diff -r systemd {desk}/quorate/config/systemd", tmp_path)

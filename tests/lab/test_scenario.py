@@ -14,7 +14,7 @@ from pydantic import JsonValue
 from tests.lab.engines.base import Keys
 from tests.lab.group_file import changed, configuration, members_in, priorities
 from tests.lab.network import LabFailed
-from tests.lab.running import Outcome, judge
+from tests.lab.running import GroupOutcome, Outcome, judge
 from tests.lab.scenario import BadScenario, load, parse
 from tests.lab.steps import Disk, Event, Fault
 
@@ -30,6 +30,11 @@ steps:
   - {at: 25s, fault: heal}
 until: 40s
 expect: {outage_s_max: 2, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+"""
+TWO_SITES = """\
+hosts: {e1: {site: east}, e2: {site: east}, w1: {site: west}}
+links: [{between: [east, west], round_trip: 50ms}]
+consul: per_site
 """
 
 
@@ -72,7 +77,7 @@ def test_a_step_without_a_time_stays_behind_the_one_above() -> None:
         ("hots: {}", "x:1: hots: unknown key (did you mean hosts?)"),
         ("steps:\n  - {at: 5, fault: heal}", "x:2: steps[0].at: expected a duration with a unit"),
         ("steps: [{at: 1s, fault: kil}]", "expected one of kill_service"),
-        ("steps:\n  - {fault: heal}", "x:2: steps[0]: expected `at` or `after`"),
+        ("steps:\n  - {fault: heal}", "x:2: steps[0]: expected `at`, `wait` or `after`"),
         ("steps: [{after: 3s, fault: heal}]", "x:1: steps[0].after: expected one of whole, takeover"),
         ("steps: [{at: 1s}]", "expected exactly one of `fault`, `command` and `shell`"),
         ("steps: [{at: 1s, fault: heal, command: pause main}]", "expected exactly one of"),
@@ -127,6 +132,14 @@ def test_a_step_without_a_time_stays_behind_the_one_above() -> None:
         ("expect: {vip_lag_s_max: 2}", "the client does not write through a vip"),
         ("expect: {dns_lag_s_max: 2}", "there is no name in `group.follows_leader`"),
         ("steps: [{at: 1s, fault: dns_down}]", "x:1: steps[0].fault: there is no dns in `group.follows_leader`"),
+        (TWO_SITES.replace("w1: {site: west}", "w1: {site: west}, w2: {}"), "x:1: hosts.w2: expected a `site`"),
+        (TWO_SITES.replace("[east, west]", "[east, wets]"), "x:2: links: expected one for each pair of sites: east and west"),
+        ("hosts: {h1: {site: east}}", "expected at least two sites, or none"),
+        ("consul: per_site", "per_site needs exactly two sites"),
+        (TWO_SITES + "steps: [{at: 1s, fault: link_cut, between: [east, north]}]", "steps[0].between: north: no host is in this site"),
+        (TWO_SITES + "other_groups: {proxy: {engine: service, vips: {east: 192.0.2.100/24}}}", "vips: expected one for each site"),
+        ("other_groups: {main: {engine: redis}}", "other_groups.main: expected another name"),
+        ("expect: {phases: {failback: {outage_s_max: 1}}}", "expect.phases.failback: no step has this `phase`"),
         ("expect: {leader_changes: some}", "expected a whole number"),
     ],
 )
@@ -221,6 +234,18 @@ def test_the_configuration_has_the_group_s_keys_over_the_lab_s() -> None:
     assert "vip" not in group
 
 
+def test_each_site_has_its_own_consul_and_its_own_vip() -> None:
+    scenario = parse(TWO_SITES + "other_groups: {proxy: {engine: service, vips: {east: 192.0.2.100/24, west: 192.0.2.101/24}}}", "x")
+    addresses = {"e1": "192.0.2.11", "e2": "192.0.2.12", "w1": "192.0.2.13"}
+    places = {"state": Path("/s"), "secrets": Path("/k")}
+    tree = yaml.safe_load(yaml.safe_dump(configuration(scenario, addresses, "e2", places, Keys({}), other_keys={"proxy": Keys({})})))
+    assert tree["coordination"]["consul"] == {
+        "sites": {"east": {"url": ["http://192.0.2.12:8500", "http://192.0.2.11:8500"]}, "west": {"url": ["http://192.0.2.13:8500"]}}
+    }
+    assert {name: node["site"] for name, node in tree["nodes"].items()} == {"e1": "east", "e2": "east", "w1": "west"}
+    assert [each["vip"]["site"] for each in tree["groups"]["proxy"]["follows_leader"]] == ["east", "west"]
+
+
 def test_who_has_to_stream_is_whom_the_file_names() -> None:
     assert members_in("groups: {main: {members: {h1: {priority: 1}, h2: }}}") == {"h1", "h2"}
 
@@ -267,6 +292,11 @@ GOOD = Outcome("x", outage_s=1.5, acknowledged=100, acknowledged_lost=0, leader_
         ({}, "dns_lag_s_max: 2", "dns_lag_s: None, at most 2 expected"),
         ({"dns_lag_s": 2.5}, "dns_lag_s_max: 2", "dns_lag_s: 2.5, at most 2 expected"),
         ({"new_primary_after_s": 4.5}, "new_primary_after_s_max: 4", "new_primary_after_s: 4.5, at most 4 expected"),
+        ({}, "writable_overlap_s_min: 1", "main: writable_overlap_s: 0, at least 1 expected"),
+        ({"overlap_after_heal_s": 5.5}, "overlap_after_heal_s_max: 5", "main: overlap_after_heal_s: 5.5, at most 5 expected"),
+        ({}, "notified_after_s_max: 30", "notified_after_s: None, at most 30 expected"),
+        ({"consul_elections": 1}, "consul_elections: 0", "consul_elections: 1, 0 expected"),
+        ({"failsafe_periods": 1}, "failsafe_periods: 0", "failsafe_periods: 1, 0 expected"),
         ({}, "crashes_min: 1", "crashes: 0, at least 1 expected"),
         ({"blind_s": 1.2}, "leader_changes: 1", "blind_s: 1.2, at most 1 expected"),
         ({"blind_s": 2.6, "watched_s": 50.0}, "leader_changes: 1", "blind_s: 2.6, at most 2.5 expected"),
@@ -278,6 +308,18 @@ def test_what_does_not_hold_is_one_sentence(changes: dict[str, object], expect: 
     outcome = Outcome(**{**GOOD.as_json(), **changes})
     (failed,) = judge(scenario, outcome)
     assert sentence in failed
+
+
+def test_the_limits_of_a_phase_and_of_split_brain_apply_to_every_group() -> None:
+    expect = "{writable_overlap_s_max: 0, phases: {back: {outage_s_max: 2, acknowledged_lost_max: 0}}}"
+    scenario = parse(f"steps: [{{wait: 1s, phase: back, fault: heal}}]\nexpect: {expect}", "x")
+    others = {"cache": GroupOutcome({"back": 1.0}, {"back": 3}, 0.5), "queue": GroupOutcome({"back": 1.0}, None, 0.0)}
+    assert judge(scenario, replace(GOOD, outages_s={"back": 2.5}, lost_by_phase={"back": 0}, other_groups=others)) == [
+        "writable_overlap_s of cache: 0.5, at most 0 expected",
+        "main: outage_s of back: 2.5, at most 2 expected",
+        "cache: acknowledged_lost of back: 3, at most 0 expected",
+        "queue: acknowledged_lost of back: None, at most 0 expected",
+    ]
 
 
 def test_untimed_a_late_change_is_fine_and_none_or_two_primaries_are_not() -> None:

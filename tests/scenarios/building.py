@@ -48,13 +48,27 @@ from agent.decision.view import (
     PrimarySighting,
     ServiceState,
     ServiceView,
+    StandbySite,
     Storage,
     View,
     VoteView,
 )
 from agent.engines.rules import ENGINES
 from agent.toolkit.instant import Instant
-from tests.scenarios.pieces import changed, forced, instant, orders, override, own_member, receipts, replica, routes, signposts, word_views
+from tests.scenarios.pieces import (
+    changed,
+    forced,
+    instant,
+    orders,
+    override,
+    own_member,
+    receipts,
+    replica,
+    routes,
+    signposts,
+    sites,
+    word_views,
+)
 from tests.scenarios.words import Words, resolve
 
 KINDS: Mapping[str, type[Command]] = {kind.stored_as: kind for kind in Command.__subclasses__() if hasattr(kind, "stored_as")}
@@ -132,9 +146,10 @@ class Builder:
             dns_ttl_s=words.take("dns_ttl", 0.0),
             failsafe=words.take("failsafe", default=False),
             required_fences=frozenset(FenceLayer(f) for f in words.take("fences", ("seal", "watchdog"))),
+            sites=sites(words.take("sites")),
         )
         words.close()
-        return spec
+        return spec.with_active_site(spec.active_site)
 
     def _record(self, words: Words) -> LeaseRecord:
         is_sync = self.group.durability is Durability.SYNC
@@ -360,6 +375,17 @@ class Builder:
         words.close()
         return member
 
+    def _standby_site(self, raw: Mapping[str, Any]) -> StandbySite | None:
+        """Described like the active site's coordinator. By default it has no lease, and the same heartbeats."""
+        if self.group.sites is None or self.group.active_site is None:
+            return None
+        words, site = Words("standby_site", raw), min({*self.group.sites.of.values()} - {self.group.active_site})
+        contact = self._when(words.take("contact"), 0.5)
+        there = build(
+            {"node": self.node, "lease": {"key": "absent"}, **{key: raw[key] for key in raw.keys() - {"contact"}}}, self.at_s
+        ).view
+        return StandbySite(site, there.coordination, there.lease, there.members, contact)
+
     def _recollection(self, name: str, words: Words) -> Recollection:
         epoch, is_holder = words.take("knows_epoch", self.record.epoch), name == self.record.holder
         leads = words.take("leads", is_holder and not self.record.paused)
@@ -427,6 +453,7 @@ class Builder:
             "awaits": (),
             "hurry": False,
             "older_than_s": 0.0,
+            "site": "west",
             "order": said.get("order", ""),
             **{flag: said.get(flag, False) for flag in ("hands_over", "saves", "isolated", "finish_recovery", "keeps_lease")},
         }
@@ -507,6 +534,9 @@ class Builder:
             told=None if told is None else LastHookRun(told["epoch"], HookRole(told["role"])),
             receipts=receipts(take("receipts", {})),
             forced=forced(self.record, take("forced", {}), self.at_s),
+            standby_site=self._standby_site(take("standby_site", {})),
+            active_at=self._maybe(take("active_at")),
+            move_epoch=take("move_epoch", 0),
         )
         self.given.close()
         return Scene(view, instant(self.at_s))

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from agent.decision.command import RejoinMode
+from agent.decision.group import Sites, SyncStandby
 from agent.decision.lease import Debt, LeaseRecord, LeaseState, Override, Position, Receipt
 from agent.decision.order import DataLoss, OpenOrder, Order, OrderKind, OrderRequest
 from agent.decision.view import Branch, EndpointView, FormationConsent, MemberView, ReceiptView, Replica, ServiceView, VipView
@@ -60,6 +61,17 @@ def replica(said: Mapping[str, Any], seen: Instant | None) -> Replica:
     )
     words.close()
     return replica
+
+
+def sites(said: Mapping[str, Any] | None) -> Sites | None:
+    """By default pg1 and pg2 are in east, and pg3 is in west."""
+    if said is None:
+        return None
+    words = Words("sites", said)
+    of = {"pg1": "east", "pg2": "east", "pg3": "west", **words.take("of", {})}
+    made = Sites(of, SyncStandby(words.take("sync_standby", "same_site")), words.take("failover_delay", 60.0), words.take("active"))
+    words.close()
+    return made
 
 
 def receipts(raw: Mapping[str, Any]) -> dict[str, ReceiptView]:

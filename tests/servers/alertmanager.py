@@ -39,13 +39,17 @@ class Alertmanager(OneProcess):
             sends["http_config"] = {"authorization": {"credentials": token}}
         config = self.directory / "alertmanager.yml"  # JSON is YAML, too
         config.write_text(json.dumps({"route": ROUTE, "receivers": [{"name": "quorate", "webhook_configs": [sends]}]}))
+        self.start_with(config)
+
+    def start_with(self, config: Path) -> None:
+        """Start it with this configuration file, and wait until it answers."""
         listen = f"--web.listen-address=127.0.0.1:{self.port}"
         self.run(self._binary, f"--config.file={config}", f"--storage.path={self.directory}/data", listen, "--cluster.listen-address=")
         eventually(self._is_ready, what=f"Alertmanager answers; see {self.log_file}")
 
     def _is_ready(self) -> bool:
         try:
-            self._ask("/-/ready")
+            self.request("/-/ready")
         except (OSError, AssertionError):
             return False
         return True
@@ -53,19 +57,20 @@ class Alertmanager(OneProcess):
     def tell(self, labels: dict[str, str], *, is_over: bool = False) -> None:
         """As Prometheus does, of one alert."""
         ends = datetime.now(UTC) + (timedelta(seconds=-1) if is_over else timedelta(hours=1))
-        self._ask("/api/v2/alerts", [{"labels": labels, "endsAt": ends.isoformat()}])
+        self.request("/api/v2/alerts", [{"labels": labels, "endsAt": ends.isoformat()}])
 
     def silence(self, alertname: str) -> None:
         """As a person does, for an hour."""
         now = datetime.now(UTC)
         matcher = {"name": "alertname", "value": alertname, "isRegex": False, "isEqual": True}
         times = {"startsAt": now.isoformat(), "endsAt": (now + timedelta(hours=1)).isoformat()}
-        self._ask("/api/v2/silences", {"matchers": [matcher], **times, "createdBy": "a test", "comment": "maintenance"})
+        self.request("/api/v2/silences", {"matchers": [matcher], **times, "createdBy": "a test", "comment": "maintenance"})
 
-    def _ask(self, path: str, value: object = None) -> None:
+    def request(self, path: str, value: object = None) -> bytes:
         body = None if value is None else json.dumps(value).encode()
         with closing(HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)) as connection:
             connection.request("GET" if body is None else "POST", path, body, {"Content-Type": "application/json"})
             answer = connection.getresponse()
             said = answer.read()
             assert answer.status == OK, said
+            return said

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import http.client
 import json
@@ -14,10 +15,11 @@ from types import TracebackType
 from typing import Any, Self
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import eventually
+from tests.polling import eventually, eventually_async
 
 READY_S = 60.0
 ANSWER_S = 60.0
+SHOWN_S = 30.0
 ARGUMENTS = (
     *("--headless=new", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"),
     *("--disable-component-update", "--disable-sync", "--hide-scrollbars"),
@@ -101,6 +103,11 @@ class Browser:
         (found,) = self._ask("POST", "/element", {"using": "css selector", "value": selector}).values()
         self._ask("POST", f"/element/{found}/click")
 
+    def type(self, keys: str) -> None:
+        """Press these keys, wherever the focus is."""
+        actions = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
+        self._ask("POST", "/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})
+
     def is_in_sight(self, selector: str) -> bool:
         """Whether it is there whole, without scrolling."""
         script = """
@@ -120,3 +127,51 @@ class Browser:
     def errors(self) -> list[str]:
         """What the page's console complains of."""
         return [entry["message"] for entry in self._ask("POST", "/se/log", {"type": "browser"}) if entry["level"] == "SEVERE"]
+
+
+class Page:
+    """The web UI in a browser, for a test whose event loop also runs the server."""
+
+    def __init__(self, browser: Browser) -> None:
+        self._browser = browser
+
+    async def run(self, script: str, *arguments: object) -> Any:
+        return await asyncio.to_thread(self._browser.run, script, *arguments)
+
+    async def text(self, selector: str) -> str:
+        return " ".join((await asyncio.to_thread(self._browser.text, selector)).split())
+
+    async def texts(self, selector: str) -> list[str]:
+        found = await self.run("return [...document.querySelectorAll(arguments[0])].map((one) => one.innerText)", selector)
+        return [" ".join(text.split()) for text in found]
+
+    async def says(self, selector: str, words: str) -> None:
+        """Wait until the first such element contains these words."""
+
+        async def is_shown() -> bool:
+            return words in await self.text(selector)
+
+        await eventually_async(is_shown, SHOWN_S, f"{selector} says {words}")
+
+    async def lists(self, selector: str, expected: list[str]) -> None:
+        """Wait until these are the texts of all such elements."""
+
+        async def is_shown() -> bool:
+            return await self.texts(selector) == expected
+
+        try:
+            await eventually_async(is_shown, SHOWN_S, f"{selector} lists {expected}")
+        except AssertionError:
+            assert await self.texts(selector) == expected, await self.texts(selector)
+
+    async def tab(self) -> tuple[str, str]:
+        """The level of the banner, which the icon must match, and the title."""
+        level, icon, title = await self.run("return [window.banner.dataset.level, window.icon.getAttribute('href'), document.title]")
+        assert icon == f"/static/{level}.svg"
+        return level, title
+
+    async def press(self, selector: str) -> None:
+        await asyncio.to_thread(self._browser.click, selector)
+
+    async def type(self, keys: str) -> None:
+        await asyncio.to_thread(self._browser.type, keys)

@@ -57,6 +57,10 @@ class Cloudflare:
             if each["ttl"] != 1 and each["ttl"] < 60:
                 self.records = before
                 return _said(400, error="TTL must be between 60 and 86400 seconds, or 1 for Automatic.")
+            beside = [record["type"] for record in self.records.values() if record["name"] == each["name"]]
+            if beside and "CNAME" in (*beside, each["type"]):
+                self.records = before
+                return _said(400, error="An A, AAAA, or CNAME record with that host already exists.")
             self.put(each["type"], each["name"], each["content"], each["ttl"], proxied=each.get("proxied", False))
         return _said(200, {})
 

@@ -6,7 +6,7 @@ import asyncio
 import os
 import signal
 import sqlite3
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -36,6 +36,8 @@ class ClusterOptions:
     """For the agents."""
     addresses: Mapping[str, str] = field(default_factory=dict)
     """Where the others reach a member's Postgres, on its own port, when not directly (a relay)."""
+    adjust_server: Callable[[str, PostgresServer], None] = lambda _name, _server: None
+    """Called for each member's stopped server, before the agents start."""
 
 
 class Cluster(demo_cluster.Cluster):
@@ -151,6 +153,8 @@ async def running_group(options: ClusterOptions, *, cuttable: bool = False) -> A
     sampler: Sampler | None = None
     try:
         await cluster.prepare()
+        for name, server in cluster.servers.items():
+            options.adjust_server(name, server)
         if cuttable:
             for name in MEMBERS:
                 relays[name] = Relay(options.addresses[name], cluster.servers[name].port)

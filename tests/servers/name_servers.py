@@ -94,7 +94,10 @@ class BindServer(OneProcess):
         (self.directory / "zone").write_text(ZONE_TEXT, encoding="ascii")
         notified = "".join(f"{each.address} port {each.port}; " for each in also_notify)
         role = f"""type primary; file "zone"; allow-transfer {{ any; }}; notify explicit; notify-delay 0; also-notify {{ {notified} }};
-            update-policy {{ grant quorate name db.{ZONE} A AAAA; grant quorate name rw.{ZONE} A AAAA; grant quorate zonesub TXT; }};"""
+            update-policy {{
+                grant quorate name db.{ZONE} A AAAA CNAME; grant quorate name app.{ZONE} A AAAA CNAME; grant quorate name rw.{ZONE} A AAAA;
+                grant quorate wildcard *.any.{ZONE} A CNAME; grant quorate zonesub TXT;
+            }};"""
         if self._primary is not None:
             primaries = f"primaries {{ {self._primary.address} port {self._primary.port}; }};"
             role = f'type secondary; file "copy"; allow-notify {{ any; }}; {primaries}'

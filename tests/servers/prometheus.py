@@ -1,4 +1,4 @@
-"""A real Prometheus on loopback, for tests: it scrapes and judges its rules each second, and tells Alertmanagers.
+"""A real Prometheus on loopback, for tests. It scrapes and evaluates its rules every second, or answers queries about imported samples.
 
 with Prometheus(binary) as prometheus:
     prometheus.start(["127.0.0.1:8480"], {"JobDown": "up == 0"}, ["127.0.0.1:9093"])
@@ -7,35 +7,77 @@ with Prometheus(binary) as prometheus:
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+import subprocess
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
 
 from agent.demo.throwaway_postgres import free_port
+from tests.polling import eventually
 from tests.servers.one_process import OneProcess
 
 PERIOD = "1s"
+TIMEOUT_S = 600
 
 
 class Prometheus(OneProcess):
-    """One with an empty past."""
+    """One server with its own storage."""
 
     def __init__(self, binary: Path) -> None:
         super().__init__("prometheus")
         self._binary = binary
+        self.port = free_port()
 
     def start(self, targets: Sequence[str], rules: Mapping[str, str], alertmanagers: Sequence[str]) -> None:
         """Start it. `rules`: by the name of each alert its expression."""
         alerts = [{"alert": name, "expr": expression} for name, expression in rules.items()]
-        self._write("rules.yml", {"groups": [{"name": "a test's", "rules": alerts}]})
+        self.start_with_groups(targets, [{"name": "a test's", "rules": alerts}], alertmanagers)
+
+    def start_with_groups(self, targets: Sequence[str], groups: Sequence[object], alertmanagers: Sequence[str]) -> None:
+        """Start it with the groups of a rules file."""
+        self._write("rules.yml", {"groups": groups})
         config = {
             "global": {"scrape_interval": PERIOD, "evaluation_interval": PERIOD},
             "rule_files": ["rules.yml"],
             "scrape_configs": [{"job_name": "quorate", "static_configs": [{"targets": list(targets)}]}],
             "alerting": {"alertmanagers": [{"static_configs": [{"targets": list(alertmanagers)}]}]},
         }
+        self._serve(config)
+
+    def start_with_samples(self, promtool: Path, samples: Iterable[str]) -> None:
+        """Import OpenMetrics lines with timestamps, start, and wait until it answers."""
+        with (self.directory / "samples").open("w", encoding="utf-8") as file:
+            file.writelines(samples)
+            file.write("# EOF\n")
+        # promtool reads the whole file again for each block, so the blocks are as long as possible.
+        command = [promtool, "tsdb", "create-blocks-from", "--max-block-duration=1500h", "openmetrics", file.name, self.directory / "data"]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_S)
+        self._serve({}, "--storage.tsdb.retention.time=1y", f"--query.timeout={TIMEOUT_S}s")
+        eventually(self._is_ready, what=f"Prometheus answers; see {self.log_file}")
+
+    def get(self, path: str, **parameters: object) -> Any:
+        """The `data` of a successful request to /api/v1/PATH."""
+        with closing(HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)) as connection:
+            connection.request("GET", f"/api/v1/{path}?{urlencode(parameters)}")
+            response = connection.getresponse()
+            body = response.read()
+        assert response.status == 200, f"{parameters}: {body.decode()}"
+        return json.loads(body)["data"]
+
+    def _is_ready(self) -> bool:
+        try:
+            self.get("query", query="1")
+        except (OSError, AssertionError):
+            return False
+        return True
+
+    def _serve(self, config: object, *options: str) -> None:
         file = self._write("prometheus.yml", config)
-        listen = f"--web.listen-address=127.0.0.1:{free_port()}"
-        self.run(self._binary, f"--config.file={file}", f"--storage.tsdb.path={self.directory}/data", listen)
+        listen = f"--web.listen-address=127.0.0.1:{self.port}"
+        self.run(self._binary, f"--config.file={file}", f"--storage.tsdb.path={self.directory}/data", listen, *options)
 
     def _write(self, name: str, tree: object) -> Path:
         file = self.directory / name

@@ -104,8 +104,8 @@ class RedisGroup:
             },
         }
 
-    def start(self) -> None:
-        for name in NAMES:
+    def start(self, names: tuple[str, ...] = NAMES) -> None:
+        for name in names:
             state = self.folder / "state" / name
             state.mkdir(parents=True, mode=0o700)
             self._keep(f"watchdog {name}", "watchdog", "--state-dir", str(state))

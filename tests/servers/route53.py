@@ -51,6 +51,9 @@ def change_as_documented(backend: Any, zone_id: str, changes: list[dict[str, Any
         found = there.get(key)
         if change["Action"] == "CREATE" and found is not None:
             raise Route53ClientError("InvalidChangeBatch", f"[Tried to create {named} but it already exists]")
+        beside = [kind for name, kind, _ in there if name == key[0] and kind != key[1]]
+        if change["Action"] == "CREATE" and beside and "CNAME" in (*beside, key[1]):
+            raise Route53ClientError("InvalidChangeBatch", f"[{named} is not permitted as it conflicts with other records]")
         if change["Action"] == "DELETE":
             if found is None:
                 raise Route53ClientError("InvalidChangeBatch", f"[Tried to delete {named} but it was not found]")

@@ -11,6 +11,8 @@ from agent.decision import command
 from agent.decision.command import Command, Resource
 from agent.decision.situation import SentinelSituation, Situation
 from agent.group.commands.executor import EXECUTORS
+from checks.loading import known_kinds, load_kind
+from checks.measuring import HEADROOM, describe
 from tests.tidy import code
 
 METRICS = "agent/reporting/metric_table.py"
@@ -25,9 +27,10 @@ def commands() -> set[type[Command]]:
 
 
 def metrics() -> set[str]:
-    """The names in the table of metrics: whole strings, so that a search for one finds it."""
+    """The names of the built-in measurements, and those in the table of metrics: whole strings, so that a search for one finds it."""
+    measured = {describe(kind, each).metric for kind in known_kinds() for each in (HEADROOM, *load_kind(kind).measurements)}
     nodes = ast.walk(code.module(METRICS).tree)
-    return {
+    return measured | {
         node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str) and METRIC_NAME.fullmatch(node.value)
     }
 

@@ -11,7 +11,10 @@ import pytest
 
 from agent.decision.event_kind import EventKind
 from checks.base import AnyCheck, Level, RunLog, Status
+from checks.findings import Cause
+from checks.measuring import measure
 from tests.tidy import code
+from tests.tidy.written import kinds
 
 PAGES = tuple(path for path in code.files() if path.endswith(".md"))
 LINK = re.compile(r"\]\(([^()\s]+)\)|<img src=\"([^\"]+)\"")
@@ -75,7 +78,7 @@ def test_no_file_names_a_page_that_is_not_here() -> None:
 
 
 def test_the_readme_lists_every_page() -> None:
-    linked = set(re.findall(r"\((docs/\w+\.md)\)", code.text_of("README.md")))
+    linked = set(re.findall(r"\((docs/[\w-]+\.md)\)", code.text_of("README.md")))
     code.want_none(f"README.md: its table of pages lacks {page}" for page in PAGES if page.startswith("docs/") and page not in linked)
 
 
@@ -98,9 +101,31 @@ async def test_the_check_that_a_package_brings_is_one(tmp_path: Path, monkeypatc
     (tmp_path / f"{module}.py").write_text(example, encoding="utf-8")
     monkeypatch.syspath_prepend(tmp_path)
     kind: type[AnyCheck] = getattr(import_module(module), name)
-    for most, status in ((9, Status.HEALTHY), (0, Status.UNHEALTHY)):
-        check = kind(Level.READINESS, kind.options_model.model_validate({"directory": str(tmp_path), "max_files": most}))
-        assert (await check.probe(1.0, RunLog())).status is status
+    (tmp_path / "spool").mkdir()
+    (tmp_path / "spool" / "job").touch()
+    for most, expected in ((4, (Status.HEALTHY, (), 0.75)), (0, (Status.UNHEALTHY, ("spool_full",), 0.0))):
+        check = kind(Level.LIVENESS, kind.options_model.model_validate({"directory": str(tmp_path / "spool"), "max_files": most}))
+        result = await check.probe(1.0, RunLog())
+        values = {sample.metric: sample.value for sample in measure(kind, result.facts).samples}
+        assert (result.status, result.causes, values.pop("quorate_headroom_ratio")) == expected
+        assert values == {"quorate_spool_waiting_files": 1}
+
+
+def test_the_reference_lists_the_causes_that_each_check_type_reports() -> None:
+    sections = dict(re.findall(r"^## ([^\n]+)\n(.*?)(?=^## |\Z)", code.text_of("docs/check-types.md"), re.DOTALL | re.MULTILINE))
+
+    def listed(section: str) -> set[str]:
+        return set(re.findall(r"`(\w+)`", sections[section])) & set(Cause)
+
+    def reported(*prefixes: str) -> set[str]:
+        source = "".join(code.text_of(path) for path in code.files() if path.startswith(prefixes))
+        return {name.lower() for name in re.findall(r"\bCause\.([A-Z_]+)", source)}
+
+    common = listed("Causes of a failed probe")
+    assert common == reported("checks/network.py", "checks/tls_trust.py") | {Cause.PERMISSION_DENIED}
+    for kind in kinds():
+        assert listed(kind.kind) - common == reported(f"checks/{kind.kind}.py", f"checks/{kind.kind}/") - common, kind.kind
+    assert set().union(*map(listed, sections)) == set(Cause)
 
 
 def test_dead_links_are_found() -> None:

@@ -85,6 +85,18 @@ LAYERS = (
     Layer("agent.decision", PURE, (*CORE, "agent.toolkit.words")),
     Layer("agent.engines.rules", PURE, ENGINE_RULES),
     *(Layer(f"agent.engines.{name}.rules", PURE, ENGINE_RULES) for name in ("postgres", "redis", "service", "sentinel")),
+    Layer("actions.postgres.archive_history", PURE),
+    Layer("actions.redis.snapshots", PURE | {"datetime", "json"}, ()),
+    Layer("agent.jobs.record", PURE, ("agent.reporting.job_status",)),
+    Layer("agent.jobs.rules", PURE, ("agent.jobs.record", "agent.reporting.job_status", "agent.toolkit.words")),
+    Layer("agent.jobs.schedules", PURE | {"cronsim", "datetime"}, ("agent.configuration",)),
+    Layer("agent.toolkit.time_text", PURE | {"datetime"}, ("agent.toolkit.words",)),
+    Layer("actions.postgres.restore_choice", PURE, ("actions.base", "actions.postgres.archive_history", "agent.toolkit")),
+    Layer("actions.workload.ledger", PURE),
+    Layer("agent.jobs.drills.verdict", PURE, ("agent.toolkit.words",)),
+    Layer(
+        "agent.jobs.drills.guards", PURE, ("agent.coordination.history", "agent.decision", "agent.reporting.status", "agent.toolkit.words")
+    ),
     Layer("agent.watchdog", STDLIB),
     Layer("agent.simulation", STDLIB | {"structlog"}, SIMULATED),
 )

@@ -21,8 +21,9 @@ from agent.cli.main import whole_command
 from agent.configuration.model import FollowsLeaderEntry
 from agent.configuration.schema import schema, sentences
 from agent.reporting.metric_table import TABLE as METRICS
-from checks.base import AnyCheck
+from checks.base import AnyCheck, Level
 from checks.loading import known_kinds, load_kind
+from checks.measuring import describe
 from tests.tidy.picture import redraw
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -52,8 +53,18 @@ def follower_examples() -> str:
 
 
 def table() -> str:
-    """The check types."""
-    return "| `type` | what it checks |\n| --- | --- |\n" + "".join(f"| `{kind.kind}` | {kind.asks} |\n" for kind in kinds())
+    """The check types, with their levels."""
+    rows = (f"| [`{kind.kind}`](check-types.md#{kind.kind}) | {kind.asks} | {_levels(kind)} |\n" for kind in kinds())
+    return "| `type` | what it checks | levels (**default**) |\n| --- | --- | --- |\n" + "".join(rows)
+
+
+def _levels(kind: type[AnyCheck]) -> str:
+    return ", ".join(f"**{level}**" if level is kind.default_level else level for level in Level if level in kind.levels)
+
+
+def measurement_table(kind: type[AnyCheck]) -> str:
+    rows = (f"| `{describe(kind.kind, each).metric}` | {', '.join(each.labels)} | {each.help} |\n" for each in kind.measurements)
+    return "| metric | labels | description |\n| --- | --- | --- |\n" + "".join(rows)
 
 
 def follower_table() -> str:
@@ -101,6 +112,7 @@ def files() -> Mapping[str, str]:
     parts = {
         "config/quorate.yaml": {"checks": examples(), "followers": follower_examples()},
         "docs/checks.md": {"checks": table()},
+        "docs/check-types.md": {kind.kind: measurement_table(kind) for kind in kinds() if kind.measurements},
         "docs/routing.md": {"followers": follower_table()},
         "docs/metrics.md": {"metrics": metric_table()},
         "docs/commands.md": {"commands": command_reference()},

@@ -19,6 +19,7 @@ from agent.coordination.consul.requests import (
     get_key,
     list_folder,
     raft_multiplier,
+    server_addresses,
     session_exists,
     transaction,
 )
@@ -95,6 +96,10 @@ class ConsulCoordinator:
         if self._cleans_up is None:
             with contextlib.suppress(CoordinationError):
                 self._cleans_up = await self._client.ask(cleans_up(), NOTES_TIMEOUT_S)
+
+    async def servers(self) -> tuple[str, ...]:
+        """The hosts of Consul's servers."""
+        return tuple(each.rpartition(":")[0].strip("[]") for each in await self._client.ask(server_addresses(), OWN_TIMEOUT_S))
 
     async def open_session(self, name: str) -> str:
         return await self._sessions.open(name, OWN_TIMEOUT_S)

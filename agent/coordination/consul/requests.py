@@ -213,6 +213,11 @@ def current_leader() -> Request[str]:
     return _get("status/leader", lambda answer: str(_json(answer)))
 
 
+def server_addresses() -> Request[tuple[str, ...]]:
+    """HOST:PORT of each server. It needs no permission."""
+    return _get("status/peers", lambda answer: tuple(map(str, _json(answer))))
+
+
 def raft_multiplier() -> Request[int | None]:
     """How slow the answering server's elections are, as a multiple of the fastest; None: it is no server, or does not say."""
 

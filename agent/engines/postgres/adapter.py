@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 
 import psycopg
 
 from actions.base import ActionError, ActionTimeout, Guard, ReinitRequired
 from actions.postgres.archive import HANGS_S, configured_restore_command, latest_timeline
-from actions.postgres.files import newest_timeline, renew_passfile
+from actions.postgres.files import is_initialised, newest_timeline, renew_passfile
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush, is_isolated
@@ -64,7 +65,15 @@ class PostgresAdapter:
 
     guarded_as = Kind.POSTGRES
 
-    def __init__(self, instance: PostgresInstance, upstreams: Mapping[str, Upstream], fence_budget_s: float) -> None:
+    def __init__(
+        self,
+        instance: PostgresInstance,
+        upstreams: Mapping[str, Upstream],
+        fence_budget_s: float,
+        clone: Callable[[PostgresSession, Upstream], Copy] | None = None,
+    ) -> None:
+        """`clone` replaces the base backup of a member that has no data."""
+        self._clone = clone
         self._instance = instance
         self.data_dir = instance.data_dir
         self._upstreams = upstreams
@@ -80,6 +89,7 @@ class PostgresAdapter:
         self._stuck = StuckStart(instance, SystemClock())
         self._record: LeaseRecord | None = None
         self._archived_timeline = 0
+        self._backed_up_timeline = 0
         self._has_retried_archive = False
         self._inventory: Inventory | None = None
         self._follows: str | None = None
@@ -98,10 +108,14 @@ class PostgresAdapter:
             self._inventory = None  # a restart applies the pending settings
         gap = self._audit.gap(seen)
         stuck = await self._stuck.reason(seen, self._group() if seen.state is ServiceState.STARTING else UNKNOWN_GROUP)
-        seen = replace(seen, must_restart=seen.must_restart or stuck, archived_timeline=self._archived_timeline)
+        archived_timeline = max(self._archived_timeline, self._backed_up_timeline)
+        seen = replace(seen, must_restart=seen.must_restart or stuck, archived_timeline=archived_timeline)
         rebuild = None if self._rejoining is None else RebuildProgress(*self._rejoining.progress())
         seen = replace(seen, storage=self._meter.storage(), rebuild=rebuild)
         return replace(seen, inventory=self._inventory, archive_gap=gap, caution=gap or seen.caution)
+
+    def use_backups(self, newest_timeline: int | None) -> None:
+        self._audit.is_enabled, self._backed_up_timeline = newest_timeline is None, newest_timeline or 0
 
     def main_pid(self) -> int | None:
         return self._reader.main_pid()
@@ -235,7 +249,10 @@ class PostgresAdapter:
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         parts = self._instance, self._session, self._upstream(leader)
-        self._rejoining = Rewind(*parts) if mode is RejoinMode.REWIND else Copy(*parts, deletes_first=mode is RejoinMode.REPLACE)
+        if self._clone is not None and mode is RejoinMode.COPY and not await asyncio.to_thread(is_initialised, self.data_dir):
+            self._rejoining = self._clone(*parts[1:])
+        else:
+            self._rejoining = Rewind(*parts) if mode is RejoinMode.REWIND else Copy(*parts, deletes_first=mode is RejoinMode.REPLACE)
         try:
             await self._rejoining.apply(guard)
         finally:
@@ -248,7 +265,7 @@ class PostgresAdapter:
         return tuple(self._reader.streams.name_of(member) for member in members)
 
     async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:
-        highest = max([self._archived_timeline, *(each.timeline for each in known)])
+        highest = max([self._archived_timeline, self._backed_up_timeline, *(each.timeline for each in known)])
         if await asyncio.to_thread(is_isolated, self.data_dir):
             highest = await self._latest_archived(highest)
         action = Promote(self._instance, self._session, self._names_of(sync_names or ()), highest)
@@ -296,7 +313,13 @@ class PostgresAdapter:
 def postgres_service(configuration: Configuration, group: str, node: str) -> PostgresAdapter:
     """The instance that `node` runs for `group`, as configured."""
     instance, upstreams = instance_and_upstreams(configuration, group, node)
-    return PostgresAdapter(instance, upstreams, configuration.groups[group].lease.fence_budget)
+    section = configuration.groups[group]
+    if section.backups is None or section.backups.clone != "backup":
+        return PostgresAdapter(instance, upstreams, section.lease.fence_budget)
+    from actions.postgres.clone import Clone  # noqa: PLC0415 - only a group with backups needs it
+    from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - the same
+
+    return PostgresAdapter(instance, upstreams, section.lease.fence_budget, partial(Clone, stanza_of(configuration, group, node)))
 
 
 def instance_and_upstreams(configuration: Configuration, group: str, node: str) -> tuple[PostgresInstance, dict[str, Upstream]]:

@@ -27,12 +27,15 @@ class ArchiveAudit:
         self._timeline: int | None = None
         self._task: asyncio.Task[None] | None = None
         self._gap = ""
+        self.is_enabled = True
+        """False while the backup check repairs the archive."""
 
     def gap(self, service: ServiceView) -> str:
         """The gap that needs a new base backup; empty if none is known. Starts or stops the audit as the role changes, and never waits."""
         if service.state in (ServiceState.HUNG, ServiceState.UNKNOWN):
             return self._gap
-        timeline = service.position.timeline if service.state is ServiceState.PRIMARY and service.position is not None else None
+        is_due = self.is_enabled and service.state is ServiceState.PRIMARY
+        timeline = service.position.timeline if is_due and service.position is not None else None
         if timeline != self._timeline:
             if self._task is not None:
                 self._task.cancel()

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections.abc import Collection, Iterable, Iterator
 
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream
@@ -18,6 +17,7 @@ from agent.engines.postgres.adapter import instance_and_upstreams
 from agent.engines.postgres.logins import FIT, RISKY, LoginTarget, refusal, standby_logins, unwise
 from agent.engines.postgres.probe import PostgresProbe
 from agent.engines.postgres.reader import target_of
+from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import ask, connect
@@ -25,6 +25,7 @@ from checks.postgres.client import ask, connect
 JUDGE_S = 5.0
 EMPTIED = "every failover and switchover empties them. To keep their contents, use ALTER TABLE ... SET LOGGED"
 NOT_REWINDABLE = "neither data checksums nor wal_log_hints is enabled, so a diverged member cannot be rewound and needs a new base backup"
+KEEPS_ALL_WAL = "max_slot_wal_keep_size is not set, so the slots of a lost site would fill the primary's disk. Set it on every member"
 _SUPERUSER = "SELECT current_setting('is_superuser') = 'on'"
 _UNLOGGED = "SELECT count(*) FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'"
 _SLOTS = """
@@ -32,18 +33,20 @@ SELECT coalesce(json_agg(json_build_array(slot_name, slot_type = 'logical') ORDE
 FROM pg_replication_slots AS slot, to_jsonb(slot) AS its
 WHERE NOT pg_is_in_recovery() AND NOT temporary AND (its ->> 'failover') IS DISTINCT FROM 'true'
 """
+_KEEPS_ALL_WAL = "SELECT current_setting('max_slot_wal_keep_size') = '-1'"
 _REWINDABLE = "SELECT current_setting('wal_log_hints') = 'on' OR current_setting('data_checksums') = 'on'"
 
 
 async def judge(configuration: Configuration, group: str, node: str) -> Findings:
     """Log in as each role at each member, and look at what the node's own server is set to."""
     instance, upstreams = instance_and_upstreams(configuration, group, node)
+    spans_sites = configuration.groups[group].sites is not None
     doors = asyncio.gather(*(_try_login(one) for one in _doors(configuration, group, node, instance, upstreams)))
-    own = await _judge_own(instance)
+    own = await _judge_own(instance, spans_sites=spans_sites)
     refused = [(one, why) for one, why in await doors if why]
-    if os.geteuid() == 0 and any("Peer authentication failed" in fault for fault in own.faults):
-        with contextlib.suppress(OSError):  # there is no data directory to tell the user by
-            own = await _judge_own_as(instance, (await asyncio.to_thread(instance.data_dir.stat)).st_uid)
+    if any(map(is_root_rejected, own.faults)):
+        with contextlib.suppress(OSError), as_data_owner(instance):  # there is no data directory to tell the user by
+            own = await _judge_own(instance, spans_sites=spans_sites)
     faults = (*own.faults, *(f"the {one.purpose} login failed: {why}" for one, why in refused if one.member == node))
     cautions = (*own.cautions, *(f"the {one.purpose} login to {one.member} failed: {why}" for one, why in refused if one.member != node))
     return Findings(tuple(f"groups.{group}: {line}" for line in faults), tuple(f"group {group}: {line}" for line in cautions))
@@ -80,16 +83,7 @@ def lost_slots(slots: Iterable[tuple[str, bool]], kept: Collection[str]) -> Iter
             )
 
 
-async def _judge_own_as(instance: PostgresInstance, uid: int) -> Findings:
-    """For root, whom peer authentication rejects. The user changes for the whole process, so nothing else may run meanwhile."""
-    os.seteuid(uid)
-    try:
-        return await _judge_own(instance)
-    finally:
-        os.seteuid(0)
-
-
-async def _judge_own(instance: PostgresInstance) -> Findings:
+async def _judge_own(instance: PostgresInstance, *, spans_sites: bool = False) -> Findings:
     """The node's own server, as its superuser."""
     try:
         async with asyncio.timeout(JUDGE_S):
@@ -98,6 +92,8 @@ async def _judge_own(instance: PostgresInstance) -> Findings:
                 if not await ask(connection, _SUPERUSER, "Postgres"):
                     return Findings((f"the admin role {instance.admin.user} must be a superuser, but is not on this node",))
                 cautions = [] if await ask(connection, _REWINDABLE, "Postgres") else [NOT_REWINDABLE]
+                if spans_sites and await ask(connection, _KEEPS_ALL_WAL, "Postgres"):
+                    cautions.append(KEEPS_ALL_WAL)
                 if number := int(await ask(connection, _UNLOGGED, "Postgres")):
                     cautions.append(f"database {instance.database} has {number} unlogged tables, and {EMPTIED}")
                 cautions += lost_slots(await ask(connection, _SLOTS, "Postgres"), instance.kept_slots)

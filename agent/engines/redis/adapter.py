@@ -264,18 +264,23 @@ async def _why_gone(server: Server, name: str, timeout_s: float) -> str:
 def redis_service(configuration: Configuration, group: str, node: str) -> RedisAdapter:
     """The instance that `node` runs for `group`, as configured."""
     section = configuration.groups[group]
-    own = redis_of(section, node)
-    tls = redis_context(own)
+    instance = redis_instance(configuration, group, node)
     upstreams, observed = {}, {}
     for name in section.members:
         if name != node:
-            observed[name] = address_of(configuration, group, name, tls)
+            observed[name] = address_of(configuration, group, name, instance.local.tls)
             upstreams[name] = Upstream(name, observed[name].host, observed[name].port)
-    instance = RedisInstance(
+    return RedisAdapter(instance, upstreams, observed, section.lease.fence_budget)
+
+
+def redis_instance(configuration: Configuration, group: str, node: str) -> RedisInstance:
+    section = configuration.groups[group]
+    own = redis_of(section, node)
+    return RedisInstance(
         node=node,
         data_dir=own.data_dir,
         config_file=own.config_file,
-        local=Address(LOOPBACK, own.port, login_of(own.admin), own.socket, tls),
+        local=Address(LOOPBACK, own.port, login_of(own.admin), own.socket, redis_context(own)),
         log_file=log_of(own.data_dir),
         program=program_in(own.bin_dir, own.control),
         os_user=own.os_user,
@@ -286,7 +291,6 @@ def redis_service(configuration: Configuration, group: str, node: str) -> RedisA
         stop_timeout_s=own.stop_timeout,
         rejoin_timeout_s=own.rejoin_timeout,
     )
-    return RedisAdapter(instance, upstreams, observed, section.lease.fence_budget)
 
 
 def address_of(configuration: Configuration, group: str, name: str, tls: ssl.SSLContext | None) -> Address:

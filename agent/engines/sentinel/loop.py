@@ -89,6 +89,8 @@ class SentinelLoop:
         self._writes: Writes | None = None
         self.judged: Callable[[Verdict], None] = lambda _: None
         """Told each verdict; must not block."""
+        self.drill_note: Callable[[], str] = lambda: ""
+        """Names the drill that has interrupted the group, if any."""
 
     # ------------------------------------------------------------------ life
 
@@ -143,7 +145,7 @@ class SentinelLoop:
         if after.choice is not None and after.choice.address != self._told_master:
             self._told_master = after.choice.address
             who = after.leader or "not a member"
-            self._note(EventKind.LEADER_CHANGED, f"Sentinel reports {after.choice.address} ({who}) as the master")
+            self._note(EventKind.LEADER_CHANGED, f"Sentinel reports {after.choice.address} ({who}) as the master{self.drill_note()}")
         self._settle_orders()
         self._writes = step(self._writes, writes_of(self._sight(), self._clock.now()))
         self.judged(after)

@@ -6,6 +6,7 @@ Every agent writes the entry, identical except for its times, so each host has t
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.history import HistoryEntry, HistoryReason, append
@@ -26,6 +27,8 @@ class SentinelReporter:
         self._group, self._node = group, node
         self._clock, self._audit = clock, audit
         self._metrics, self._coordinator = metrics, coordinator
+        self.drill_note: Callable[[], str] = lambda: ""
+        """Names the drill that has interrupted the group, if any."""
         self._leader: str | None = None
         self._epoch = 0
         self._unled: Instant | None = None
@@ -52,7 +55,7 @@ class SentinelReporter:
         if leader == self._node:
             self._metrics.failover_ended(self._group, HistoryReason.SENTINEL, FailoverOutcome.DONE, duration_s)
         wall_s = self._clock.wall_s()
-        sentence = f"Sentinel promoted {leader} to replace {before}"
+        sentence = f"Sentinel promoted {leader} to replace {before}{self.drill_note()}"
         entry = HistoryEntry(epoch, leader, before, HistoryReason.SENTINEL, wall_s - duration_s, wall_s, duration_s, None, None, sentence)
         task = asyncio.create_task(self._write(entry), name="write history")
         self._writing.add(task)

@@ -128,6 +128,10 @@ class ServiceAdapter:
             refuses_writes=unwell if is_active else "",
         )
 
+    @property
+    def target(self) -> Target | None:
+        return self._place
+
     def main_pid(self) -> int | None:
         return next(iter(self._pids()), None)
 

@@ -36,6 +36,7 @@ EXECUTORS: Mapping[type[Command], Run] = {
     kinds.TakeLease: lease.take_lease,
     kinds.RecoverGroup: lease.recover_group,
     kinds.ConsentToRecovery: orders.consent_to_recovery,
+    kinds.MoveToSite: orders.move_to_site,
     kinds.FinishOrder: orders.finish_order,
     kinds.AskPromises: failsafe.ask_promises,
     kinds.CastVote: votes.cast_vote,
@@ -114,6 +115,7 @@ class Executor:
             self._refuse_stale(command)
             if isinstance(command, FollowLeader):
                 self._tools.patience = patience
+            log.debug("command.started", command=command.stored_as)
             sentence = await EXECUTORS[type(command)](self._tools, command)
             ok = True
         except (QuorateError, ActionError) as failure:

@@ -83,7 +83,9 @@ async def announce_recovery(tools: ExecutorContext) -> None:
     if tenure is None or recovery is None or _alive(tools, tenure.epoch) is None:
         return
     notice = replace(failsafe.question_of(tenure, tools.clock.nonce()), recovered_epoch=recovery.epoch)
-    nodes = (node for node in tenure.record.left_out if node in knowledge.group.voters)
+    heard = {} if knowledge.reading is None else knowledge.reading.members
+    informed = {name for name, member in heard.items() if name not in knowledge.group.voters and member.highest_epoch >= recovery.epoch}
+    nodes = (node for node in tenure.record.left_out if node in knowledge.group.nodes and node not in informed)
     await asyncio.gather(*(_ask(tools, node, notice, max(SHORTEST_TIMEOUT_S, knowledge.group.renew_s)) for node in nodes))
 
 

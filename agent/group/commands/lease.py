@@ -151,6 +151,7 @@ async def recover_group(tools: ExecutorContext, command: RecoverGroup) -> str:
         _refuse_without_time(tools, command)
     attempt = _remember(tools, wanted) if command.keeps_lease else Attempt(_named(tools, wanted), tools.clock.now())
     record = attempt.record
+    tools.knowledge.note_active(record.holder, attempt.sent)
     index = await _send(tools, (*closing, *lease.replacement(record, _session(tools), command.over)), attempt)
     tools.knowledge.closed_order = command.order
     await _hold(tools, record, index, attempt.sent)

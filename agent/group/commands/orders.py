@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 
-from agent.decision.command import ConsentToRecovery, FinishOrder, Resource
+from agent.coordination.coordinator import Committed
+from agent.decision.command import ConsentToRecovery, FinishOrder, MoveToSite, Resource
 from agent.decision.high_water_mark import HighWaterMark
+from agent.decision.sites import is_move
 from agent.group.commands.votes import commit
 from agent.group.tools import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused
@@ -15,7 +17,11 @@ from agent.toolkit.files import StorageError
 async def consent_to_recovery(tools: ExecutorContext, command: ConsentToRecovery) -> str:
     """The lease is given up without a write, because the coordinator may not have it any more."""
     knowledge = tools.knowledge
-    await _adopt_store(tools, command.epoch + command.keeps_lease, recovered_epoch=0)
+    if not is_move(knowledge.group, knowledge.open_order(command.order).order.request):
+        await _adopt_store(tools, command.epoch + command.keeps_lease, recovered_epoch=0)
+    else:
+        knowledge.move_epoch = max(knowledge.move_epoch, command.epoch)
+        await tools.remembered.note_move_consent(knowledge.move_epoch)
     knowledge.open_order(command.order)
     if not command.keeps_lease:
         if any(flight.command.resource is Resource.LEASE for flight in knowledge.in_flight.values()):
@@ -27,9 +33,23 @@ async def consent_to_recovery(tools: ExecutorContext, command: ConsentToRecovery
 
 
 async def finish_order(tools: ExecutorContext, command: FinishOrder) -> str:
-    await commit(tools, (tools.knowledge.closing(command.order, command.outcome, command.sentence),))
+    closing = (tools.knowledge.closing(command.order, command.outcome, command.sentence),)
+    coordinator = tools.coordinator_for(tools.knowledge.open_order(command.order).order.request)
+    if coordinator is tools.coordinator:
+        await commit(tools, closing)
+    elif not isinstance(await coordinator.transact(closing, 2 * tools.knowledge.group.renew_s), Committed):
+        raise CoordinationRefused("the order is no longer open")
     tools.knowledge.closed_order = command.order
     return f"{command.outcome.value}: {command.sentence}"
+
+
+async def move_to_site(tools: ExecutorContext, command: MoveToSite) -> str:
+    """A primary on this node has no lease afterwards, and is fenced."""
+    await tools.remembered.note_move(command.site)
+    tools.two_sites.move_to(command.site)
+    tools.knowledge.move()
+    tools.reconnect()
+    return f"now using the coordinator of site {command.site}"
 
 
 async def adopt_recovered_store(tools: ExecutorContext) -> None:

@@ -60,8 +60,11 @@ class PersistentGroupState:
 
     async def adopt_store(self, identity: str, recovered_epoch: int, forgets_below: int) -> None:
         """A recovery has chosen this store. Votes and takeovers against epochs below `forgets_below` were sent to another one."""
+        site = self.state.site
 
         def adopted(state: GroupState) -> GroupState:
+            if state.site != site:
+                return state
             vote = None if state.vote is None or state.vote.epoch < forgets_below else state.vote
             takeover = None if state.takeover is None or state.takeover.epoch <= forgets_below else state.takeover
             return replace(
@@ -69,6 +72,14 @@ class PersistentGroupState:
             )
 
         await self._save(adopted)
+
+    async def note_move_consent(self, epoch: int) -> None:
+        """This node is about to consent to a move that begins `epoch`; 0: that move has failed."""
+        await self._save(lambda state: replace(state, move_epoch=epoch))
+
+    async def note_move(self, site: str) -> None:
+        """This node is about to use the other site's coordinator."""
+        await self._save(lambda state: replace(state, site=site, coordinator=None, vote=None, takeover=None, kept_records=()))
 
     async def note_joined(self, epoch: int) -> None:
         """The local data is about to become part of the history that an override began in `epoch`."""

@@ -99,6 +99,10 @@ class GroupState:
     """The first epoch that was seen or, if later, the last override that the local data has passed (decision/divergence.py)."""
     recovered_epoch: int = 0
     """The last recovery that was found in `coordinator`."""
+    site: str = ""
+    """The site whose coordinator this node uses; empty: the group has not moved."""
+    move_epoch: int = 0
+    """As in View."""
     writer: Writer | None = None
     """Who wrote it; None: nobody yet."""
 

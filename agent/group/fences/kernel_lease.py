@@ -252,7 +252,7 @@ def port_of(configuration: Configuration, spec: GroupSpec, node: str) -> Port | 
     Raises ValueError for a node whose address is a name: no fence waits for a name server.
     """
     group = configuration.groups[spec.name]
-    peers = tuple(ip_address(configuration.nodes[name].address) for name in spec.voters if name != node)
+    peers = tuple(ip_address(configuration.nodes[name].address) for name in spec.nodes if name != node)
     port = instance_of(group, node).shut_port
     if port is None:
         return None

@@ -173,7 +173,7 @@ class _Worker:
         except MemoryError:
             self._tracker.out_of_memory()
         except ConfigurationError as error:
-            invalid = Result(Status.UNKNOWN, f"invalid configuration: {'; '.join(error.problems)}")
+            invalid = Result(Status.UNKNOWN, f"invalid configuration: {'; '.join(error.problems)}", causes=("invalid_configuration",))
             reply = reply_of(entry.usage.check_id, Outcome(invalid), "")
         except Exception as error:  # noqa: BLE001 - from a plugin's constructor or facts
             reply = reply_of(entry.usage.check_id, failed(error), "")

@@ -251,4 +251,4 @@ class WorkerPool:
 
 
 def _unknown(sentence: str) -> Outcome:
-    return Outcome(Result(Status.UNKNOWN, sentence))
+    return Outcome(Result(Status.UNKNOWN, sentence, causes=("check_worker_failed",)))

@@ -10,7 +10,7 @@ import pickle
 import struct
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from functools import cache
+from functools import cache, lru_cache
 from itertools import islice
 from typing import Any
 
@@ -19,6 +19,7 @@ from pydantic import TypeAdapter
 from agent.monitoring.facts import MAX_TEXT, FlatFacts, flatten
 from agent.monitoring.probing import Bug, Outcome
 from checks.base import Facts, Result, Status
+from checks.measuring import NOTHING_MEASURED, Description, Measured
 
 MAX_REPLY_BYTES = 128 << 10
 MAX_SENTENCE = 2000
@@ -90,6 +91,8 @@ class Reply:
     bug: Bug | None = None
     part: str = ""
     """`Check.part`, which the agent cannot look up for a plugin."""
+    causes: tuple[str, ...] = ()
+    measured: Measured = NOTHING_MEASURED
     was_delayed: bool = field(default=False, kw_only=True)
     """Something else held up the worker during this run, so a bad result may not be the target's fault."""
     delays_others: bool = field(default=False, kw_only=True)
@@ -97,7 +100,14 @@ class Reply:
 
     @property
     def outcome(self) -> Outcome:
-        return Outcome(Result(self.status, self.sentence, self.latency_s, self.cloudspace or self.facts, self.log), self.bug)
+        result = Result(self.status, self.sentence, self.latency_s, self.cloudspace or self.facts, self.log, causes=self.causes)
+        return Outcome(result, self.bug, measured=replace(self.measured, descriptions=_shared(self.measured.descriptions)))
+
+
+@lru_cache(64)
+def _shared(descriptions: tuple[Description, ...]) -> tuple[Description, ...]:
+    """Checks of one type keep a single copy."""
+    return descriptions
 
 
 @cache
@@ -115,7 +125,7 @@ def encode_reply(reply: Reply) -> bytes:
     line = _adapter().dump_json(reply)
     if len(line) >= MAX_REPLY_BYTES:
         note = f"The log and facts of this run exceed {MAX_REPLY_BYTES >> 10} KiB and were omitted"
-        line = _adapter().dump_json(replace(reply, log=(note,), facts=None, cloudspace=None))
+        line = _adapter().dump_json(replace(reply, log=(note,), facts=None, cloudspace=None, measured=NOTHING_MEASURED))
     return line + b"\n"
 
 
@@ -133,6 +143,8 @@ def reply_of(check_id: int, outcome: Outcome, part: str) -> Reply:
         facts if isinstance(facts, FlatCloudspace) else None,
         None if bug is None else Bug(_text(bug.origin), _text(bug.traceback, MAX_SENTENCE)),
         _text(part),
+        result.causes,
+        outcome.measured,
     )
 
 

@@ -1,9 +1,12 @@
 // A group's history: the time, leader, cause and downtime of each event, and a diagram of the steps of a failover.
 
-import { ago, element, within } from "./parts.js";
+import { element, folded, titled, within } from "./parts.js";
+import { absolute, counted, duration, size } from "./format.js";
+import { when } from "./view.js";
 
-const SHOWN = 5;
-const FRESH_S = 3600;
+const SHOWN = 2;
+const LISTED = 20;
+const RECENT_S = 86400;
 const PAUSES = { paused: "paused", unpaused: "resumed" };
 const WHAT = {
   formed: "bootstrap on",
@@ -16,51 +19,64 @@ const WHAT = {
 };
 const WITHOUT_DOWNTIME = ["paused", "unpaused", "formed", "lease_rewritten", "reinit"];
 const STEPS = { vacated: "lease released" };
-const seconds = (value) => `${value.toFixed(value < 10 ? 2 : 0)} s`;
 
 const isPause = (change) => change.reason in PAUSES;
 const isFailover = (change) => !isPause(change) && change.reason !== "formed" && ![null, change.leader].includes(change.previous_leader);
 
-// Whoever was woken by it should see first that it is over.
-export function newsOf(changes, wall_s) {
-  const last = changes.findLast((change) => !WITHOUT_DOWNTIME.includes(change.reason));
-  if (!last || !isFailover(last) || wall_s - last.ended_wall_s > FRESH_S) return "";
-  const when = ago(last.ended_wall_s, wall_s);
-  return `${last.leader} replaced ${last.previous_leader} as the leader ${when}, with ${seconds(last.duration_s)} of downtime.`;
+// The unplanned failovers of the last 24 hours, which someone should look into although the group has recovered; null if there were none.
+export function failoversOf(group, changes, wall_s) {
+  const unplanned = changes.filter((change) => isFailover(change) && change.reason !== "switchover");
+  const recent = unplanned.filter((change) => wall_s - change.ended_wall_s < RECENT_S);
+  const last = recent.at(-1);
+  if (!last) return null;
+  const cost = `${duration(last.duration_s)} of downtime${last.lost_bytes ? ` and ${size(last.lost_bytes)} of data lost` : ""}`;
+  const nodes = [...new Set(recent.map((change) => change.previous_leader))].join(" and ");
+  return {
+    headline: `${group.name}: ${counted(recent.length, "failover")} in the last 24 hours`,
+    last: `${last.leader} replaced ${last.previous_leader} as the leader ${when(last.ended_wall_s, wall_s)}, with ${cost}`,
+    cause: `${last.sentence}. Look for the cause in the logs of the server and the agent on ${nodes}`,
+  };
 }
 
 // Who paused the group, when and why; empty if the history does not say.
 export function pauseOf(changes, wall_s) {
   const last = changes.findLast(isPause);
-  return last?.reason === "paused" ? `Paused ${ago(last.ended_wall_s, wall_s)} by ${last.sentence}` : "";
+  return last?.reason === "paused" ? `Paused ${when(last.ended_wall_s, wall_s)} by ${last.sentence}` : "";
 }
 
 export function changesOf(changes, wall_s) {
-  return changes.slice(-SHOWN).reverse().map((change) => ({ ...change, when: ago(change.ended_wall_s, wall_s) }));
+  return changes.slice(-LISTED).reverse().map((change) => ({ ...change, when: when(change.ended_wall_s, wall_s) }));
 }
 
-export function changesList(changes) {
-  return changes.length ? [element("h2", "Recent history"), within("ol", "changes", ...changes.map(changed))] : [];
+export function changesList(name, changes) {
+  const list = (some) => within("ol", "changes", ...some.map(changed));
+  const earlier = changes.slice(SHOWN);
+  return changes.length ? [
+    element("h3", "Recent history"),
+    list(changes.slice(0, SHOWN)),
+    earlier.length ? folded(`${name} history`, counted(earlier.length, "earlier event"), list(earlier)) : null,
+  ] : [];
 }
 
 function changed(change) {
-  const time = element("time", change.when);
-  time.dateTime = time.title = new Date(change.ended_wall_s * 1000).toISOString();
+  const time = titled(element("time", change.when, "small"), absolute(change.ended_wall_s));
   const event = WHAT[change.reason] ?? (isFailover(change) ? "failover to" : "re-election of");
   const what = PAUSES[change.reason] ?? `${event} ${change.leader}`;
-  const without = WITHOUT_DOWNTIME.includes(change.reason) ? null : element("span", `${seconds(change.duration_s)} of downtime`);
-  const steps = isFailover(change) && change.steps?.length > 1 ? picture(change.steps) : null;
-  return within("li", null, time, element("strong", what), without, element("span", change.sentence, "small"), steps);
+  const downtime = WITHOUT_DOWNTIME.includes(change.reason) ? null : element("span", `${duration(change.duration_s)} of downtime`);
+  const steps = isFailover(change) && change.steps?.length > 1 ? phases(change.steps) : [];
+  return within("li", null, element("strong", what), downtime, time, element("p", change.sentence, "small"), ...steps);
 }
 
-// Each step is as wide as it took, but never too narrow for its name.
-function picture(steps) {
-  const drawn = steps.map((step, number) => {
-    const one = within("li", step.name, element("span", STEPS[step.name] ?? step.name), element("span", seconds(step.at_s)));
-    one.style.flexGrow = String(1000 * Math.max(0, step.at_s - (steps[number - 1]?.at_s ?? 0)));
-    return one;
+// A bar to scale, in which each segment ends with a step. The names are below it, because a segment may be too narrow for one.
+function phases(steps) {
+  const segments = steps.map((step, number) => {
+    const took_s = Math.max(0, step.at_s - (steps[number - 1]?.at_s ?? 0));
+    const segment = titled(element("span", null, step.name), `${duration(took_s)} until ${STEPS[step.name] ?? step.name}`);
+    segment.style.width = `${(100 * took_s) / (steps.at(-1).at_s || 1)}%`;
+    return segment;
   });
-  const list = within("ol", "steps", ...drawn);
-  list.setAttribute("aria-label", "failover steps, with the time since the last write");
-  return list;
+  const named = (step) => element("li", `${STEPS[step.name] ?? step.name} ${duration(step.at_s)}`, step.name);
+  const names = within("ol", "steps", ...steps.map(named));
+  names.setAttribute("aria-label", "failover steps, with the time since the last write");
+  return [within("div", "phases", ...segments), names];
 }

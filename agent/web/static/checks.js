@@ -1,100 +1,112 @@
-// The checks of all nodes: those that are not healthy, then a count of the rest. A local check expands to its recent runs and last log.
+// The list of all checks of all nodes, with search and filters. It is drawn a page at a time, so that its length does not slow the browser.
 
-import { element, folded, lasting, section, SYMBOLS, symbol, within } from "./parts.js";
-import { get } from "./source.js";
+import { arrange, button, element, show, STATUS_LEVELS, symbol } from "./parts.js";
+import { counted } from "./format.js";
+import { choose, chosen, when } from "./view.js";
+import { dayLegend } from "./charts.js";
+import { showRow } from "./check_row.js";
+import { overviewOf, STATUSES } from "./overview.js";
 
-const LEVELS = { healthy: "good", degraded: "fair", unhealthy: "bad", unknown: "unknown" };
-const SILENT_S = 30;
-const FIRST = 5; // of those that are not healthy; the others' runs are there when somebody unfolds them
-const reports = new Map();
-const opened = new Set();
+const PAGE = 50;
+const NO_FILTERS = { q: "", status: "", node: "", type: "" };
+const place = (id) => document.getElementById(id);
+let drawn = new Map();
+let limit = PAGE;
+let linked = chosen("check"); // the check that the URL named, until it has been opened
 
-export async function refreshReports(status) {
-  const known = new Set(status.checks.map((check) => check.name));
-  for (const name of [...reports.keys()].filter((one) => !known.has(one))) reports.delete(name);
-  const ill = status.checks.filter((check) => check.status !== "healthy").slice(0, FIRST);
-  const seen = status.checks.filter((check) => ill.includes(check) || opened.has(check.name));
-  const old = seen.filter((check) => reports.get(check.name)?.check.last_run_wall_s !== check.last_run_wall_s);
-  await Promise.all(old.map((check) => refreshReport(check.name)));
+function filter(changes) {
+  limit = PAGE;
+  choose(changes);
 }
 
-async function refreshReport(name) {
-  const report = await get(`/api/v1/checks/${encodeURIComponent(name)}`).catch(() => null);
-  if (report !== null) reports.set(name, report);
+export function showChecks(status, isOffline) {
+  const { rows, nodes, problem, isLoaded } = overviewOf(status, isOffline);
+  place("checks").hidden = !status.checks.length && !rows.length && !status.others.some((node) => node.configured_checks);
+  const found = rows.filter(matcher());
+  const matching = found.filter((row) => ["", row.status].includes(chosen("status")));
+  showStatuses(found);
+  showOptions("node", "All nodes", nodes.map((node) => node.node));
+  showOptions("type", "All types", rows.map((row) => row.check.kind));
+  const notes = isOffline ? [] : [problem && `The list may be incomplete: ${problem}`, ...nodes.flatMap((node) => notesOf(node, status))];
+  show(place("check-notes"), notes, () => notes.filter(Boolean).map((note) => element("p", `${note}.`, "notice fair")));
+  showRows(matching, status);
+  const count = `${drawn.size < rows.length ? `${drawn.size} of ` : ""}${counted(rows.length, "check")}`;
+  const matches = matching.length < rows.length && drawn.size < matching.length ? ` (${matching.length} match)` : "";
+  show(place("check-count"), [isLoaded, count, matches], () => [isLoaded ? count + matches : "Loading"]);
+  place("more").hidden = drawn.size >= matching.length;
+  place("clear").hidden = !Object.keys(NO_FILTERS).some(chosen);
 }
 
-export function showChecks(status, again) {
-  const ill = status.checks.filter((check) => check.status !== "healthy").map((check) => rowOf(check, status));
-  const told = (node) => node.checks.map((check) => ({ ...check, node: node.name, page: node.page, lasts: lasting(check.for_s) }));
-  const there = status.others.flatMap(told);
-  const well = status.checks.filter((check) => check.status === "healthy").map((check) => rowOf(check, status));
-  const reporting = status.others.filter((node) => node.heard_s !== null && node.heard_s <= SILENT_S);
-  const silent = status.others.filter((node) => !reporting.includes(node)).map((node) => node.name);
-  const healthy = well.length + reporting.reduce((sum, node) => sum + node.healthy_checks, 0);
-  const nodes = reporting.length ? `${reporting.length + 1} nodes` : status.node;
-  const words = `${healthy} healthy${status.others.length ? ` on ${nodes}` : ""}`;
-  const isEmpty = !status.checks.length && !there.length && !healthy;
-  const rows = (of) => of.map((row) => within("li", null, own(row, again)));
-  section("checks", isEmpty ? null : { ill, there, well, words, silent }, () => [
-    element("h2", "Checks"),
-    within("ul", "lines", ...rows(ill), ...there.map((row) => within("li", null, ...line(row)))),
-    silent.length ? element("p", `No recent check results from ${silent.join(", ")}.`, "fair") : null,
-    well.length ? folded("healthy checks", words, within("ul", "lines", ...rows(well))) : element("p", words),
-  ]);
+// Every word of the search must occur in the name, node, type, message or causes.
+function matcher() {
+  const words = chosen("q").toLowerCase().split(/\s+/).filter(Boolean);
+  const [name, kind] = [chosen("node"), chosen("type")];
+  return ({ check, node }) => {
+    if ((name && name !== node.node) || (kind && kind !== check.kind)) return false;
+    const text = words.length ? [check.name, node.node, check.kind, check.sentence, ...check.causes].join(" ").toLowerCase() : "";
+    return words.every((word) => text.includes(word));
+  };
 }
 
-function rowOf(check, status) {
-  const since = check.since_wall_s === null ? "" : lasting(Math.max(0, status.wall_s - check.since_wall_s));
-  const { name, status: is, sentence } = check;
-  return { name, status: is, sentence, node: status.others.length ? status.node : "", lasts: since, report: reports.get(name) ?? null };
-}
-
-function line(row) {
-  const level = LEVELS[row.status] ?? "unknown";
-  const node = row.page ? element("a", `on ${row.node}`, "small") : row.node ? element("span", `on ${row.node}`, "small") : null;
-  if (row.page) node.href = row.page;
+function notesOf(node, { wall_s }) {
+  const age = node.wall_s === null ? "" : `. Its rows are stale (updated ${when(node.wall_s, wall_s)})`;
+  const reason = node.isSilent ? `${node.node} does not report its checks` : `Waiting for the checks of ${node.node}`;
   return [
-    symbol(level), element("strong", row.name), node, element("span", `${row.status}${row.lasts ? ` for ${row.lasts}` : ""}`, level),
-    element("span", row.sentence, "small"),
-  ].filter((part) => part !== null);
+    node.is_current ? "" : reason + age,
+    node.omitted ? `${counted(node.omitted, "check")} of ${node.node} did not fit into its report. Its own page lists them all` : "",
+  ];
 }
 
-// One of this very node: it unfolds to what the last run did.
-function own(row, again) {
-  const parts = [...line(row), ...(row.report ? [bars(row.report.runs)] : [])];
-  const head = within("summary", null, ...parts.flatMap((part) => [part, " "])); // else who hears or copies it has the words in one
-  const made = folded(`check ${row.name}`, head, ...(row.report ? told(row.report) : [element("p", "loading", "small")]));
-  made.addEventListener("toggle", () => {
-    if (!made.open) opened.delete(row.name);
-    else if (!opened.has(row.name)) {
-      opened.add(row.name);
-      refreshReport(row.name).then(again);
-    }
-  });
-  return made;
-}
-
-function told({ check, log, facts }) {
-  const took = check.latency_s === null ? "" : `, took ${check.latency_s.toFixed(3)} s`;
-  const every = check.every_s === null ? "" : `, runs every ${check.every_s} s`;
-  const list = within("dl", null, ...Object.entries(facts).flatMap(([name, value]) => [element("dt", name), element("dd", value)]));
-  return [
-    element("p", `${check.kind}, ${check.level}${every}${took}`, "small"),
-    log.length ? within("ol", "log", ...log.map((step) => element("li", step))) : null,
-    list.childElementCount ? list : null,
-  ].filter((part) => part !== null);
-}
-
-// The last runs, the newest on the right: as high as they took long, those that failed over the whole height.
-function bars(runs) {
-  const longest = Math.max(...runs.map((run) => run.latency_s), 0.001);
-  const made = within("span", "bars", ...runs.map((run) => {
-    const bar = element("span", null, LEVELS[run.status] ?? "unknown");
-    bar.style.height = run.status === "healthy" ? `${15 + Math.round((run.latency_s / longest) * 60)}%` : "100%";
-    return bar;
+function showStatuses(rows) {
+  const counts = STATUSES.map((status) => [status, rows.filter((row) => row.status === status).length]);
+  const offered = [["", rows.length], ...counts.filter(([status, count]) => count || status === chosen("status"))];
+  show(place("statuses"), [offered, chosen("status")], () => offered.map(([status, count]) => {
+    const toggle = () => filter({ status: status === chosen("status") ? "" : status });
+    const made = button(status ? `${count} ${status}` : `All ${count}`, toggle);
+    if (status) made.prepend(symbol(STATUS_LEVELS[status] ?? status));
+    made.dataset.name = status || "all";
+    made.setAttribute("aria-pressed", status === chosen("status"));
+    return made;
   }));
-  const failed = runs.filter((run) => run.status !== "healthy").length;
-  made.setAttribute("role", "img");
-  made.setAttribute("aria-label", `${failed} of the last ${runs.length} runs were not healthy`);
-  return made;
 }
+
+function showOptions(name, all, values) {
+  const select = place(`${name}-filter`);
+  const offered = [...new Set([...values, chosen(name)])].filter(Boolean).sort();
+  show(select, offered, () => [new Option(all, ""), ...offered.map((value) => new Option(value, value))]);
+  if (select.value !== chosen(name)) select.value = chosen(name);
+}
+
+// A row that is open or has the focus stays, even if a change of status moves it beyond the page.
+function showRows(rows, status) {
+  const target = linked ? rows.find((row) => row.key === `${status.node}/${linked}`) : undefined;
+  const isInUse = (made) => made !== undefined && (made.open || made.contains(document.activeElement));
+  const page = rows.filter((row, number) => number < limit || row === target || isInUse(drawn.get(row.key)));
+  drawn = new Map(page.map((row) => [row.key, showRow(drawn.get(row.key), row, status.wall_s)]));
+  arrange(place("check-rows"), [...drawn.values()]);
+  if (target === undefined) return;
+  linked = "";
+  drawn.get(target.key).open = true;
+  drawn.get(target.key).firstChild.focus();
+}
+
+place("legend").append(...dayLegend());
+place("search").value = chosen("q");
+place("search").addEventListener("input", (event) => filter({ q: event.target.value }));
+for (const name of ["node", "type"]) place(`${name}-filter`).addEventListener("change", (event) => filter({ [name]: event.target.value }));
+place("more").addEventListener("click", () => {
+  const first = limit;
+  limit += 2 * PAGE;
+  choose({});
+  place("check-rows").children[first]?.firstChild.focus();
+});
+place("clear").addEventListener("click", () => {
+  place("search").value = "";
+  filter(NO_FILTERS);
+  place("search").focus();
+});
+document.addEventListener("keydown", (event) => {
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target.closest("input, select, dialog")) return;
+  event.preventDefault();
+  place("search").focus();
+});

@@ -2,7 +2,7 @@
 
 import { element, section, symbol, within } from "./parts.js";
 
-const LEVELS = { open: "good", closed: "bad", unknown: "unknown" };
+const LEVELS = { open: "good", closed: "fair", unknown: "unknown" };
 
 export function showGates(status) {
   const blocking = ({ needs }) => needs.filter((need) => need.blocks);

@@ -13,30 +13,32 @@ export function within(tag, className, ...children) {
   return made;
 }
 
-export function lasting(seconds) {
-  if (seconds < 120) return `${seconds.toFixed(0)} s`;
-  if (seconds < 7200) return `${(seconds / 60).toFixed(0)} min`;
-  return seconds < 172800 ? `${(seconds / 3600).toFixed(0)} h` : `${(seconds / 86400).toFixed(0)} days`;
-}
+export const STATUS_LEVELS = { healthy: "good", degraded: "fair", unhealthy: "bad", unknown: "unknown" };
 
-export function size(bytes) {
-  const [unit, factor] = [["GiB", 2 ** 30], ["MiB", 2 ** 20], ["KiB", 2 ** 10]].find(([, least]) => bytes >= least) ?? [];
-  return unit ? `${(bytes / factor).toFixed(1)} ${unit}` : `${bytes} B`;
-}
-
-export const ago = (then_s, now_s) => `${lasting(Math.max(0, now_s - then_s))} ago`;
-
-export const SYMBOLS = { good: "✔", fair: "!", bad: "✖", unknown: "?" };
-export const LEVELS = ["bad", "unknown", "fair", "good"];
-export const worst = (levels) => LEVELS.find((level) => levels.includes(level)) ?? "good";
-
+// Each level has its own shape, so that colour is never the only sign.
 export function symbol(level) {
-  const made = element("span", SYMBOLS[level], `symbol ${level}`);
+  const made = element("span", null, `symbol ${level}`);
   made.setAttribute("aria-hidden", "true");
   return made;
 }
 
-// Whoever reads, selects, stands on or has unfolded something keeps it: a part is made anew only when what it shows has changed.
+export const link = (text, href) => Object.assign(element("a", text), { href });
+
+export function titled(made, title) {
+  made.title = title;
+  return made;
+}
+
+// Puts the children in this order, and moves as few as possible, because moving an element ends a selection and the focus in it.
+export function arrange(place, children) {
+  const focused = document.activeElement;
+  const wanted = new Set(children);
+  for (const child of [...place.children]) if (!wanted.has(child)) child.remove();
+  children.forEach((child, number) => place.children[number] === child || place.insertBefore(child, place.children[number] ?? null));
+  if (focused !== document.activeElement && focused?.isConnected) focused.focus({ preventScroll: true });
+}
+
+// A part is rebuilt only when its data has changed, and keeps its focus and its expanded details.
 const shown = new WeakMap();
 const nameOf = (one) => one.dataset.name ?? one.getAttribute("aria-label") ?? one.textContent;
 
@@ -73,7 +75,7 @@ export function button(words, press) {
   return made;
 }
 
-// Browsers have a clipboard only for pages that came by TLS or from this host; for the others: select it, and copy that.
+// The clipboard API needs TLS or localhost. Elsewhere the selection is copied.
 export function copied(command) {
   const text = element("code", command);
   const copy = button("copy", async () => {
@@ -85,7 +87,7 @@ export function copied(command) {
   return within("div", "command", text, copy);
 }
 
-// What to do, and what to type for it.
+// The recommended action and its command.
 export function todo(words, command, ...more) {
   const said = `${words}${command ? ":" : "."}`;
   return within("div", "step", element("p", said), command ? copied(command) : null, ...more);

@@ -1,13 +1,14 @@
 // Remediation runs: those in progress, those that wait for approval, and those that ended recently.
 
-import { ago, button, element, folded, section, symbol, todo, within } from "./parts.js";
+import { button, element, folded, section, symbol, todo, within } from "./parts.js";
+import { when } from "./view.js";
 import { askToApprove } from "./order.js";
 
 const ENDED = { helped: "good", "not needed": "good", "dry run": "fair", "gave up": "bad" };
 const LABELS = { open: "pending", asks: "approval needed", helped: "fixed" };
 const DAY_S = 86400;
 
-// Those that wait for a person, as the next step of whoever looks.
+// The runs that wait for approval. The banner shows them.
 export const asking = (runs) => runs.filter((run) => run.state === "asks");
 
 export function asked(run) {
@@ -18,15 +19,13 @@ export function asked(run) {
   return made;
 }
 
-// `asks`: those that no group's part shows.
-export function showRemediations(runs, wall_s, asks) {
+export function showRemediations(runs, wall_s) {
   const recent = runs.filter((run) => !(run.state in ENDED) || wall_s - run.arrived_wall_s < DAY_S);
-  const rows = recent.map((run) => ({ ...run, when: ago(run.arrived_wall_s, wall_s) }));
+  const rows = recent.map((run) => ({ ...run, when: when(run.arrived_wall_s, wall_s) }));
   const open = rows.filter((run) => !(run.state in ENDED));
   const ended = rows.filter((run) => run.state in ENDED);
   section("remediations", rows.length ? rows : null, () => [
     element("h2", "Remediations"),
-    ...asks.map(asked),
     within("ul", "lines", ...open.map(line)),
     ended.length ? folded("ended remediations", `${ended.length} finished today`, within("ul", "lines", ...ended.map(line))) : null,
   ]);

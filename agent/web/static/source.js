@@ -15,6 +15,10 @@ export async function answered(request) {
 
 export const get = (path) => answered(fetch(path, { signal: AbortSignal.timeout(TIMEOUT_MS) }));
 
+export function problemOf(error) {
+  return error instanceof TypeError || error.name === "TimeoutError" ? "This agent is unreachable" : error.message;
+}
+
 // Call `look` at once, whenever something changed, and in any case every few seconds; never twice at a time.
 export function follow(look) {
   let stream = null;

@@ -1,21 +1,26 @@
-// Entry point of an agent's web UI. The group in the worst state comes first.
+// Entry point of an agent's web UI.
 
-import { element, lasting, LEVELS, show, SYMBOLS, worst } from "./parts.js";
-import { follow, get } from "./source.js";
-import { refreshReports, showChecks } from "./checks.js";
+import { arrange, element, link, show } from "./parts.js";
+import { lasting } from "./format.js";
+import { choose, showsAbsoluteTimes } from "./view.js";
+import { follow, get, problemOf } from "./source.js";
+import { showBanner, showLevel, verdictsOf } from "./banner.js";
+import { showChecks } from "./checks.js";
 import { showGates } from "./gates.js";
-import { showGroup, verdictOf } from "./group.js";
+import { showGroup } from "./group.js";
+import { refreshOverview } from "./overview.js";
 import { asking, showRemediations } from "./remediations.js";
 
-const KEPT_MS = 10000; // what the coordinator has to be asked for
-const TIMES = 3; // that it is asked for soon after a change
+const KEPT_MS = 10000; // between requests that the agent passes on to the coordinator
+const TIMES = 3; // requests for the history soon after a change
 const histories = new Map();
 const runs = { at: 0, entries: [] };
-const rank = (group) => LEVELS.indexOf(verdictOf(group).level);
+const times = document.getElementById("times");
 let answeredAt = null;
 let last = null;
+let silence = "";
 
-// What happened is written a moment after it happened.
+// The history is written shortly after the event.
 const isTold = (group) => histories.get(group.name)?.times >= TIMES;
 
 async function refreshHistory(group) {
@@ -33,84 +38,74 @@ async function refreshRuns() {
   runs.entries = await get("/api/v1/remediations").catch(() => runs.entries);
 }
 
-// The worst first: with several groups the others may be below the screen.
-const worstFirst = (groups) => [...groups].sort((one, other) => rank(one) - rank(other));
-
-function showGroups(status, asks) {
-  const past = (group) => histories.get(group.name)?.entries ?? [];
-  const places = worstFirst(status.groups).map((group, number) => showGroup(group, past(group), status.wall_s, number === 0 ? asks : []));
-  const groups = document.getElementById("groups");
-  const isSame = groups.children.length === places.length && places.every((place, number) => groups.children[number] === place);
-  if (!isSame) groups.replaceChildren(...places);
-}
-
 function showNode(status) {
   const problems = [...status.state_problems];
   if (!status.coordination.up) problems.unshift(`${status.node} cannot reach the coordinator (${status.coordination.description})`);
   if (status.watchdog && !status.watchdog.alive) problems.unshift("The watchdog is not responding, so this node cannot be the primary");
   const others = status.others.filter((node) => node.version && node.version !== status.version);
   const versions = [`quorate ${status.version}`, ...others.map((node) => `${node.version} on ${node.name}`)].join(", ");
-  show(document.getElementById("node"), [status.node, versions, problems], () => [
-    ...problems.map((problem) => element("p", `${problem}.`, "bad")),
-    element("p", `as seen by ${status.node} · ${versions}`, "small"),
+  document.getElementById("here").textContent = status.node;
+  show(document.getElementById("node-problems"), problems, () => problems.map((problem) => element("p", `${problem}.`, "notice bad")));
+  show(document.getElementById("node"), [status.node, versions], () => [
+    `As seen by ${status.node} · ${versions} · times in ${Intl.DateTimeFormat().resolvedOptions().timeZone}`,
   ]);
 }
 
-function showTab(level, sentence) {
-  document.title = sentence ? `${SYMBOLS[level]} ${sentence}` : "quorate";
-  const icon = document.getElementById("icon");
-  const href = `/static/${level}.svg`;
-  if (icon.getAttribute("href") !== href) icon.setAttribute("href", href);
+function showStatus() {
+  if (last === null) return;
+  const pastOf = (group) => histories.get(group.name)?.entries ?? [];
+  const verdicts = verdictsOf(last);
+  showBanner(verdicts, last, pastOf, asking(runs.entries));
+  const groups = verdicts.map((verdict) => verdict.group).filter(Boolean);
+  const cards = groups.map((group) => showGroup(group, pastOf(group), last, group === verdicts[0].group));
+  arrange(document.getElementById("groups"), cards);
+  showRemediations(runs.entries, last.wall_s);
+  showChecks(silence ? { ...last, wall_s: last.wall_s + (Date.now() - answeredAt) / 1000 } : last, silence !== "");
+  showGates(last);
+  showNode(last);
+  if (!silence) showLevel(verdicts);
 }
 
-// A screen reader says each change once, not each second of it.
-function announce(status) {
-  const place = document.getElementById("said");
-  const sorted = worstFirst(status.groups);
-  const key = JSON.stringify(sorted.map((group) => [group.name, verdictOf(group).level, verdictOf(group).step, group.writes?.node]));
-  if (place.dataset.key === key) return;
-  place.dataset.key = key;
-  const sentences = sorted.map(verdictOf).flatMap(({ sentence, why, step }) => [sentence, why, step.words]);
-  place.textContent = sentences.filter(Boolean).join(". ");
-}
-
-function showStatus(status) {
-  last = status;
-  const asks = asking(runs.entries);
-  showGroups(status, asks);
-  showRemediations(runs.entries, status.wall_s, status.groups.length ? [] : asks);
-  showChecks(status, () => showStatus(last));
-  showGates(status);
-  showNode(status);
-  announce(status);
-  const level = worst(status.groups.map((group) => verdictOf(group).level));
-  showTab(level, status.groups.map(verdictOf).find((verdict) => verdict.level === level)?.sentence ?? `quorate on ${status.node}`);
-}
-
-// What is old is never shown as if it were so now.
-function showSilence(problem) {
-  document.getElementById("silence").hidden = !problem;
-  document.body.classList.toggle("old", Boolean(problem));
-  if (!problem) return;
-  show(document.getElementById("silent"), problem, () => [element("span", `${problem}. `)]);
+// Old data must never look current.
+function showSilence() {
+  document.getElementById("silence").hidden = !silence;
+  document.body.classList.toggle("old", Boolean(silence));
+  if (!silence) return;
+  show(document.getElementById("silent"), silence, () => [element("span", `${silence}. `)]);
   const age = answeredAt === null ? "" : `The data below is ${lasting((Date.now() - answeredAt) / 1000)} old.`;
   document.getElementById("age").textContent = age;
-  showTab("unknown", problem);
+  const pages = (last?.others ?? []).map((node) => [node.name, node.page]);
+  show(document.getElementById("elsewhere"), pages, () => pages.length ? ["Try another node:", ...pages.map((page) => link(...page))] : []);
+  showLevel([{ level: "unknown", sentence: silence }]);
 }
 
-// True: look again soon. What only the coordinator knows holds nothing up: it may be down, too.
+function showAll() {
+  times.setAttribute("aria-pressed", showsAbsoluteTimes());
+  try {
+    showStatus();
+  } catch (error) { // for example, the agent was replaced by another version
+    silence ||= `This page cannot show the agent's status (${error.message}). Reload it`;
+  }
+  showSilence();
+}
+
+// Returns whether to poll again soon. The page never waits for the coordinator, which may be down too.
 async function look() {
   try {
-    const status = await get("/api/v1/status");
+    last = await get("/api/v1/status");
     answeredAt = Date.now();
-    showStatus(status);
-    showSilence("");
-    Promise.all([...status.groups.map(refreshHistory), refreshRuns(), refreshReports(status)]).then(() => showStatus(last));
-    return !status.groups.every(isTold);
+    silence = "";
+    refreshOverview(last, showAll);
+    showAll();
+    Promise.all([...last.groups.map(refreshHistory), refreshRuns()]).then(showAll);
+    return !last.groups.every(isTold);
   } catch (error) {
-    showSilence(error instanceof TypeError || error.name === "TimeoutError" ? "This agent is unreachable" : error.message);
+    silence = problemOf(error);
+    showAll();
     return true;
   }
 }
 
+times.addEventListener("click", () => choose({ times: showsAbsoluteTimes() ? "" : "absolute" }));
+document.addEventListener("choice", showAll);
 follow(look);

@@ -61,6 +61,7 @@ def test_what_is_taken_without_a_restart(before: str, after: str) -> None:
         ("8482", "8483", "nodes.pg2.api"),
         ("  pg-main:", "  pg-other:", "the list of groups"),
         ("engine: postgres", "engine: postgres\n    fence: []", "fence of a group"),
+        ("engine: postgres", "engine: postgres\n    backups: {pgbackrest: {}, clone: backup}", "backups.clone of a group"),
         ("      pg2: {port: 5434, data_dir: /srv/pg2, priority: 90}\n", "", "members of a group"),
         ("engine: postgres", "engine: postgres\n    witnesses: [pg3]", "nodes.pg3, members of a group"),
         (
@@ -211,7 +212,7 @@ async def test_an_agent_takes_good_files_refuses_bad_ones_and_ends_when_told(con
         agent.process.send_signal(signal.SIGHUP)
         await agent.says("configuration.reloaded")
         await agent.says("door is unhealthy")
-        assert "refused" not in await status_page(text)
+        assert json.loads(await status_page(text))["state_problems"] == []
         async with running(config, "--node", "pg1", name="second") as second:
             assert await second.ends() == 1
             assert second.lines() == [

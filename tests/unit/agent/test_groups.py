@@ -8,13 +8,15 @@ import structlog
 
 from agent.coordination import orders
 from agent.coordination.intents import StoredIntent
+from agent.coordination.job_marker import JobMarker, marker_key
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.coordination.values import decode
+from agent.coordination.values import decode, encode
 from agent.decision.command import IntentOutcome
 from agent.decision.lease import Position, intent_key, order_key
 from agent.decision.memory import Memory
 from agent.decision.order import OrderKind, OrderRequest
 from agent.decision.situation import Situation
+from agent.decision.transaction import Entry
 from agent.decision.view import IntentKind, View
 from agent.engines.rules import decide
 from agent.groups import Groups
@@ -42,8 +44,10 @@ class Followed:
         return "i1"
 
 
-def groups(store: object, situation: Situation = Situation.LEADING, **followed: Followed) -> Groups:
-    loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation))
+def groups(store: object, situation: Situation = Situation.LEADING, job: JobMarker | None = None, **followed: Followed) -> Groups:
+    reading = SimpleNamespace(entries={} if job is None else {marker_key("pg-main"): Entry(encode(job), 1)})
+    tools = SimpleNamespace(knowledge=SimpleNamespace(reading=reading))
+    loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation), tools=tools)
     audit = EventLog(ShiftedClock(), structlog.get_logger())
     return Groups(ShiftedClock(), store, audit, {"pg-main": loop}, followed)  # type: ignore[arg-type, dict-item]
 
@@ -52,6 +56,11 @@ def test_a_group_that_is_paused_or_changes_its_leader_is_left_alone() -> None:
     assert groups(None).busy("pg1") == ""
     assert groups(None, Situation.PROMOTING).busy("pg1").startswith("group pg-main: ")
     assert groups(None, Situation.PAUSED).busy("edge1") == "", "it is no member"
+
+
+def test_a_remediation_waits_for_a_drill_but_not_for_a_backup() -> None:
+    assert "3f9a71c0" in groups(None, job=JobMarker("3f9a71c0", "kill-drill", is_disruptive=True)).busy("pg1")
+    assert groups(None, job=JobMarker("3f9a71c0", "backup", is_disruptive=False)).busy("pg1") == ""
 
 
 async def test_a_group_of_sentinels_is_asked_in_the_same_way() -> None:

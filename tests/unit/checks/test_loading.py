@@ -70,3 +70,10 @@ def test_a_broken_plugin_is_one_sentence(monkeypatch: pytest.MonkeyPatch, value:
     plug_in(monkeypatch, value)
     with pytest.raises(KindUnavailable, match=r"^checks of type 'plugged' cannot be used: .*"):
         load_kind("plugged")
+
+
+@pytest.mark.parametrize(("kind", "extra"), [("redis", "redis"), ("sentinel", "redis"), ("dns", "dns")])
+def test_a_missing_optional_package_names_its_extra(kind: str, extra: str) -> None:
+    script = f"import sys; sys.modules[{extra!r}] = None; from checks.loading import load_kind; load_kind({kind!r})"
+    said = subprocess.run([sys.executable, "-c", script], check=False, capture_output=True, text=True, timeout=240).stderr
+    assert said.endswith(f"pip install 'quorate[{extra}]'\n")

@@ -13,7 +13,7 @@ import pytest
 from pydantic import ValidationError
 
 from checks.base import Level, Result, RunLog, Status
-from checks.storage import PROGRAM, StorageCheck, StorageOptions
+from checks.storage import PROGRAM, StorageCheck, StorageFacts, StorageOptions
 from tests.plugins.left_out import left_out
 
 ROOT = Path(__file__).parents[3]
@@ -29,7 +29,10 @@ async def test_a_folder_that_takes_writes(tmp_path: Path) -> None:
     assert (result.status, "free" in result.sentence) == (Status.HEALTHY, True), result.sentence
     assert list(tmp_path.iterdir()) == []
     alone = await asked(tmp_path, **every)
-    assert (alone.status, alone.sentence) == (Status.UNHEALTHY, f"nothing is mounted at {tmp_path}")
+    assert (alone.status, alone.sentence) == (
+        Status.UNHEALTHY,
+        f"nothing is mounted at {tmp_path}; if it is an ordinary directory, set mounted: false",
+    )
     assert (await asked(tmp_path, degraded_below_percent=100, unhealthy_below_percent=0, mounted=False)).status is Status.DEGRADED
     gone = await asked(tmp_path / "gone")
     assert (gone.status, "No such file or directory" in gone.sentence) == (Status.UNHEALTHY, True), gone.sentence
@@ -66,20 +69,29 @@ run("mount", "--make-rprivate", "/")
 assert os.readlink("/proc/self/ns/mnt") != sys.argv[2]
 image, place = folder / "image", folder / "mounted"
 with image.open("wb") as file: file.truncate(32 << 20)
-run("mkfs.ext4", "-q", "-m", "0", image)
+run("mkfs.ext4", "-q", "-N", "64", "-m", "0", image)
 place.mkdir()
 run("mount", "-o", "loop", image, place)
 
 async def main():
     check = StorageCheck(Level.DEEP, StorageOptions(path=place))
-    async def say(): print((await check.probe(3.0, RunLog())).status.value, flush=True)
+    default = StorageCheck(StorageCheck.default_level, StorageOptions(path=place).at_default_level())
+    async def say(check=check):
+        result = await check.probe(3.0, RunLog())
+        low = [name for name, share in (result.facts.headroom if result.facts else {}).items() if share < 0.03]
+        print(result.status.value, *result.causes, *low, flush=True)
     await say()
     with (place / "large").open("wb") as file:
         try:
             while True: file.write(bytes(1 << 20)); file.flush()
         except OSError: pass
     await say()
+    await say(default)
     os.unlink(place / "large")
+    for number in range(os.statvfs(place).f_favail): (place / f"small{number}").touch()
+    await say()
+    await say(default)
+    for file in place.glob("small*"): file.unlink()
     run("fsfreeze", "-f", place)
     try:
         await say()
@@ -105,11 +117,22 @@ def test_one_that_is_full_and_one_that_hangs(tmp_path: Path) -> None:
         left_out("no loop device: nobody tried a file system that hangs", "run the tests where loop devices may be used")
     assert done.stdout.splitlines() == [
         "healthy",
-        "unhealthy",
-        "unhealthy",
+        *["unhealthy disk_full disk"] * 2,
+        *["unhealthy inodes_exhausted inodes"] * 2,
+        "unhealthy timeout",
         f"{tmp_path}/mounted is hung: the previous probe is still blocked on it",
         "healthy",
     ], done.stderr
+
+
+@pytest.mark.parametrize(
+    ("free_inodes", "expected"),
+    [(99, ("/srv has 1.0 MiB free, 100% of its space", None)), (5, ("5% of its inodes", "inodes_almost_exhausted"))],
+)
+def test_inodes_are_mentioned_only_when_they_run_low(free_inodes: int, expected: tuple[str, str | None]) -> None:
+    facts = StorageFacts(1 << 20, 100.0, free_inodes, 1 << 20, free_inodes, 100)
+    finding = StorageCheck(Level.DEEP, StorageOptions(path=Path("/srv")))._judge({"mounted": True}, facts)
+    assert (expected[0] in finding.sentence, finding.cause) == (True, expected[1])
 
 
 def test_a_path_is_absolute() -> None:

@@ -20,4 +20,4 @@ from checks.systemd import judge
 )
 def test_what_its_state_means(load: str, active: str, sub: str, result: str, said: str) -> None:
     found = {"LoadState": load, "ActiveState": active, "SubState": sub, "Result": result}
-    assert ": ".join(judge("job.service", Level.LIVENESS, found, 0)) == said
+    assert ": ".join(judge("job.service", Level.LIVENESS, found, 0)[:2]) == said

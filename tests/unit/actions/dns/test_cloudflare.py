@@ -35,13 +35,13 @@ def options(server: Cloudflare, *, proxied: bool = False) -> CloudflareOptions:
 
 async def test_a_name_behind_cloudflare_has_its_automatic_ttl(server: Cloudflare) -> None:
     server.put("A", f"db.{ZONE}", "192.0.2.11")
-    server.put("CNAME", f"db.{ZONE}", "left.alone.test")
+    server.put("MX", f"db.{ZONE}", "left.alone.test")
     behind = dns_cloudflare.Cloudflare(options(server, proxied=True))
     assert not (await behind.read_state(LEADER)).here, "it is not behind Cloudflare yet"
     await behind.update(LEADER, GUARD)
     assert (await behind.read_state(LEADER)).here
     kept = {(record["type"], record["content"], record["ttl"], record["proxied"]) for record in server.records.values()}
-    assert kept == {("A", "192.0.2.11", 1, True), ("TXT", '"7 pg1"', 60, False), ("CNAME", "left.alone.test", 60, False)}
+    assert kept == {("A", "192.0.2.11", 1, True), ("TXT", '"7 pg1"', 60, False), ("MX", "left.alone.test", 60, False)}
     await behind.close()
     plain = dns_cloudflare.Cloudflare(options(server))
     assert not (await plain.read_state(LEADER)).here

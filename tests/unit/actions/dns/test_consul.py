@@ -107,6 +107,8 @@ async def test_what_is_no_consul(tmp_path: Path) -> None:
 class ConsulKeeper(Keeper):
     """One Consul server with ACLs."""
 
+    has_aliases = False
+
     def __init__(self, cluster: ConsulCluster, folder: Path) -> None:
         self.server = cluster.servers[0]
         self._folder = folder

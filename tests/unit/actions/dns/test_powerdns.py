@@ -15,7 +15,7 @@ from actions.dns.powerdns import PowerDnsOptions
 from actions.dns.rfc2136 import Rfc2136Options
 from actions.dns.zone import Place, RecordType
 from actions.endpoint import Leader, LeaderEndpoint
-from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking, send
+from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking, send, told_by
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
@@ -98,7 +98,7 @@ class PowerDnsKeeper(Keeper):
         return dns_powerdns.PowerDns(PowerDnsOptions(provider="powerdns", zone=ZONE, url=self.server.url, api_key_file=key, **COMMON))
 
     def told(self) -> set[str]:
-        return {value for kind in ("A", "AAAA") for value in answers("127.0.0.1", self.server.port, NAME, kind)}
+        return told_by("127.0.0.1", self.server.port)
 
     def by_hand(self, address: str, mark: str | None = None) -> None:
         wanted = [(NAME, "A", address), *([] if mark is None else [(MARK, "TXT", f'"{mark}"')])]

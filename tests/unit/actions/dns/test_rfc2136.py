@@ -13,7 +13,7 @@ import pytest
 from actions.dns import rfc2136 as dns_rfc2136
 from actions.dns.rfc2136 import Rfc2136Options
 from actions.endpoint import Leader, LeaderEndpoint
-from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking
+from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking, told_by
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
@@ -75,7 +75,7 @@ class Rfc2136Keeper(Keeper):
         return dns_rfc2136.Rfc2136(Rfc2136Options(provider="rfc2136", zone=ZONE, server=server, tsig_file=key, **COMMON))
 
     def told(self) -> set[str]:
-        return {value for kind in ("A", "AAAA") for value in answers(self.secondary.address, self.secondary.port, NAME, kind)}
+        return told_by(self.secondary.address, self.secondary.port)
 
     def by_hand(self, address: str, mark: str | None = None) -> None:
         marked = () if mark is None else (f"del {MARK} TXT", f'add {MARK} 5 TXT "{mark}"')

@@ -75,3 +75,19 @@ async def test_a_server_that_hangs_is_given_up(primary: BindServer) -> None:
         with pytest.raises(ActionError, match="did not respond within 3 s"):
             await signpost(frozen).read_state(LEADER)
     assert eventually(lambda: answers("127.0.0.1", primary.port, ZONE, "SOA"))
+
+
+@pytest.mark.parametrize(("below", "wildcard"), [("a", "A 192.0.2.77"), ("cname", "CNAME elsewhere.invalid.")])
+@pytest.mark.parametrize(("kind", "target"), [("A", "192.0.2.11"), ("CNAME", "lb.east.invalid.")])
+async def test_a_name_that_a_wildcard_covers_is_created(primary: BindServer, below: str, wildcard: str, kind: str, target: str) -> None:
+    parent = f"{below}-{kind.lower()}.any"
+    primary.update(f"add *.{parent}.{ZONE} 5 {wildcard}")
+    await signpost(primary, name=f"db.{parent}", addresses={"pg1": (target,)}).update(LEADER, GUARD)
+    assert answers(primary.address, primary.port, f"db.{parent}.{ZONE}", kind) == {target: 5}
+
+
+async def test_a_name_with_other_records_keeps_its_address_instead_of_becoming_an_alias(primary: BindServer) -> None:
+    primary.update(f"add app.{ZONE} 5 A 192.0.2.77", f'add app.{ZONE} 5 TXT "v=spf1 -all"')
+    with pytest.raises(ActionError, match=f"app.{ZONE} cannot be a CNAME because it has TXT records"):
+        await signpost(primary, name="app", addresses={"pg1": ("lb.east.invalid",)}).update(LEADER, GUARD)
+    assert answers(primary.address, primary.port, f"app.{ZONE}", "A") == {"192.0.2.77": 5}

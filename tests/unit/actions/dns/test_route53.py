@@ -97,7 +97,7 @@ class Route53Keeper(Keeper):
 
     def record_sets(self) -> list[dict[str, Any]]:
         said = self.client.list_resource_record_sets(HostedZoneId=self.zone_id)["ResourceRecordSets"]
-        return [each for each in said if each["Type"] in ("A", "AAAA", "TXT")]
+        return [each for each in said if each["Type"] in ("A", "AAAA", "CNAME", "TXT")]
 
     def told(self) -> set[str]:
         return {record["Value"] for each in self.record_sets() if each["Type"] != "TXT" for record in each["ResourceRecords"]}

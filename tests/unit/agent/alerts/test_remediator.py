@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import pytest
 import structlog
 
 from agent.alerts.remediator import Remediator
@@ -50,6 +51,10 @@ class Acting:
     store: LocalCoordinator
     audit: EventLog
     remediator: Remediator
+    text: str = ""
+
+    def reload(self, mode: str) -> None:
+        self.remediator.take(parse(self.text.replace("mode: dry_run", f"mode: {mode}"), "f", {}))
 
     async def write(self, name: str, run: StoredRun) -> None:
         await self.store.transact((writing(name, "n1", run, 0),), 5)
@@ -65,7 +70,7 @@ class Acting:
 
 
 @asynccontextmanager
-async def acting(folder: Path, step: str, mode: str = "act") -> AsyncIterator[Acting]:
+async def acting(folder: Path, step: str, mode: str = "act", firing: str = "Down") -> AsyncIterator[Acting]:
     clock = ShiftedClock()
     store, scheduler, audit = (
         await LocalCoordinator.open(folder / "s.sqlite", clock),
@@ -78,10 +83,11 @@ async def acting(folder: Path, step: str, mode: str = "act") -> AsyncIterator[Ac
     check.result = Result(Status.UNHEALTHY, "nobody answers")
     await scheduler.reload([scheduled("job", check)])
     scheduler.start()
-    says = json.dumps([{"labels": {"alertname": "Down"}, "status": {"state": "active"}}])
+    says = json.dumps([{"labels": {"alertname": firing}, "status": {"state": "active"}}])
     async with answering_http(200, says) as url:
         steps = f'{{command: {{run: [/bin/sh, -c, "{step}"]}}}}'
-        configuration = parse(FILE.format(url=url.removesuffix("/healthz"), steps=steps, mode=mode), "f", {})
+        one.text = FILE.format(url=url.removesuffix("/healthz"), steps=steps, mode=mode)
+        configuration = parse(one.text, "f", {})
         await gates.take(configuration)
         one.remediator.take(configuration)
         try:
@@ -148,3 +154,18 @@ async def test_what_no_budget_counts_any_more_is_forgotten(tmp_path: Path) -> No
             return (await one.run("one")).past == ()
 
         await eventually_async(is_forgotten, 30)
+
+
+@pytest.mark.parametrize("firing", ["Down", "Other"])
+async def test_leaving_dry_run_acts_on_an_alert_that_is_still_firing(tmp_path: Path, firing: str) -> None:
+    async with acting(tmp_path, f"touch {tmp_path}/done", "dry_run", firing) as one:
+        one.reload("ask")
+        await one.write("one", replace(RUN, end=Verdict.TELL))
+        await one.write("two", replace(RUN, identity="r2"))
+        await one.clock.advance_until(
+            lambda: len(one.told(EventKind.REMEDIATION_ASKS)) == 2 if firing == "Down" else one.told(EventKind.REMEDIATION_ENDED)
+        )
+        run = await one.run("one")
+        expected = (None, "waiting for approval to run /bin/sh") if firing == "Down" else (Verdict.TELL, "")
+        assert (run.end, run.sentence) == expected
+        assert not (tmp_path / "done").exists()

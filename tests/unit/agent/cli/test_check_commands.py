@@ -83,3 +83,27 @@ def test_no_check_at_all_is_unknown(quorate: Run, config: Path) -> None:
     config.write_text(config.read_text().replace("on: [pg1]", "on: [pg2]"))
     ran = quorate("check", "--config", config, "--node", "pg1")
     assert (ran.code, ran.out) == (3, "no checks are configured for this node\n")
+
+
+def test_a_file_with_one_node_needs_no_node_option(quorate: Run, tmp_path: Path) -> None:
+    file = tmp_path / "quorate.yaml"
+    file.write_text('coordination: {local: {path: /c}}\nnodes: {only: {}}\nchecks: {port: {type: tcp, address: "127.0.0.1:1"}}\n')
+    assert quorate("check", "-c", file).code == 2
+    assert quorate("check", "-c", file, "--node", "other").code == 64
+
+
+def test_a_named_check_shows_its_causes_and_measurements(quorate: Run, tmp_path: Path) -> None:
+    file = tmp_path / "quorate.yaml"
+    check = {"type": "exec", "command": ["sh", "-c", "echo 'late | wait=250ms queue=3MB used=40%; '; exit 1"]}
+    file.write_text(json.dumps({"coordination": {"local": {"path": "/c"}}, "nodes": {"only": {}}, "checks": {"job": check}}))
+    details = quorate("check", "job", "--config", file).out.partition("job:\n")[2]
+    assert [" ".join(line.split()) for line in details.splitlines()] == [
+        "causes command_reports_problem",
+        "exit code 1",
+        "value (wait) 0.25 s",
+        "value (queue) 3.0 MiB",
+        "value (used) 40.0%",
+    ]
+    (told,) = json.loads(quorate("check", "--config", file, "--output", "json").out)["checks"]
+    assert told["causes"] == ["command_reports_problem"]
+    assert told["measurements"][1] == {"metric": "quorate_exec_value_seconds", "value": 0.25, "labels": {"label": "wait"}}

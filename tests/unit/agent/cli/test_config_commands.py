@@ -7,7 +7,7 @@ from typer.testing import CliRunner
 
 from agent.cli.config_commands import app
 from agent.configuration.schema import schema
-from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.errors import ConfigurationError, UsageError
 
 CONFIG = Path(__file__).parents[4] / "config"
 FILE = str(CONFIG / "examples/postgres-single-host/quorate.yaml")
@@ -73,3 +73,12 @@ def test_wrong_usage_exits_with_2_which_main_turns_into_64() -> None:
 @pytest.mark.parametrize("command", ["check", "schema", "show"])
 def test_each_command_has_an_example(command: str) -> None:
     assert f"Example: quorate config {command}" in runner.invoke(app, [command, "--help"]).stdout
+
+
+@pytest.mark.parametrize("command", ["check", "show"])
+@pytest.mark.parametrize("option", ["-c", "--config"])
+def test_the_file_may_be_an_option_as_in_other_commands(command: str, option: str) -> None:
+    environment = {"QUORATE_CONFIG": BAD}
+    result = runner.invoke(app, [command, option, FILE], env=environment)
+    assert (result.exit_code, result.stdout) == (0, runner.invoke(app, [command, FILE], env=environment).stdout)
+    assert isinstance(runner.invoke(app, [command, option, FILE, BAD]).exception, UsageError)

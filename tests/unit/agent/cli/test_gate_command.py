@@ -61,7 +61,9 @@ def test_it_waits_until_the_gate_is_open(quorate: Run, gated: Path, face: Face, 
     monkeypatch.setattr(gate_command.time, "sleep", sleeping(steps))
     ran = quorate("gate", "ha", "--wait", "75m", "--config", gated, "--node", "pg1")
     assert (ran.code, ran.out.count("\n"), ran.out.startswith("gate ha has been open")) == (0, 4, True)
-    assert [line.split()[6] for line in ran.err.splitlines() if "gate ha" in line] == ["closed", "unknown"]
+    need = next(need for need in gate_closed().needs if need.blocks)
+    changes = [line.split(":")[0].split()[2:] for line in ran.err.splitlines()]
+    assert changes == [["gate", "ha", "is", "closed"], [need.name, "is", "unhealthy"], ["gate", "ha", "is", "unknown"]]
 
 
 def test_it_waits_no_longer_than_it_was_told(quorate: Run, gated: Path) -> None:

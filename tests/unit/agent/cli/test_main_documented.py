@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shlex
 import subprocess
@@ -27,12 +26,12 @@ ROOT = Path(__file__).parents[4]
 PAGES = ("README.md", "alerts/README.md", "tests/simulation/README.md", *sorted(f"docs/{page.name}" for page in ROOT.glob("docs/*.md")))
 SHOWN = re.compile(r"^ *\$ (.+)$", re.MULTILINE)
 WITHIN_A_LINE = re.compile(r"`(quorate [a-z-]+[^`]*)`|^ {4}(quorate simulate .*)$", re.MULTILINE)
-GROUPS = {"config", "notify", "remediation"}
+GROUPS = {"backup", "job", "config", "notify", "remediation"}
 """Words with commands of their own."""
-LONG = {"agent", "watchdog", "demo", "simulate", "restart", "init"}
+LONG = {"job", "agent", "watchdog", "demo", "simulate", "restart", "init", "create", "restore", "drill"}
 """Daemons, what takes long, and what writes. Other tests run them; here their options are looked up."""
 STANDS_FOR: Mapping[str, str] = {
-    **dict.fromkeys(("GROUP", "main", "redis-cache"), "pg-main"),
+    **dict.fromkeys(("GROUP", "main", "cache", "redis-cache"), "pg-main"),
     **dict.fromkeys(("NAME", "runners-east", "west"), "answers"),
     "MEMBER": "pg2",
     "NODE": "pg1",
@@ -76,8 +75,8 @@ def here(config: Path, face: Face, tmp_path: Path, monkeypatch: pytest.MonkeyPat
     view = leading_view()
     record = record_of(Memory(), view, NOW, decide(Memory(), view, NOW), 1_700_000_000.0)
     (tmp_path / "records" / "00000001-pg-main.json").write_bytes(dumps(record))
-    alert = {"alerts": [{"status": "firing", "labels": {"alertname": "ShopDown"}}]}
-    (tmp_path / "alert.json").write_text(json.dumps(alert), encoding="utf-8")
+    (alert,) = re.findall(r"(?s)```json\n(.*?)```", (ROOT / "docs/remediations.md").read_text(encoding="utf-8"))
+    (tmp_path / "alert.json").write_text(alert, encoding="utf-8")
     monkeypatch.setenv("QUORATE_CONFIG", str(config))
     monkeypatch.setenv("QUORATE_NODE", "pg1")
     return {

@@ -59,3 +59,11 @@ def test_a_file_that_is_no_message_is_one_line(quorate: Run, config: Path, tmp_p
     assert quorate("remediation", "try", message, "--config", config).err == f"quorate: cannot read {message}: No such file or directory\n"
     message.write_text("hello")
     assert "in JSON" in quorate("remediation", "try", message, "--config", config).err
+
+
+@pytest.mark.parametrize("words", [["list"], ["approve", "r1"]])
+def test_the_operator_sees_every_command_that_an_approval_covers(words: list[str], quorate: Run, config: Path) -> None:
+    steps = '{command: {run: [/bin/fix, "two words", --password=hunter2]}}, {restart: {container: shop}}'
+    config.write_text(config.read_text() + SECTIONS.replace("{restart: {container: shop}}", steps))
+    lines = quorate("remediation", *words, "--config", config).out.splitlines()
+    assert [line.partition(": ")[2] for line in lines[1:]] == ["run /bin/fix 'two words' --password=********", "restart container shop"]

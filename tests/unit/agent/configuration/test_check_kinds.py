@@ -3,6 +3,7 @@ import pytest
 import checks.loading
 from agent.configuration import check_kinds
 from agent.configuration.check_kinds import judge_options, options_of
+from agent.configuration.loader import parse
 from agent.configuration.model import CheckEntry
 from agent.toolkit.errors import ConfigurationError
 from checks.loading import KindUnavailable, load_kind
@@ -27,3 +28,50 @@ def test_a_kind_whose_library_is_missing_is_a_sentence(monkeypatch: pytest.Monke
     assert options is None
     assert [problem.sentence for problem in problems] == ["checks of type 'tcp' cannot be used: the Python package redis is not installed"]
     assert checks.loading.known_kinds()
+
+
+DEFAULTS = """\
+nodes: {a: {}}
+coordination: {local: {path: /var/lib/quorate/coordination.sqlite}}
+alerts: {alertmanagers: ['http://127.0.0.1:9093']}
+checks:
+  disk: {type: storage, path: /srv}
+  stated: {type: storage, path: /srv, level: liveness}
+  web: {type: http, url: "http://127.0.0.1", requires: [disk]}
+  certificate: {type: tls, address: "127.0.0.1:443"}
+"""
+
+
+@pytest.mark.parametrize(
+    ("use", "levels"),
+    [
+        ("", "deep liveness liveness readiness"),
+        ("gates: {deploy: {needs: [{any: [[disk], certificate]}]}}", "liveness liveness liveness readiness"),
+        ("gates: {deploy: {needs: [web]}}", "liveness liveness liveness readiness"),
+        (
+            "groups: {edge: {engine: service, members: {a: {}}, service: {runs: everywhere, health: [disk]}}}",
+            "liveness liveness liveness readiness",
+        ),
+        (
+            "remediations: {fix: {matchers: [alertname=Down], node: a, confirm: {disk: 1}, steps: [{restart: {container: shop}}]}}",
+            "liveness liveness liveness readiness",
+        ),
+    ],
+    ids=["unused", "gate", "required by a gate's check", "service health", "remediation"],
+)
+def test_a_check_without_a_level_is_deep_unless_it_can_cause_an_action(use: str, levels: str) -> None:
+    checks = parse(DEFAULTS + use, "quorate.yaml", {}).checks
+    assert [entry.level for entry in checks.values()] == levels.split()
+    assert checks["web"].options.has_default_level is ("needs: [web]" not in use)
+
+
+def test_severity_is_validated_unless_the_type_has_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    entry = CheckEntry.model_validate({"type": "tcp", "address": "127.0.0.1:80", "severity": "err"})
+    assert [problem.path for problem in judge_options("log", entry, {})[1]] == [("checks", "log", "severity")]
+
+    class Options(load_kind("tcp").options_model):
+        severity: str = "notice"
+
+    monkeypatch.setattr(load_kind("tcp"), "options_model", Options)
+    assert options_of(entry).severity == "err"
+    assert options_of(CheckEntry.model_validate({"type": "tcp", "address": "127.0.0.1:80"})).severity == "notice"

@@ -45,7 +45,7 @@ def test_the_options_of_a_check_go_by_its_type() -> None:
     for kind, branch in zip(known_kinds(), entry["allOf"], strict=True):
         assert branch["if"]["properties"]["type"] == {"const": kind}
         definition = whole["$defs"][branch["then"]["$ref"].removeprefix("#/$defs/")]
-        assert {"type", "level", "on", "every", "requires", *load_kind(kind).options_model.model_fields} == set(
+        assert {"type", "level", "on", "every", "requires", "severity", *load_kind(kind).options_model.model_fields} == set(
             definition["properties"]
         ) - {
             "timeout",

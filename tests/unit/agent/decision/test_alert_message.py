@@ -25,6 +25,11 @@ def test_each_alert_has_its_own_status_and_new_fields_are_passed_over() -> None:
     assert (message.alerts[0].name, message.is_cut) == ("DiskFull", False)
 
 
+def test_grafanas_payload_is_read_like_alertmanagers() -> None:
+    grafana = body(version="1", orgId=1, state="alerting", alerts=[{**FIRING, "values": {"A": 0.5}, "panelURL": ""}])
+    assert parse_message(grafana) == parse_message(body())
+
+
 def test_what_was_cut_is_known_to_be() -> None:
     assert parse_message(body(truncatedAlerts=3)).is_cut
 

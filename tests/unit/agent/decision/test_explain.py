@@ -76,6 +76,8 @@ BLOCKED: dict[Blocker, dict[str, Any]] = {
     Blocker.DEBTS: {"lease": {"debts": [[6, "pg3", 5.6]]}},
     Blocker.LOSS: {"node": "pg1", "group": {"engine": "redis"}, "service": {"state": "standby", "position": [3, 4000], "since": "4s ago"}},
     Blocker.COOLDOWN: {"lease": {"forced_epochs": [6]}, "forced": {6: "1s ago"}},
+    Blocker.AWAITING_SITE: {"group": {"sites": {"active": "east"}}, "lease": {"moved": "6s ago"}, "standby_site": {"answered": "never"}},
+    Blocker.SITE_DELAY: {"group": {"sites": {"of": {"pg2": "west"}}}},
 }
 
 

@@ -26,8 +26,8 @@ def test_a_busy_row_goes_before_all_that_is_not_a_fence(concern: Resource) -> No
 
 
 def test_only_a_recovery_goes_before_a_frozen_lease() -> None:
-    first = [rule.name for rule in TABLE if rule.concern is Resource.LEASE][:4]
-    assert first == ["recover", "recovery-holds-lease", "lease-frozen", "lease-busy"]
+    first = [rule.name for rule in TABLE if rule.concern is Resource.LEASE][:5]
+    assert first == ["recover", "recovery-holds-lease", "follow-site", "lease-frozen", "lease-busy"]
 
 
 def test_every_row_holds_somewhere_in_the_scenarios() -> None:

@@ -11,12 +11,12 @@ from typing import cast
 
 import pytest
 
+from actions.workload.writer import Writer
 from agent.demo import client
 from agent.demo import demo as demo_module
 from agent.demo.cluster import MEMBERS, Cluster
 from agent.demo.demo import DemoFailed, DemoResult, bin_dir_for, demo, run, say
 from agent.demo.timeline import Happened, Step, Timeline
-from agent.demo.writer import Writer
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 from tests.polling import eventually_async
@@ -207,7 +207,7 @@ class Rows:
     """A writer whose ledger a test writes."""
 
     def __init__(self) -> None:
-        self.writer = Writer("", 1.0, SystemClock())
+        self.writer = Writer((), 1.0, SystemClock())
         self.missing_rows: tuple[int, ...] = ()
 
     def acknowledge(self, *at_s: float) -> None:

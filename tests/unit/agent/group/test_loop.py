@@ -138,7 +138,7 @@ async def test_a_stopping_agent_begins_nothing_more() -> None:
         one.loop.executor.start(FenceService(1, "it runs"))
         await eventually_async(lambda: "fence" in one.stage.service.calls, 5)
         stopping = asyncio.create_task(one.loop.stop(5))
-        await eventually_async(lambda: len(one.stage.knowledge.in_flight) == 1, 5, "no renewal is under way any more")
+        await eventually_async(lambda: one.loop._stopping and len(one.stage.knowledge.in_flight) == 1, 5, "no renewal is in progress")
         renewals = sum(type(f.command) is RenewLease for f in one.finished)
         one.stage.clock.shift_s += 2 * ALONE.renew_s
         await holds_async(lambda: sum(type(f.command) is RenewLease for f in one.finished) == renewals, 5 * ALONE.renew_s)

@@ -375,5 +375,5 @@ def test_before_the_first_reading_nothing_is_known() -> None:
 def test_what_a_view_takes_as_it_is_is_alike() -> None:
     view = get_type_hints(View)
     known, read = get_type_hints(GroupRuntimeState), get_type_hints(GroupReading)
-    assert {name for name in known.keys() & view.keys() if known[name] != view[name]} == {"in_flight", "outcomes"}
+    assert {name for name in known.keys() & view.keys() if known[name] != view[name]} == {"in_flight", "outcomes", "standby_site"}
     assert {name for name in read.keys() & view.keys() if read[name] != view[name]} == set()

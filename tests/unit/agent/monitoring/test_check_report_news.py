@@ -3,6 +3,7 @@ from __future__ import annotations
 import structlog
 
 from agent.decision.event_kind import EventKind
+from agent.monitoring.check_history import CheckHistory
 from agent.monitoring.check_report import count_run, judge, note_change
 from agent.monitoring.rise_fall import RiseFall
 from agent.monitoring.scheduler import CheckState, Scheduler
@@ -36,7 +37,7 @@ async def test_a_run_is_counted_and_a_change_is_an_event() -> None:
     await run_now(scheduler, "east")
     state = scheduler.states()["east"]
     for each in (NEW, state):
-        count_run(metrics, each)
+        count_run(metrics, CheckHistory(), each)
     assert b'quorate_check_failures_total{check="east",kind="scripted",level="liveness"} 1.0' in metrics.exposition(document())[0]
     note_change(audit, state)
     assert [(event.kind, event.sentence) for event in audit.recent()] == [(EventKind.CHECK_CHANGED, "east is unhealthy: nobody answers")]

@@ -168,7 +168,10 @@ async def test_a_check_that_raises_is_unknown_and_goes_on() -> None:
         await clock.advance_until(lambda: scheduler.states()["a"].runs >= 2)
         state = scheduler.states()["a"]
     assert state.last == Result(
-        Status.UNKNOWN, "the check failed with an internal error (KeyError)", log=state.last.log if state.last else ()
+        Status.UNKNOWN,
+        "the check failed with an internal error (KeyError)",
+        log=state.last.log if state.last else (),
+        causes=("internal_error",),
     )
     assert state.status is Status.UNKNOWN
     assert state.failures == state.runs

@@ -31,7 +31,10 @@ def told(
     living: tuple[str, ...] = ("pg1", "pg2"),
 ) -> Telling | None:
     """What pg1 tells of things that have stood so for so long."""
-    seen = {each.key: Seen(bool(each.is_ill), at(NOW_S - seconds)) for each, seconds in lasted_s.items()}
+    seen = {
+        each.key: looked({}, (replace(each, is_ill=bool(each.is_ill)),), at(NOW_S - seconds))[each.key]
+        for each, seconds in lasted_s.items()
+    }
     standings = {each.key: each for each in lasted_s}
     return due(RULES, NotifierInput("pg1", frozenset(living), standings, seen, known or {}, at(NOW_S), WALL_S), happenings)
 
@@ -152,3 +155,16 @@ def test_people_hear_each_trouble_begin_and_end_once_whatever_nodes_see_and_who_
     assert (heard[-1:] == [Stage.BEGAN]) is is_ill, "the last word is true"
     outages = sum(after and not before for before, after in pairwise([False, *world]))
     assert heard.count(Stage.BEGAN) <= outages + (death < 900), "who takes over from a dead one may see it differently, once"
+
+
+def test_a_degraded_check_is_notified_again_once_when_it_stays_unhealthy() -> None:
+    degraded, critical = replace(WEB, is_down=False), replace(WEB, level=Level.BAD)
+    phases = [(100, degraded), (5, critical), (20, degraded), (30, critical), (30, degraded), (30, critical)]
+    seen, known, sent = {}, {}, []
+    for second, condition in enumerate(condition for seconds, condition in phases for _ in range(seconds)):
+        seen = looked(seen, (condition,), at(second))
+        telling = due(RULES, NotifierInput("pg1", frozenset(), {WEB.key: condition}, seen, known, at(second), WALL_S), ())
+        if telling is not None:
+            known = {key: (each, at(second)) for key, each in telling.known.items()}
+            sent += [(second, notice.stage, notice.level) for notice in telling.notices]
+    assert sent == [(60, Stage.BEGAN, Level.FAIR), (135, Stage.BEGAN, Level.BAD)]

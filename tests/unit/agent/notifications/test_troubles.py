@@ -54,7 +54,7 @@ def test_a_check_is_one_trouble_however_many_nodes_find_it() -> None:
     seen = one(ConditionKind.CHECK, replace(document(), checks=(ill,), others=others))
     assert (seen.is_ill, seen.sentence, seen.why) == (True, "pg-alive is unhealthy as seen by pg1 and pg2", "pg-alive says so")
     assert one(ConditionKind.CHECK, replace(document(), checks=(well,), others=others)).sentence == "pg-alive is unhealthy as seen by pg2"
-    silent = (replace(others[0], heard_s=60.0), OtherNode("pg3"))
+    silent = (replace(others[0], heard_s=60.0, silent_s=60.0), OtherNode("pg3"))
     assert one(ConditionKind.CHECK, replace(document(), checks=(well,), others=silent)).is_ill is False
     assert one(ConditionKind.CHECK, replace(document(), checks=(), others=silent)).is_ill is None, "nobody can tell"
 

@@ -105,3 +105,9 @@ def test_a_warning_is_an_event_that_is_logged_at_its_own_level() -> None:
     event = audit.warn(EventKind.SERVICE_DIED, "pg-main", 3, "it crashed")
     assert audit.recent() == (event,)
     assert [(name, fields["level"]) for name, fields in log.lines] == [("service.died", "warning")]
+
+
+@pytest.mark.parametrize("kind", [EventKind.SERVICE_DIED, EventKind.COMMAND_FAILED, EventKind.SIGNPOST_FAILED, EventKind.WATCHDOG_LOST])
+def test_a_failure_is_logged_as_a_warning(kind: EventKind, audit: EventLog, log: Lines) -> None:
+    audit.note(kind, None, None, "it failed")
+    assert log.lines == [(kind.value, {"sentence": "it failed", "level": "warning"})]

@@ -182,3 +182,13 @@ def test_a_full_log_does_not_hold_its_agent(pipe: Pipe) -> None:
     configure_logging(pipe.writes)
     for _ in range(3000):
         structlog.get_logger().info("check.changed", sentence="y" * 500)
+
+
+@pytest.mark.parametrize(("level", "expected"), [("DEBUG", ["a.b", "c.d"]), ("", ["c.d"]), ("loud", ["log.level_ignored", "c.d"])])
+def test_the_environment_turns_on_debug_lines(level: str, expected: list[str], pipe: Pipe, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("QUORATE_LOG_LEVEL", level)
+    pipe.writer = configure_logging(pipe.writes)
+    logging.getLogger("library").debug("may contain a secret")
+    structlog.get_logger().debug("a.b")
+    structlog.get_logger().info("c.d")
+    assert [line["event"] for line in pipe.lines()] == expected

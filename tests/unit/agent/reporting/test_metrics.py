@@ -26,6 +26,8 @@ from agent.reporting.metrics import (
 )
 from agent.reporting.status import GroupStatus, MemberStatus, StatusDocument, SyncWaitStatus, VipStatus
 from checks.base import Status
+from checks.loading import known_kinds, load_kind
+from checks.measuring import HEADROOM, Sample, describe
 from tests.plugins.left_out import require_part
 from tests.unit.agent.reporting.samples import WALL_S, check_status, document
 
@@ -213,6 +215,17 @@ def test_promtool_has_nothing_to_say(metrics: Metrics) -> None:
     assert (said.returncode, said.stdout, said.stderr) == (0, b"", b""), f"{said.stderr.decode()}\n{text.decode()}"
 
 
+def test_promtool_accepts_the_measurements_of_every_check_type(metrics: Metrics) -> None:
+    declared = [(describe(kind, each), each) for kind in known_kinds() for each in (HEADROOM, *load_kind(kind).measurements)]
+    unique = {description.metric: (description, each.labels) for description, each in declared}
+    samples = tuple(Sample(metric, 1.0, dict.fromkeys(labels, "x")) for metric, (_, labels) in unique.items())
+    checks = (replace(document().checks[0], measurements=samples),)
+    text = metrics.exposition(replace(document(), checks=checks, measurements=tuple(each for each, _ in unique.values())))[0]
+    assert [metric for metric in unique if text.count(f"# TYPE {metric} ".encode()) != 1] == []
+    said = subprocess.run([require_part("promtool"), "check", "metrics"], input=text, capture_output=True, timeout=240, check=False)
+    assert (said.returncode, said.stdout, said.stderr) == (0, b"", b"")
+
+
 def test_promtool_would_say_something() -> None:
     promtool = require_part("promtool")
     bad = b"# TYPE quorate_bad_total gauge\nquorate_bad_total 1\n"
@@ -232,7 +245,7 @@ def run_promtool(*arguments: str | Path) -> str:
 
 def alert_names() -> list[str]:
     rules = yaml.safe_load((ALERTS / "quorate.rules.yml").read_text())
-    return [rule["alert"] for group in rules["groups"] for rule in group["rules"]]
+    return [rule["alert"] for group in rules["groups"] for rule in group["rules"] if "alert" in rule]
 
 
 @pytest.mark.slow

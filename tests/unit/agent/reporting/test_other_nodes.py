@@ -1,24 +1,16 @@
 from __future__ import annotations
 
 from agent.coordination.health_report import NodeHealthReport, ReceivedHealthReport, ReportedCheck
-from agent.reporting.other_nodes import other_nodes
+from agent.reporting.other_nodes import with_report
 from agent.reporting.status import OtherCheck, OtherNode
 from checks.base import Status
 from tests.unit.agent.reporting.samples import NOW
 
 
-def test_each_other_node_is_named_heard_or_not() -> None:
-    said = NodeHealthReport(
-        7, "life", ill={"disk": ReportedCheck(Status.UNHEALTHY, 90.0, "it is full")}, healthy_checks=11, version="0.2.0"
+def test_a_report_counts_only_if_it_arrived_while_this_agent_ran() -> None:
+    full = ReportedCheck(Status.UNHEALTHY, 90.0, "it is full", "warning", ("disk_full",))
+    report, node = NodeHealthReport(7, "life", ill={"disk": full}, healthy_checks=11, version="0.2.0"), OtherNode("pg2", page="http://pg2/")
+    assert with_report(node, ReceivedHealthReport(report, NOW.after(-3.0)), NOW) == OtherNode(
+        "pg2", 3.0, "0.2.0", 11, (OtherCheck("disk", "unhealthy", 90.0, "it is full", "warning", ("disk_full",)),), "http://pg2/"
     )
-    heard = {
-        "pg2": ReceivedHealthReport(said, NOW.after(-3.0)),
-        "pg3": ReceivedHealthReport(said, None),
-        "stranger": ReceivedHealthReport(said, NOW),
-    }
-    pages = {name: f"http://{name}:8480/" for name in ("pg3", "pg2", "pg4")}
-    assert other_nodes(pages, heard, NOW) == (
-        OtherNode("pg2", 3.0, "0.2.0", 11, (OtherCheck("disk", "unhealthy", 90.0, "it is full"),), "http://pg2:8480/"),
-        OtherNode("pg3", page="http://pg3:8480/"),
-        OtherNode("pg4", page="http://pg4:8480/"),
-    )
+    assert with_report(node, ReceivedHealthReport(report, None), NOW) == with_report(node, None, NOW) == node

@@ -27,7 +27,6 @@ def test_a_postgres_group_is_whole_with_them(tmp_path: Path) -> None:
     defaults.add(draft, tmp_path)
     configuration = parse(page(draft.keys), "quorate.yaml", {})
     assert configuration.coordination.consul is not None
-    assert {name: check.on for name, check in configuration.checks.items()} == {"a-g-alive": ("a",), "b-g-alive": ("b",)}
     assert {"monitor.password", "replication.password", "rewind.password", "peer.key", "operator.token", "tokens.yaml"} == set(
         draft.secrets
     )

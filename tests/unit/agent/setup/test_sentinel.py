@@ -22,7 +22,8 @@ def test_a_complete_file(tmp_path: Path) -> None:
     result = imported(tmp_path, FILE)
     assert result.group["members"] == {"redis-192-0-2-31": {}, "redis-192-0-2-32": {}}
     assert result.group["sentinel"] == {"sentinels": ["192.0.2.21:26380", "192.0.2.22:26379"], "master": "Cache", "port": 6380}
-    assert (result.remarks, result.problems) == ({"sentinel auth-pass"}, ())
+    assert (result.remarks, result.problems) == ({"sentinel auth-pass", "checks"}, ())
+    assert result.password(result.keys["checks"]["redis-192-0-2-32-cache-deep"]) == "{x,~"
 
 
 @pytest.mark.parametrize(

@@ -173,7 +173,12 @@ def test_what_is_no_json_is_refused(text: bytes) -> None:
         loads(Point, text)
 
 
-@pytest.mark.parametrize("value", [float("nan"), float("inf"), {1, 2}, [1], object(), Point])
+def test_plain_json_that_was_read_can_be_written_again() -> None:
+    raw = {"results": [1, ["a"], {"b": []}]}
+    assert to_json(from_json(Mapping[str, object], raw)) == raw
+
+
+@pytest.mark.parametrize("value", [float("nan"), float("inf"), {1, 2}, object(), Point])
 def test_what_has_no_place_in_json_is_not_written(value: object) -> None:
     with pytest.raises(CodecError):
         to_json(value)

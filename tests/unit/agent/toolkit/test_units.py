@@ -17,6 +17,7 @@ from agent.toolkit.units import (
     ("written", "seconds"),
     [
         ("500ms", 0.5),
+        ("30d", 2_592_000.0),
         ("5s", 5.0),
         ("2m", 120.0),
         ("1h", 3600.0),

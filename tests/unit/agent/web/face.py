@@ -21,6 +21,7 @@ from agent.decision.order import OrderRequest
 from agent.decision.view import IntentKind
 from agent.engines.rules import decide
 from agent.monitoring.check_report import CheckReport, RunStatus
+from agent.monitoring.overview import Overview, node_overview
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.metrics import CheckKey, Metrics
@@ -97,6 +98,10 @@ class Face:
         found = next((each for each in self.document.checks if each.name == name), None)
         return None if found is None else CheckReport(found, RUNS, ("asked", "answered"), {"version": "15.3"})
 
+    async def overview(self) -> Overview:
+        records = ((check, RUNS, b"") for check in self.document.checks)
+        return Overview((node_overview(self.document.node, self.document.wall_s, records, self.document.measurements),))
+
     def audit(self) -> EventLog:
         return self.events
 
@@ -118,8 +123,8 @@ class Face:
     def has_group(self, name: str) -> bool:
         return self.group(name) is not None
 
-    def plan_order(self, group: str, request: OrderRequest) -> PlanStatus:
-        return replace(self.plan, command=request.command_line(group))
+    def plan_order(self, group: str, request: OrderRequest, site: str = "") -> PlanStatus:
+        return replace(self.plan, command=request.command_line(group), node=request.node or f"best in {site}")
 
     async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> OrderStatus:
         await self._trouble()

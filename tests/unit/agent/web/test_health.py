@@ -76,3 +76,13 @@ def test_a_part_that_is_not_configured_is_none_but_the_whole_never_is() -> None:
     assert health_of(bare, "database") is None
     assert health_of(bare, LEADS) is None
     assert status_of(bare) is Status.HEALTHY
+
+
+def test_the_name_of_a_type_selects_its_checks() -> None:
+    checks = (check_status("db", kind="postgres", part="database"), check_status("shop", kind="http", part=""))
+    found = {part: health_of(replace(document(), checks=checks), part) for part in ("postgres", "http", "tcp")}
+    assert {part: health and [item.name for item in health.checks] for part, health in found.items()} == {
+        "postgres": ["db"],
+        "http": ["shop"],
+        "tcp": None,
+    }

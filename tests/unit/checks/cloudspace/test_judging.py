@@ -144,7 +144,8 @@ SITUATIONS = [
 
 @pytest.mark.parametrize(("found", "status", "sentence"), SITUATIONS, ids=[f"{number:02}" for number in range(1, 26)])
 def test_the_situations_that_must_be_told_apart(found: Reading, status: str, sentence: str) -> None:
-    assert judge(found) == (Status(status), sentence)
+    result = judge(found)
+    assert (result.status, result.sentence, bool(result.causes)) == (Status(status), sentence, status != "healthy")
 
 
 @pytest.mark.parametrize(
@@ -171,27 +172,29 @@ def test_the_situations_that_must_be_told_apart(found: Reading, status: str, sen
 )
 def test_what_counts_more(found: Reading, status: str, words: str) -> None:
     said = judge(found)
-    assert said[0] is Status(status)
-    assert words in said[1]
+    assert said.status is Status(status)
+    assert words in said.sentence
 
 
 def test_the_region_that_the_provider_names_is_believed() -> None:
     found = reading(replace(READY, region="us-east-1"))
     elsewhere = replace(found, facts=replace(found.facts, region="us-west-1"))
-    assert judge(elsewhere) == (Status.UNKNOWN, "alpha-east is in region us-east-1, not us-west-1; correct `region`")
-    assert judge(found)[0] is Status.HEALTHY
+    result = judge(elsewhere)
+    assert (result.status, result.sentence) == (Status.UNKNOWN, "alpha-east is in region us-east-1, not us-west-1; correct `region`")
+    assert judge(found).status is Status.HEALTHY
 
 
 def test_deep_looks_at_pressure_and_at_the_end_of_the_access() -> None:
     pressed = replace(THREE, nodes=(replace(THREE.nodes[0], pressure=("DiskPressure",)), *THREE.nodes[1:]))
     found = reading(cluster=pressed, warn_before_expiry_s=7200)
     deep = replace(found, level=Level.DEEP, facts=replace(found.facts, access_ends_wall_s=NOW + 3600))
-    assert judge(found)[0] is Status.HEALTHY
+    assert judge(found).status is Status.HEALTHY
     words = (
         "node-0 reports DiskPressure; the credentials for cluster alpha-east expire in 60 min (warn_before_expiry: 120 "
         "min); renew the kubeconfig"
     )
-    assert judge(deep) == (Status.DEGRADED, words)
+    result = judge(deep)
+    assert (result.status, result.sentence, result.causes) == (Status.DEGRADED, words, ("node_under_pressure", "credentials_expire_soon"))
 
 
 @pytest.mark.parametrize(
@@ -203,9 +206,19 @@ def test_durations(duration_s: float, words: str) -> None:
 
 def test_a_notice_whose_time_is_long_over_says_nothing() -> None:
     for at_wall_s, status in ((NOW + 60, Status.DEGRADED), (NOW - 60, Status.DEGRADED), (NOW - 3600, Status.HEALTHY)):
-        assert judge(reading(replace(READY, leaving=(Leaving("node-1", at_wall_s),))))[0] is status
+        assert judge(reading(replace(READY, leaving=(Leaving("node-1", at_wall_s),)))).status is status
 
 
 def test_of_several_pools_the_one_that_lacks_nodes_is_named() -> None:
     found = reading(None, Cluster(NOW, (Node("a", "one"), Node("b", "two", is_ready=False, since_wall_s=NOW))))
-    assert judge(found)[1].startswith("alpha-east has 1 of 2 nodes ready (two: 0 of 1)")
+    assert judge(found).sentence.startswith("alpha-east has 1 of 2 nodes ready (two: 0 of 1)")
+
+
+@pytest.mark.parametrize(
+    ("minimum", "ready", "expected"),
+    [(4, 4, "healthy"), (4, 3, "degraded"), (0, 1, "healthy"), (0, 0, "unhealthy"), (None, 4, "degraded")],
+)
+def test_a_pool_of_five_passes_at_its_minimum(minimum: int | None, ready: int, expected: str) -> None:
+    cluster = Cluster(NOW, tuple(Node(f"node-{number}", "runners", is_ready=number < ready) for number in range(5)))
+    found = reading(replace(READY, pools=(ProviderPool("runners", min=minimum),)), cluster)
+    assert (judge(found).status, found.facts.parts["runners"]) == (expected, expected)

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -7,7 +8,9 @@ from pydantic import ValidationError
 
 from checks.base import Level
 from checks.postgres.check import PostgresCheck, PostgresOptions, Role
-from checks.postgres.facts import ActivityFacts, PostgresFacts, ReceiverFacts, ReplicaFacts
+from checks.postgres.facts import ReceiverFacts, ReplicaFacts
+from checks.postgres.statistics import ActivityFacts, DeepFacts
+from tests.unit.checks.postgres.test_maintenance import WELL
 
 MIB = 1 << 20
 CALM = ActivityFacts(longest_query_s=0.0, connections=1, max_connections=100, receiver_timeout_s=60.0)
@@ -22,8 +25,8 @@ def options_at(host: str, port: int) -> dict[str, object]:
 
 def facts(
     *, in_recovery: bool, receiver: ReceiverFacts | None = None, replicas: tuple[ReplicaFacts, ...] = (), replayed: int = 100 * MIB
-) -> PostgresFacts:
-    return PostgresFacts(
+) -> DeepFacts:
+    return DeepFacts(
         server_version=150018,
         system_identifier="1",
         in_recovery=in_recovery,
@@ -38,12 +41,14 @@ def facts(
         synchronous_standby_names="",
         default_read_only=False,
         sees_all=True,
+        activity=CALM,
+        maintenance=WELL,
     )
 
 
-def complaints(seen: PostgresFacts, activity: ActivityFacts = CALM) -> str:
+def complaints(seen: DeepFacts, activity: ActivityFacts = CALM) -> str:
     check = PostgresCheck(Level.DEEP, PostgresOptions(dsn="host=192.0.2.1"))
-    return "; ".join(check._complaints(seen, activity))
+    return "; ".join(finding.sentence for finding in check._findings(replace(seen, activity=activity)))
 
 
 def test_a_standby_that_streams_and_has_replayed_is_well() -> None:

@@ -1,17 +1,20 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 from pydantic import ValidationError
 
 from checks.base import Level, Status
 from checks.redis.check import RedisCheck, RedisOptions
-from checks.redis.facts import LinkFacts, MemoryFacts, RedisFacts, ReplicaFacts, Role
+from checks.redis.facts import LinkFacts, MemoryFacts, ReplicaFacts, Role
+from checks.redis.statistics import MeasuredFacts, parse_measured
 
 LINK = LinkFacts("192.0.2.1", 6379, is_up=True, down_s=None, is_syncing=False, silent_s=1.0, unapplied_bytes=0)
 REPLICA = ReplicaFacts("192.0.2.2:6379", "online", 100, 0, 1.0)
-MASTER = RedisFacts("7", Role.MASTER, "id", 100, False, None, None, (REPLICA,), MemoryFacts(1, 0, "noeviction"), ())  # noqa: FBT003
+ALONE = parse_measured("role:master\r\nmaster_repl_offset:100\r\nconnected_slaves:0\r\nused_memory:1\r\n")
+MASTER = replace(ALONE, replicas=(REPLICA,))
 OTHER = replace(MASTER, role=Role.REPLICA, link=LINK, replicas=())
 
 
@@ -24,13 +27,13 @@ def check(**options: object) -> RedisCheck:
     return RedisCheck(Level.DEEP, RedisOptions.model_validate({"host": "192.0.2.1", **options}))
 
 
-def judged(facts: RedisFacts, **options: object) -> tuple[Status, str]:
+def judged(facts: MeasuredFacts, **options: object) -> tuple[Status, str]:
     result = check(**options)._judge(facts)
     return result.status, result.sentence.removeprefix("Redis at 192.0.2.1:6379 ")
 
 
-def complaints(facts: RedisFacts, latency_s: float = 0.001, **options: object) -> str:
-    return "; ".join(check(**options)._complaints(facts, latency_s))
+def complaints(facts: MeasuredFacts, latency_s: float = 0.001, **options: object) -> str:
+    return "; ".join(finding.sentence for finding in check(**options)._findings(facts, latency_s))
 
 
 def test_roles() -> None:
@@ -64,7 +67,7 @@ def test_too_few_replicas_degrade_a_master_only() -> None:
     assert judged(MASTER, min_replicas=1)[0] is Status.HEALTHY
     assert judged(replace(MASTER, replicas=(copying,)), min_replicas=1) == (
         Status.DEGRADED,
-        "is a primary with 0 replica(s) online (min_replicas: 1)",
+        "is a primary with 0 replicas online (min_replicas: 1)",
     )
     assert judged(OTHER, min_replicas=1)[0] is Status.HEALTHY
 
@@ -76,6 +79,28 @@ def test_lag_and_silence() -> None:
     assert "no acknowledgement for 16 s" in complaints(replace(MASTER, replicas=(replace(REPLICA, silent_s=16.0),)))
     assert "from the primary for 16 s (silent_after: 15 s)" in complaints(replace(OTHER, link=replace(LINK, silent_s=16.0)))
     assert "65 B of received data" in complaints(replace(OTHER, link=replace(LINK, unapplied_bytes=65)), max_lag="64B")
+
+
+@pytest.mark.parametrize(
+    ("policy", "changes", "expected"),
+    [
+        ("noeviction", {}, [(Status.UNHEALTHY, "out_of_memory")]),
+        ("volatile-lru", {}, [(Status.UNHEALTHY, "out_of_memory")]),
+        ("volatile-lru", {"expiring_keys": 1}, [(Status.DEGRADED, "memory_almost_full")]),
+        ("noeviction", {"role": Role.REPLICA}, [(Status.DEGRADED, "memory_almost_full")]),
+        ("noeviction", {"statistics": replace(ALONE.statistics, mem_not_counted_for_evict=5)}, [(Status.DEGRADED, "memory_almost_full")]),
+        ("allkeys-lru", {}, []),
+        ("allkeys-lru", {"statistics": replace(ALONE.statistics, min_slaves_good_slaves=0)}, [(Status.UNHEALTHY, "too_few_standbys")]),
+        (
+            "allkeys-lru",
+            {"statistics": replace(ALONE.statistics, connected_clients=91, maxclients=100)},
+            [(Status.DEGRADED, "connections_almost_exhausted")],
+        ),
+    ],
+)
+def test_only_a_primary_that_rejects_writes_is_unhealthy(policy: str, changes: dict[str, Any], expected: list[object]) -> None:
+    facts = replace(MASTER, memory=MemoryFacts(101, 100, policy), **changes)
+    assert [(finding.status, finding.cause) for finding in check()._findings(facts, 0.0)] == expected
 
 
 def test_memory_disk_and_latency() -> None:

@@ -6,7 +6,7 @@ import pytest
 from pydantic import ValidationError
 
 from checks.base import Level, Status
-from checks.sentinel.check import SentinelCheck, SentinelOptions, complaints_of
+from checks.sentinel.check import SentinelCheck, SentinelOptions, _failover_findings
 from checks.sentinel.facts import InstanceFacts, SentinelFacts
 
 A = InstanceFacts("a:1", is_down=False, is_linked=True, priority=0, offset_bytes=0, heard_s=0.1)
@@ -48,7 +48,7 @@ def test_tilt_is_degraded_at_once() -> None:
     ],
 )
 def test_what_only_a_deep_look_complains_of(facts: SentinelFacts, words: str) -> None:
-    (complaint,) = complaints_of(facts)
+    ((_, complaint, _),) = _failover_findings(facts)
     assert complaint.startswith(words)
     assert judged(facts)[0] is Status.DEGRADED
     assert judged(facts, Level.READINESS)[0] is Status.HEALTHY

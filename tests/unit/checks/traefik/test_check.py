@@ -4,6 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from checks.base import Level, Status
+from checks.findings import Cause, degraded, unhealthy, unknown
 from checks.http_client import HttpResponse
 from checks.traefik.check import TraefikCheck, TraefikOptions, _conclude, _drains
 from checks.traefik.facts import Count, LoadBalancer, Overview, Router, Section, Service, State, TraefikFacts
@@ -93,9 +94,10 @@ def test_wrong_options_are_refused(options: dict[str, object], words: str) -> No
 
 
 def test_the_worst_finding_is_the_status_and_what_cannot_be_told_is_worse_than_degraded() -> None:
-    findings = ((Status.DEGRADED, "a"), (Status.UNKNOWN, "b"), (Status.UNHEALTHY, "c"))
-    assert [_conclude("it", TraefikFacts(CALM), findings[:n]).status for n in (1, 2, 3)] == [each for each, _ in findings]
+    findings = (degraded(Cause.BACKEND_DOWN, "a"), unknown(Cause.TLS_ERROR, "b"), unhealthy(Cause.NOT_FOUND, "c"))
+    assert [_conclude("it", TraefikFacts(CALM), findings[:n]).status for n in (1, 2, 3)] == [each.status for each in findings]
     assert _conclude("it", TraefikFacts(CALM), findings).sentence == "it: c; b; a"
+    assert _conclude("it", TraefikFacts(CALM), findings).causes == ("not_found", "tls_error", "backend_down")
 
 
 @pytest.mark.parametrize(

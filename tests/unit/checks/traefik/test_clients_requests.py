@@ -37,5 +37,5 @@ async def test_it_is_asked_where_the_entry_point_is_and_by_the_name_of_the_url()
         assert await ask(RequestOptions(url=f"http://web.test:{port}/"), client, Progress(RunLog())) is None
     with refused() as port:
         url = f"http://web.test:{port}/"
-        expected = (Status.UNHEALTHY, f"{url}: the entry point refuses connections")
+        expected = (Status.UNHEALTHY, f"{url}: the entry point refuses connections", "connection_refused")
         assert await ask(RequestOptions(url=url), client, Progress(RunLog())) == expected

@@ -22,5 +22,5 @@ groups:
       - dns: {provider: cloudflare, name: f, zone: example.test, zone_id: 0123456789abcdef0123456789abcdef, ttl: 5}
       - dns: {provider: powerdns, name: g, zone: example.test, url: "http://user:${WORD}@192.0.2.53:8081"}
       - dns: {provider: route53, name: h, zone: example.test, zone_id: Z1, health_check: abc}
-      - dns: {provider: consul, name: db, addresses: {pg1: [db1.example.test]}}
+      - dns: {provider: consul, name: db, addresses: {pg1: [db1..example.test]}}
       - dns: db.example.test

@@ -1,0 +1,158 @@
+"""Which times a WAL archive and its base backups can restore, along one timeline history. Pure.
+
+A restore replays the segments after a backup in order, and stops at the first one that is missing. pgBackRest's `check` and `verify` do
+not notice such a hole when it lies at a change of timeline.
+"""
+
+from __future__ import annotations
+
+import bisect
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from itertools import islice, pairwise
+
+MAX_MISSING = 1024
+"""How many missing segments are named."""
+SEGMENT_SIZES = (1 << 24, *(1 << bits for bits in range(20, 31)))
+"""The default comes first."""
+
+
+@dataclass(frozen=True, slots=True)
+class Backup:
+    """A base backup. It is consistent once the WAL from `start_lsn` to `stop_lsn` has been replayed."""
+
+    label: str
+    type: str
+    started_wall_s: float
+    ended_wall_s: float
+    start_segment: str
+    start_lsn: int
+    stop_lsn: int
+    size_bytes: int = 0
+    has_damaged_pages: bool = False
+
+    @property
+    def timeline(self) -> int:
+        return int(self.start_segment[:8], 16)
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """A timeline, and its ancestors from the oldest on, each with the LSN at which it ended."""
+
+    timeline: int
+    ancestors: tuple[tuple[int, int], ...] = ()
+
+    def includes(self, backup: Backup) -> bool:
+        return backup.timeline == self.timeline or any(own == backup.timeline and backup.stop_lsn <= end for own, end in self.ancestors)
+
+    def segment(self, number: int, segment_bytes: int) -> str:
+        """The file from which recovery reads this segment: that of the timeline that completed it."""
+        timeline = next((own for own, end in self.ancestors if number < end // segment_bytes), self.timeline)
+        return segment_name(timeline, number, segment_bytes)
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """A period of Unix time."""
+
+    from_wall_s: float
+    to_wall_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Coverage:
+    """What one repository can restore. A period ends when its last segment was archived, so its last commit may be earlier."""
+
+    backups: tuple[Backup, ...] = ()
+    """Those that belong to the history and have the WAL that makes them consistent, oldest first."""
+    restorable: tuple[Period, ...] = ()
+    holes: tuple[Period, ...] = ()
+    missing: tuple[str, ...] = ()
+    """The segments in all holes, newest first."""
+    is_broken: bool = False
+    """A hole follows the newest backup, so the present cannot be restored."""
+
+    def backup_for(self, target_wall_s: float) -> Backup | None:
+        """The backup from which to restore to this time. None if the time is in a hole or outside the archive."""
+        if not any(period.from_wall_s <= target_wall_s <= period.to_wall_s for period in self.restorable):
+            return None
+        return next(backup for backup in reversed(self.backups) if backup.ended_wall_s <= target_wall_s)
+
+
+def segment_name(timeline: int, number: int, segment_bytes: int) -> str:
+    high, low = divmod(number, (1 << 32) // segment_bytes)
+    return f"{timeline:08X}{high:08X}{low:08X}"
+
+
+def segment_number(name: str, segment_bytes: int) -> int:
+    return int(name[8:16], 16) * ((1 << 32) // segment_bytes) + int(name[16:24], 16)
+
+
+def history_name(timeline: int) -> str:
+    return f"{timeline:08X}.history"
+
+
+def timelines_in(archived: Mapping[str, float]) -> tuple[int, ...]:
+    """The timelines that have WAL in the archive, sorted."""
+    return tuple(sorted({int(name[:8], 16) for name in archived if len(name) == 24}))
+
+
+def segment_bytes_of(backups: Sequence[Backup]) -> int:
+    """The WAL segment size, which pgBackRest does not report. It follows from the name of the segment that holds an LSN."""
+
+    def fits(size: int) -> bool:
+        return all(segment_name(each.timeline, each.start_lsn // size, size) == each.start_segment for each in backups)
+
+    return next(filter(fits, SEGMENT_SIZES), SEGMENT_SIZES[0])
+
+
+def coverage(backups: Sequence[Backup], archived: Mapping[str, float], history: History, last_archived: str = "") -> Coverage:
+    """`archived` has the time at which each file was archived, and `last_archived` is the last file that the primary regards as such.
+
+    Segments of the last timeline that follow all of these are not yet due.
+    """
+    size = segment_bytes_of(backups)
+    own = sorted(filter(history.includes, backups), key=lambda backup: backup.stop_lsn)
+    times = _segment_times(archived, history, size)
+    numbers = sorted(times)
+    run_ends = [number for number in numbers if number + 1 not in times]
+    usable = [backup for backup in own if _is_consistent(backup, archived, times, size)]
+    if not usable:
+        return Coverage()
+    due = max([*numbers[-1:], history.ancestors[-1][1] // size - 1 if history.ancestors else 0])
+    if len(last_archived) == 24 and last_archived == history.segment(segment_number(last_archived, size), size):
+        due = max(due, segment_number(last_archived, size))
+    periods: list[Period] = []
+    reached = -1
+    for backup in usable:
+        last = _last_segment(backup, size)
+        if last > reached:
+            reached = run_ends[bisect.bisect_right(run_ends, last)] if last + 1 in times else last
+            periods.append(Period(backup.ended_wall_s, times.get(reached, 0.0)))
+        periods[-1] = Period(periods[-1].from_wall_s, max(periods[-1].to_wall_s, backup.ended_wall_s))
+    holes = [Period(min(before.to_wall_s, after.from_wall_s), after.from_wall_s) for before, after in pairwise(periods)]
+    if reached < due:
+        holes.append(Period(periods[-1].to_wall_s, max([periods[-1].to_wall_s, *archived.values()])))
+    absent = (number for number in range(due, _last_segment(usable[0], size), -1) if number not in times)
+    missing = tuple(history.segment(number, size) for number in islice(absent, MAX_MISSING))
+    return Coverage(tuple(usable), tuple(periods), tuple(holes), missing, reached < due)
+
+
+def _last_segment(backup: Backup, size: int) -> int:
+    return (backup.stop_lsn - 1) // size
+
+
+def _is_consistent(backup: Backup, archived: Mapping[str, float], times: Mapping[int, float], size: int) -> bool:
+    needed = range(backup.start_lsn // size, _last_segment(backup, size) + 1)
+    return all(number in times or segment_name(backup.timeline, number, size) in archived for number in needed)
+
+
+def _segment_times(archived: Mapping[str, float], history: History, size: int) -> dict[int, float]:
+    """For the history's segments, the latest time at which each can have been completed. A repair archives segments out of order."""
+    times: dict[int, float] = {}
+    earliest = float("inf")
+    for number, name in sorted(((segment_number(name, size), name) for name in archived if len(name) == 24), reverse=True):
+        if name == history.segment(number, size):
+            times[number] = earliest = min(earliest, archived[name])
+    return times

@@ -1,0 +1,57 @@
+"""Keep the data that a restore replaces, in a directory beside the data directory. All functions block.
+
+A marker names that directory. While the marker exists, the swap of a new copy (rejoin.py) moves the old files there instead of deleting
+them, whatever has caused the copy. The data directory itself stays, because it may be a mount point. WAL from a separate disk is moved
+too, so the result is a complete cluster that no later copy touches.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from actions.postgres import files, places
+from actions.relocation import make_directory, move
+
+CONTROL = "global"
+
+
+def kept_directory(data_dir: Path, identity: str) -> Path:
+    return data_dir.with_name(f"{data_dir.name}.before-{identity}")
+
+
+def protect(data_dir: Path, identity: str) -> None:
+    files.write_durably(_marker(data_dir), identity.encode(), like=data_dir)
+
+
+def release(data_dir: Path) -> None:
+    _marker(data_dir).unlink(missing_ok=True)
+
+
+def is_protected(data_dir: Path) -> bool:
+    return _marker(data_dir).exists()
+
+
+def set_aside(data_dir: Path, excepted: Path) -> None:
+    """Empty the data directory, whose server must be down. The control file goes first, so that the remainder cannot be started."""
+    kept = kept_directory(data_dir, files.read_bytes(_marker(data_dir)).decode())
+    if files.is_initialised(data_dir):
+        files.seal(data_dir)
+    make_directory(kept, data_dir.stat())
+    for entry in sorted(data_dir.iterdir(), key=lambda each: each.name != CONTROL):
+        if entry.name == places.WAL and entry.is_symlink():
+            make_directory(kept / places.WAL, data_dir.stat())
+            for file in list(entry.iterdir()):
+                if not file.name.startswith(places.OURS) and file.name != "lost+found":
+                    move(file, kept / places.WAL / file.name)
+            entry.unlink()
+        elif entry != excepted and entry.name != "lost+found":
+            move(entry, kept / entry.name)
+
+
+def is_possible(data_dir: Path) -> bool:
+    return os.access(data_dir.parent, os.W_OK)
+
+
+def _marker(data_dir: Path) -> Path:
+    return data_dir.with_name(f"{data_dir.name}.quorate-keep")

@@ -1,0 +1,389 @@
+"""Restores a backup into a directory of its own, and replays the archive there. Restores, drills and clones all begin with this.
+
+The staged server has its own configuration: no TCP port, no archiving, no upstream and no logical replication. It writes nothing to the
+repository and nothing outside its directory. It pauses at its target, read-only, and is promoted only if its data is to be installed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TypeVar
+
+import psycopg
+
+from actions.base import ActionError, Guard
+from actions.disk_space import RESERVE_BYTES, require_space
+from actions.instance_process import last_lines
+from actions.ownership import give_path
+from actions.postgres import files, places
+from actions.postgres.archive_history import segment_number
+from actions.postgres.commands import launch
+from actions.postgres.lifecycle import Fence, Stop
+from actions.postgres.offline import ControlState, read_offline, read_setting
+from actions.postgres.pgbackrest import Stanza, as_damage, without_recovery_settings
+from actions.postgres.process import current_postmaster, remove_stale_locks
+from actions.postgres.restore_choice import Source
+from actions.postgres.server_log import start_error
+from actions.postgres.session import PostgresSession
+from actions.relocation import delete, make_directory
+from agent.toolkit.time_text import format_time
+from agent.toolkit.words import format_lsn, size_text
+
+T = TypeVar("T")
+
+POLL_S = 0.1
+WATCH_S = 0.5
+STALL_S = 1800.0
+"""How long a staged server may log nothing, and how long its last checkpoint may take."""
+MAX_STARTS = 20
+MAX_SOCKET_DIR_BYTES = 90
+PORT = 5432
+SETTINGS: Mapping[str, str] = {
+    "listen_addresses": "",
+    "port": str(PORT),
+    "archive_mode": "off",
+    "hot_standby": "on",
+    "autovacuum": "off",
+    "max_logical_replication_workers": "0",
+    "max_replication_slots": "256",  # it also limits the replication origins that the data may have
+    "default_transaction_read_only": "on",
+    "dynamic_shared_memory_type": "mmap",
+    "lc_messages": "C",
+    "log_timezone": "UTC",
+    "timezone": "UTC",
+    "recovery_target_action": "pause",
+}
+STATE = """
+SELECT pg_is_in_recovery(), CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() END,
+  extract(epoch FROM pg_last_xact_replay_timestamp())::float8, (pg_last_wal_replay_lsn() - '0/0')::bigint
+"""
+_RESTORED = re.compile(r'restored log file "([0-9A-F]{24})"')
+_LAST_COMMIT = re.compile(r"last completed transaction was at log time (.*)")
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """Where the replay stops. At most one field is set. Without any, it continues to the end of the archive and the server is promoted."""
+
+    wall_s: float | None = None
+    restore_point: str = ""
+    lsn: int | None = None
+
+    @property
+    def settings(self) -> dict[str, str]:
+        if self.wall_s is not None:
+            return {"recovery_target_time": format_time(self.wall_s).replace("Z", "+00")}
+        if self.lsn is not None:
+            return {"recovery_target_lsn": format_lsn(self.lsn)}
+        return {"recovery_target_name": self.restore_point} if self.restore_point else {}
+
+
+@dataclass(frozen=True, slots=True)
+class Replayed:
+    """How far a staged server has come. `last_commit_wall_s` is None if no commit followed the start of the backup."""
+
+    is_promoted: bool
+    last_commit_wall_s: float | None
+    lsn: int
+
+
+async def _ignore_process(_pid: int) -> None:
+    """The default, for a caller that calls `Stage.close` itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class Supervision:
+    """The caller's part in a stage. `check` is called twice a second, and may raise to end the work."""
+
+    progress: Callable[[str, float | None], None] = lambda _text, _fraction: None
+    adopt: Callable[[int], Awaitable[None]] = _ignore_process
+    check: Callable[[], None] = lambda: None
+    reserve_bytes: int = RESERVE_BYTES
+    """The work ends with OutOfSpace when less than this is free."""
+
+
+def staged_bytes(data_bytes: int) -> int:
+    """The space for a staged copy, with a margin for its WAL."""
+    return data_bytes + data_bytes // 5
+
+
+class Stage:
+    """One staged copy. All its state is in `directory`, so another process can continue with it. Methods raise ActionError."""
+
+    def __init__(self, stanza: Stanza, directory: Path, supervision: Supervision | None = None) -> None:
+        self._stanza = stanza
+        self._supervision = supervision or Supervision()
+        self.directory = directory
+        self.instance = replace(
+            stanza.instance,
+            data_dir=directory / "data",
+            socket_dir=directory,
+            port=PORT,
+            config_file=directory / "postgresql.conf",
+            log_file=directory / "postgresql.log",
+            query_timeout_s=30.0,
+        )
+
+    async def restore(self, source: Source, target: Target, *, maps_tablespaces: bool = True) -> Replayed:
+        """Replace whatever is in the directory, and leave the server running at the target.
+
+        Without `maps_tablespaces`, tablespaces return to their original locations, which must be empty.
+        """
+        await self.discard()
+        await asyncio.to_thread(self._make_directory)
+        needed_bytes = staged_bytes(source.backup.size_bytes) + self._supervision.reserve_bytes
+        await asyncio.to_thread(require_space, self.directory.parent, needed_bytes, "the restored copy")
+        await self._watched(self._fetch(source, maps_tablespaces=maps_tablespaces))
+        await asyncio.to_thread(self._refuse_new_tablespaces)
+        await asyncio.to_thread(self._prepare, source, target, await self._libraries())
+        replayed = await self._watched(self._replay(source))
+        if not target.settings and replayed.lsn < source.last_segment * source.segment_bytes:
+            raise ActionError(f"the replay stopped at LSN {format_lsn(replayed.lsn)}, before the end of the archive, so its WAL is damaged")
+        return replayed
+
+    async def resume(self) -> Replayed:
+        """Start the server again if it is down, as after a restart of the agent."""
+        return await self._watched(self._replay(None))
+
+    async def finish(self, highest_timeline: int) -> None:
+        """End the recovery on a timeline above `highest_timeline` and those of the repository, and shut down cleanly."""
+        data_dir = self.instance.data_dir
+        if current_postmaster(data_dir) is not None or (await read_offline(self.instance)).state is not ControlState.SHUT_DOWN:
+            if not (await self.resume()).is_promoted:
+                await asyncio.to_thread(self._reserve_timelines, highest_timeline)
+                await self._watched(self._promote())
+            await self.stop()
+        await asyncio.to_thread(self._tidy)
+
+    async def stop(self) -> None:
+        """Shut down cleanly, and leave the data directory as that of an ordinary server."""
+        patient = replace(self.instance, stop_timeout_s=STALL_S)
+        if not (await Stop(patient, PostgresSession(patient)).apply(Guard())).clean:
+            raise ActionError(f"the restored copy did not shut down cleanly: {await asyncio.to_thread(start_error, self.instance)}")
+        await asyncio.to_thread(self._tidy)
+
+    async def close(self) -> None:
+        """End the server at once."""
+        hurried = replace(self.instance, stop_timeout_s=1.0)
+        if current_postmaster(hurried.data_dir) is not None:
+            with contextlib.suppress(ActionError):
+                await Stop(hurried, PostgresSession(hurried)).apply(Guard())
+        if await asyncio.to_thread(hurried.data_dir.exists):
+            await Fence(hurried, PostgresSession(hurried), 5.0).apply(Guard())
+
+    async def discard(self) -> None:
+        """End the server and delete the directory."""
+        await self.close()
+        await self._stanza.end_restore(self.instance.data_dir)
+        await asyncio.to_thread(delete, self.directory)
+
+    def session(self, database: str | None = None, timeout_s: float = 30.0) -> PostgresSession:
+        database = database or self.instance.database
+        return PostgresSession(replace(self.instance, socket_dir=self.socket_dir, database=database, query_timeout_s=timeout_s))
+
+    @property
+    def socket_dir(self) -> Path:
+        """The directory, under a shorter name if its own is too long for a socket."""
+        postmaster = None if self._is_short else current_postmaster(self.instance.data_dir)
+        return self.directory if postmaster is None else Path(f"/proc/{postmaster.pid}/cwd/..")
+
+    @property
+    def _is_short(self) -> bool:
+        return len(os.fsencode(self.directory)) <= MAX_SOCKET_DIR_BYTES and not re.search(r"[,\s]", str(self.directory))
+
+    # ------------------------------------------------------------------ the files
+
+    def _make_directory(self) -> None:
+        make_directory(self.directory, self.directory.parent.stat())
+        if os.geteuid() == 0:
+            give_path(self.directory, self.instance.owner_uid)
+
+    async def _fetch(self, source: Source, *, maps_tablespaces: bool) -> None:
+        doing = f"restoring backup {source.backup.label} ({size_text(source.backup.size_bytes)}) from repository {source.repository}"
+        self._supervision.progress(doing, 0.0)
+        try:
+            await self._stanza.restore(
+                source.repository,
+                source.backup.label,
+                source.timeline,
+                self.instance.data_dir,
+                self.directory / "tablespaces" if maps_tablespaces else None,
+                lambda fraction: self._supervision.progress(doing, fraction),
+            )
+        except ActionError as error:
+            raise ActionError(f"cannot restore the files of backup {source.backup.label}: {as_damage(str(error))}") from error
+
+    def _refuse_new_tablespaces(self) -> None:
+        """The WAL record that creates a tablespace has its location, so its replay would write into the member's own files."""
+        own, staged = (set((each.data_dir / places.TABLESPACES).glob("*")) for each in (self._stanza.instance, self.instance))
+        if new := sorted({link.name for link in own} - {link.name for link in staged}):
+            raise ActionError(f"the tablespace with OID {new[0]} is newer than the backup, and cannot be relocated. Take a new backup")
+
+    async def _libraries(self) -> str:
+        """Some extensions make their databases unusable unless they are preloaded. A new host has its configuration in the backup."""
+        member = self._stanza.instance
+        for instance in (member, replace(member, data_dir=self.instance.data_dir)):
+            with contextlib.suppress(ActionError):
+                return await read_setting(instance, "shared_preload_libraries")
+        return ""
+
+    def _prepare(self, source: Source, target: Target, libraries: str) -> None:
+        data_dir = self.instance.data_dir
+        original = "".join(f"{line}\n" for line in without_recovery_settings(files.read_auto_conf(data_dir)))
+        files.write_durably(self.directory / files.AUTO_CONF, original.encode("utf-8", "surrogateescape"))
+        files.write_auto_conf(data_dir, [])
+        files.unseal(data_dir)
+        files.write_durably(data_dir / files.RECOVERY_SIGNAL, b"")
+        files.write_durably(self.directory / "pg_hba.conf", b"local all all trust\n")  # only the owner can enter the directory
+        files.write_durably(self.directory / "pg_ident.conf", b"")
+        files.write_durably(self.instance.log_file, b"")
+        own = {
+            "hba_file": str(self.directory / "pg_hba.conf"),
+            "ident_file": str(self.directory / "pg_ident.conf"),
+            "unix_socket_directories": str(self.directory) if self._is_short else "..",
+            "shared_preload_libraries": libraries,
+            "restore_command": self._stanza.restore_command(source.repository, data_dir),
+            "recovery_target_timeline": str(source.timeline),
+        }
+        lines = (files.setting_line(name, value) for name, value in {**SETTINGS, **own, **target.settings}.items())
+        files.write_durably(self.directory / "postgresql.conf", os.fsencode("".join(f"{line}\n" for line in lines)))
+        files.write_durably(self.directory / "timeline", str(source.timeline).encode())
+        self._reserve_timelines(source.highest_timeline)
+
+    def _reserve_timelines(self, highest: int) -> None:
+        """A promotion takes the first number after the target timeline that has no history file."""
+        target = int(files.read_bytes(self.directory / "timeline"))
+        if highest - target > files.MAX_PLACEHOLDERS:
+            raise ActionError(f"timeline {highest} is too far ahead of the restored timeline {target}")
+        for number in range(target + 1, highest + 1):
+            files.write_durably(files.history_path(self.instance.data_dir, number), files.PLACEHOLDER.encode())
+
+    def _tidy(self) -> None:
+        """The placeholders must never reach the archive, which may have real files with their names."""
+        data_dir = self.instance.data_dir
+        files.forget_futures(data_dir, tuple(each for each in files.known_histories(data_dir) if files.is_placeholder(data_dir, each)))
+        files.write_durably(data_dir / files.AUTO_CONF, files.read_bytes(self.directory / files.AUTO_CONF))
+        for name in (files.RECOVERY_SIGNAL, "postmaster.opts", "backup_label.old", "tablespace_map.old"):
+            (data_dir / name).unlink(missing_ok=True)
+        files.seal(data_dir)
+
+    # ------------------------------------------------------------------ the server
+
+    async def _replay(self, source: Source | None) -> Replayed:
+        """The WAL may raise a limit, which stops the replay. The control file then has the new value, and the server is restarted."""
+        data_dir = self.instance.data_dir
+        for _ in range(MAX_STARTS):
+            settings = await self._primary_settings()
+            is_alive = await self._start(settings)
+            replayed = await self._wait(source, is_alive)
+            if await self._primary_settings() == settings or (replayed is not None and replayed.is_promoted):
+                if replayed is None:
+                    raise ActionError(await asyncio.to_thread(self._failure))
+                return replayed
+            await self.close()
+            await asyncio.to_thread(remove_stale_locks, data_dir, self.directory, PORT)
+        raise ActionError(f"the WAL changes the server's limits more than {MAX_STARTS} times. Restore from a later backup")
+
+    async def _primary_settings(self) -> dict[str, str]:
+        facts = await read_offline(self.instance)
+        return {**{name: str(value) for name, value in facts.floors.items()}, **facts.wal_settings}
+
+    async def _start(self, settings: Mapping[str, str]) -> Callable[[], bool]:
+        """Returns a function that tells whether the server is still running."""
+        data_dir = self.instance.data_dir
+        if current_postmaster(data_dir) is not None:
+            return lambda: current_postmaster(data_dir) is not None
+        await self.close()
+        await asyncio.to_thread(remove_stale_locks, data_dir, self.directory, PORT)
+        options = (f"--{name}={value}" for name, value in {**settings, "config_file": self.instance.config_file}.items())
+        starting = asyncio.ensure_future(asyncio.to_thread(launch, self.instance, "postgres", "-D", str(data_dir), *options))
+        try:
+            server = await asyncio.shield(starting)
+        except asyncio.CancelledError:
+            (await starting).kill()
+            raise
+        await self._supervision.adopt(server.pid)
+        return lambda: server.poll() is None
+
+    async def _wait(self, source: Source | None, is_alive: Callable[[], bool]) -> Replayed | None:
+        """None if the server has exited."""
+        while is_alive():
+            if (replayed := await self._state()) is not None:
+                return replayed
+            restored = _RESTORED.findall("\n".join(await asyncio.to_thread(last_lines, self.instance.log_file)))
+            if restored and source is not None:
+                first, current = source.backup.start_lsn // source.segment_bytes, segment_number(restored[-1], source.segment_bytes)
+                fraction = (current - first) / max(1, source.last_segment + 1 - first)
+                self._supervision.progress(f"replaying WAL segment {restored[-1]}", max(0.0, min(1.0, fraction)))
+            await asyncio.sleep(POLL_S)
+        return None
+
+    async def _state(self) -> Replayed | None:
+        """None while the server is replaying. Postgres cannot pause before it accepts connections, and promotes itself instead."""
+        if not await asyncio.to_thread(self._accepts_connections):
+            return None
+        session = self.session()
+        try:
+            in_recovery, is_paused, last_commit_wall_s, lsn = (await session.rows(STATE))[0]
+        except (ActionError, psycopg.Error) as error:
+            if "does not exist" in str(error) and await asyncio.to_thread(self._has_stopped_replaying):
+                raise ActionError(f"cannot use the restored copy: {error}") from error
+            return None
+        finally:
+            await session.drop()
+        return Replayed(not in_recovery, last_commit_wall_s, int(lsn or 0)) if is_paused or not in_recovery else None
+
+    def _accepts_connections(self) -> bool:
+        """Refused connections would fill the log, whose growth is the sign of progress."""
+        return last_lines(self.instance.data_dir / "postmaster.pid")[-1:] in (["ready"], ["standby"])
+
+    def _has_stopped_replaying(self) -> bool:
+        lines = last_lines(self.instance.log_file)
+        return any("pausing at the end of recovery" in line or "archive recovery complete" in line for line in lines)
+
+    async def _promote(self) -> None:
+        session = self.session()
+        try:
+            await session.rows("SELECT pg_wal_replay_resume()")
+            while (await session.rows("SELECT pg_is_in_recovery()"))[0][0]:  # noqa: ASYNC110 (another process changes it)
+                await asyncio.sleep(POLL_S)
+        except psycopg.Error as error:
+            raise ActionError(f"cannot promote the restored copy: {await asyncio.to_thread(self._failure)}") from error
+        finally:
+            await session.drop()
+
+    def _failure(self) -> str:
+        cause, lines = start_error(self.instance), last_lines(self.instance.log_file)
+        if "recovery ended before configured recovery target" in cause:
+            commits = _LAST_COMMIT.findall("\n".join(lines))
+            found = f"its last commit is of {commits[-1]}" if commits else "it has no commit after the backup"
+            return f"the usable WAL ends before the target; {found}"
+        if "before consistent recovery point" in cause:
+            return "the target is before the end of the backup. Choose a later time"
+        if missing := re.search(r'could not restore file "([^"]+)"', cause):
+            reason = next((line.partition("ERROR: ")[2] for line in reversed(lines) if "ERROR: [" in line), cause)
+            return f"cannot read {missing[1]} from the WAL archive: {as_damage(self._stanza.explain(reason))}"
+        return f"the restored copy failed to start: {cause}"
+
+    async def _watched(self, work: Awaitable[T]) -> T:
+        """End the work if it fills the disk or stalls, or if the caller's check raises."""
+        task, logged_bytes, silent_s = asyncio.ensure_future(work), 0, 0.0
+        try:
+            while not (await asyncio.wait({task}, timeout=WATCH_S))[0]:
+                self._supervision.check()
+                await asyncio.to_thread(require_space, self.directory.parent, self._supervision.reserve_bytes, "the restore to continue")
+                with contextlib.suppress(FileNotFoundError):  # pgBackRest has timeouts of its own
+                    size = (await asyncio.to_thread(self.instance.log_file.stat)).st_size
+                    logged_bytes, silent_s = size, silent_s + WATCH_S if size == logged_bytes else 0.0
+                if silent_s > STALL_S:
+                    raise ActionError(f"the restored copy has made no progress for {STALL_S / 60:.0f} min")
+            return task.result()
+        finally:
+            task.cancel()
+            await asyncio.wait({task})

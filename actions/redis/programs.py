@@ -1,0 +1,68 @@
+"""Run the programs that back up and restore Redis. Under root they run as the server's user, so that it owns what they create."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import pwd
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+
+from actions.base import ActionError, ActionTimeout
+from actions.ownership import give_path
+from actions.program import Rights, Tail, run_to_end
+from actions.redis.instance import RedisInstance
+from agent.toolkit.words import reason_of
+
+OUTPUT_BYTES = 1 << 16
+
+
+def companion(instance: RedisInstance, suffix: str) -> str:
+    """The path of redis-SUFFIX or valkey-SUFFIX, preferably from the server's own installation. Raises ActionError."""
+    server = Path(shutil.which(instance.program) or instance.program)
+    name = f"{Path(instance.program).name.partition('-')[0]}-{suffix}"
+    for directory in (server.parent, server.resolve().parent, None) if server.is_absolute() else (None,):
+        if found := shutil.which(name, path=directory):
+            return found
+    raise ActionError(f"{name} is not installed on {instance.node}; install the package {name.partition('-')[0]}-tools")
+
+
+def rights_of(instance: RedisInstance) -> Rights:
+    if os.geteuid() != 0:
+        return {}
+    if instance.os_user is not None:
+        user = pwd.getpwnam(instance.os_user)
+        return {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
+    owner = instance.data_dir.stat() if instance.data_dir.exists() else None
+    return {} if owner is None or owner.st_uid == 0 else {"user": owner.st_uid, "group": owner.st_gid, "extra_groups": []}
+
+
+def make_private(instance: RedisInstance, directory: Path) -> None:
+    """Create a directory that only the server's user can use, unless it exists. Blocks."""
+    directory.mkdir(mode=0o700, exist_ok=True)
+    if rights := rights_of(instance):
+        give_path(directory, rights["user"], rights["group"])
+
+
+async def run(
+    instance: RedisInstance,
+    command: tuple[str, ...],
+    timeout_s: float,
+    output: Tail,
+    environment: Mapping[str, str] | None = None,
+    stdin: int = asyncio.subprocess.DEVNULL,
+) -> int:
+    """The exit code. Raises ActionError."""
+    name, variables = Path(command[0]).name, {"PATH": os.environ.get("PATH", os.defpath), **(environment or {})}
+    try:
+        rights = await asyncio.to_thread(rights_of, instance)
+        return await run_to_end(command, variables, timeout_s, output, umask=0o077, stdin=stdin, **rights)
+    except TimeoutError:
+        raise ActionTimeout(f"{name} did not finish within {timeout_s:g} s") from None
+    except OSError as error:
+        raise ActionError(f"cannot run {command[0]}: {reason_of(error)}") from None
+
+
+def last_line(output: Tail) -> str:
+    return output.text.strip().rpartition("\n")[2] or "it printed nothing"

@@ -1,0 +1,126 @@
+"""Keep the data that a restore replaces, and install the restored files.
+
+Everything stays inside the data directory, because Redis' user often cannot write to its parent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+from actions.base import ActionError, ActionTimeout, Guard
+from actions.redis import files, programs
+from actions.redis.aof_position import DATES_FILE
+from actions.redis.dump import local_info
+from actions.redis.instance import RedisInstance
+from actions.redis.lifecycle import KILL_BUDGET_S, Fence, Stop
+from actions.redis.persistence import persistence_of
+from actions.redis.process import processes_of
+from actions.redis.replication import setting
+from actions.redis.session import connected
+from actions.relocation import delete, move
+from agent.toolkit.files import sync_folder
+
+POLL_S = 0.1
+SAVE_S = 3000.0
+ID_FILE = "replication-id"
+
+
+def kept_directory(instance: RedisInstance, job: str) -> Path:
+    return instance.data_dir / f"quorate.before-{job}"
+
+
+async def keep(instance: RedisInstance, kept: Path) -> None:
+    """Save the running server's data into `kept`. A repetition updates that copy, unless the server has other data by then."""
+    identity = (await local_info(instance))["master_replid"]
+    if await asyncio.to_thread(lambda: (kept / ID_FILE).exists() and files.read(kept / ID_FILE) != identity):
+        return
+    try:
+        async with asyncio.timeout(SAVE_S):
+            await _wait_for_children(instance)
+            async with connected(instance.local) as session:
+                name, save_points = await setting(session, "dbfilename"), await setting(session, "save")
+                await session.do("BGSAVE")
+            info = await _wait_for_children(instance)
+    except TimeoutError:
+        raise ActionTimeout(f"Redis did not save its data within {SAVE_S:g} s") from None
+    if not name or info["rdb_last_bgsave_status"] != "ok" or info["master_replid"] != identity:
+        raise ActionError("Redis failed to save its data; see its log")
+    await asyncio.to_thread(_link, instance, instance.data_dir / name, kept, identity)
+    if info["role"] == "master" and info["aof_enabled"] == "0" and not save_points:  # after a crash it would be mistaken for current data
+        await asyncio.to_thread(delete, instance.data_dir / name)
+
+
+async def _wait_for_children(instance: RedisInstance) -> dict[str, str]:
+    while True:
+        info = await local_info(instance)
+        if (info["rdb_bgsave_in_progress"], info["aof_rewrite_in_progress"]) == ("0", "0"):
+            return info
+        await asyncio.sleep(POLL_S)
+
+
+def _link(instance: RedisInstance, dump: Path, kept: Path, identity: str) -> None:
+    """Redis never changes a dump file, but renames a new one over it."""
+    programs.make_private(instance, kept)
+    link = kept / f".{dump.name}.new"
+    link.unlink(missing_ok=True)
+    os.link(dump, link, follow_symlinks=False)
+    _replace(link, kept / dump.name)
+    files.replace(kept / ID_FILE, identity, durable=True)
+    sync_folder(kept.parent)
+
+
+async def swap(instance: RedisInstance, finished: Path, kept: Path, on_stop: Callable[[], None]) -> None:
+    """Stop the server, move its files to `kept`, and install those in `finished`. It may be repeated from any point."""
+    installing = finished.with_name("installing")
+    if not await asyncio.to_thread(installing.exists):
+        if not await asyncio.to_thread(finished.exists):
+            raise ActionError(f"the restored files in {finished} have disappeared; the present data is unchanged")
+        on_stop()
+        await _save_and_stop(instance)
+        await asyncio.to_thread(_set_aside, instance, kept)
+        await asyncio.to_thread(move, finished, installing)
+    if await asyncio.to_thread(lambda: any(installing.iterdir())):
+        await Fence(instance, KILL_BUDGET_S).apply(Guard())  # a server that was started in between has neither data set
+        await asyncio.to_thread(install, instance, installing)
+
+
+async def _save_and_stop(instance: RedisInstance) -> None:
+    with contextlib.suppress(ActionTimeout):  # it exits when it has saved
+        await Stop(instance, must_save=True).apply(Guard())
+    try:
+        async with asyncio.timeout(SAVE_S):
+            while await asyncio.to_thread(processes_of, instance.data_dir):  # noqa: ASYNC110 - another process
+                await asyncio.sleep(POLL_S)
+    except TimeoutError:
+        raise ActionTimeout(f"Redis did not save its data and exit within {SAVE_S:g} s") from None
+
+
+def _set_aside(instance: RedisInstance, kept: Path) -> None:
+    """A repetition finds only files that a server has written since, and these must not replace the kept ones."""
+    programs.make_private(instance, kept)
+    persistence = persistence_of(instance)
+    if (kept / ID_FILE).exists():
+        if (dump := instance.data_dir / persistence.dump_name).exists():
+            _replace(dump, kept / dump.name)
+        (kept / ID_FILE).unlink()
+    for name in persistence.names:
+        if os.path.lexists(instance.data_dir / name):
+            move(instance.data_dir / name, kept / name)
+
+
+def install(instance: RedisInstance, finished: Path) -> None:
+    """Move the restored files into the data directory of a stopped server. Blocks."""
+    (instance.data_dir / DATES_FILE).unlink(missing_ok=True)
+    for entry in sorted(finished.iterdir()):
+        delete(instance.data_dir / entry.name)
+        move(entry, instance.data_dir / entry.name)
+
+
+def _replace(source: Path, target: Path) -> None:
+    source.replace(target)
+    source.unlink(missing_ok=True)  # renaming one link to a file over another does nothing
+    sync_folder(target.parent)

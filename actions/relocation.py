@@ -1,0 +1,70 @@
+"""Move a file or a directory durably, also to another file system. All functions block."""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+import stat
+from pathlib import Path
+
+from actions.ownership import created, give_as
+from agent.toolkit.files import sync_folder
+
+CHUNK_BYTES = 8 << 20
+
+
+def move(source: Path, target: Path) -> None:
+    """Repeat the call after an interruption. An existing `target` is always complete, so `source` is then only deleted."""
+    if not os.path.lexists(target):
+        try:
+            source.rename(target)
+        except OSError as error:
+            if error.errno != errno.EXDEV:
+                raise
+            partial = target.with_name(f".{target.name}.partial")
+            delete(partial)
+            _copy(source, partial)
+            partial.rename(target)
+        sync_folder(target.parent)
+    delete(source)
+    sync_folder(source.parent)
+
+
+def delete(path: Path) -> None:
+    """Links are not followed."""
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
+
+
+def is_same_file_system(one: Path, other: Path) -> bool:
+    return one.stat().st_dev == other.stat().st_dev
+
+
+def make_directory(path: Path, like: os.stat_result) -> None:
+    """Create a directory that only the owner of `like` can use, unless it exists."""
+    path.mkdir(mode=0o700, exist_ok=True)
+    handle = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        give_as(handle, like)
+    finally:
+        os.close(handle)
+
+
+def _copy(source: Path, target: Path) -> None:
+    """Sockets and other special files are left out."""
+    status = source.lstat()
+    if stat.S_ISLNK(status.st_mode):
+        target.symlink_to(source.readlink())
+    elif stat.S_ISDIR(status.st_mode):
+        make_directory(target, status)
+        for entry in source.iterdir():
+            _copy(entry, target / entry.name)
+        sync_folder(target)
+    elif stat.S_ISREG(status.st_mode):
+        with os.fdopen(os.open(source, os.O_RDONLY | os.O_NOFOLLOW), "rb") as old, created(target, status) as new:
+            shutil.copyfileobj(old, new, CHUNK_BYTES)
+            new.flush()
+            os.fsync(new.fileno())

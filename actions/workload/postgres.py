@@ -1,0 +1,110 @@
+"""The client's connection to Postgres. Each write inserts one row into a table of its own."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import dataclass, field
+
+import psycopg
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
+from psycopg.rows import TupleRow
+from psycopg.sql import SQL, Composed, Identifier
+
+from actions.base import ActionError
+from actions.postgres.session import Connection, PostgresSession, fetch, within, words_of
+from agent.toolkit.names import addresses_of
+
+DRILL_TABLE = "quorate_drill"
+_CREATE = SQL("CREATE TABLE IF NOT EXISTS {} (id bigint PRIMARY KEY)")
+
+
+@dataclass(frozen=True, slots=True)
+class PostgresServer:
+    """One host of a connection string."""
+
+    parameters: Mapping[str, str] = field(repr=False)
+    table: str
+
+    @property
+    def name(self) -> str:
+        return f"{self.parameters['host']}:{self.parameters['port']}"
+
+    @contextlib.asynccontextmanager
+    async def connect(self) -> AsyncIterator[_Table]:
+        connection = await self._log_in()
+        try:
+            yield _Table(connection, self.table)
+        finally:
+            await connection.close()
+
+    async def _log_in(self) -> Connection:
+        """The name is resolved here, because psycopg would use the event loop's threads for it."""
+        host, problem = self.parameters.get("hostaddr") or self.parameters["host"], ""
+        for address in [""] if host.startswith(("/", "@")) else await addresses_of(host):
+            conninfo = make_conninfo("", **{**self.parameters, "hostaddr": address})
+            try:
+                return await psycopg.AsyncConnection.connect(conninfo, autocommit=True, prepare_threshold=None)
+            except psycopg.Error as error:
+                problem = words_of(error).rpartition(" failed: ")[2]
+        raise ActionError(problem)
+
+
+def servers_of(dsn: str, password: str | None = None, table: str = DRILL_TABLE) -> tuple[PostgresServer, ...]:
+    """One server for each host of a connection string. Raises ValueError, which does not quote the string."""
+    try:
+        given = {key: str(value) for key, value in conninfo_to_dict(dsn).items() if value}
+    except psycopg.Error:
+        raise ValueError("expected a libpq connection string, such as host=db.example.test dbname=app user=drill") from None
+    hosts = given.get("host", given.get("hostaddr", "")).split(",")
+    addresses = given["hostaddr"].split(",") if "hostaddr" in given else [""] * len(hosts)
+    ports = [port or "5432" for port in given.get("port", "").split(",")]
+    ports *= len(hosts) if len(ports) == 1 else 1
+    if not all(hosts):
+        raise ValueError("expected a connection string with a host")
+    if not len(hosts) == len(addresses) == len(ports):
+        raise ValueError("expected as many ports and addresses as hosts")
+    if not all(port.isascii() and port.isdigit() and len(port) <= 5 and 1 <= int(port) <= 65535 for port in ports):
+        raise ValueError("expected a port between 1 and 65535")
+    common = {"gssencmode": "disable", "fallback_application_name": table, **given, **({"password": password} if password else {})}
+    common |= {"client_encoding": "UTF8", "target_session_attrs": "read-write"}
+    return tuple(
+        PostgresServer({**common, "host": host, "hostaddr": address, "port": port}, table)
+        for host, address, port in zip(hosts, addresses, ports, strict=True)
+    )
+
+
+async def create_table_for(user: str, admin: PostgresSession) -> None:
+    """Create the drills' table for a role that may not create tables. Raises ActionError."""
+    table = Identifier("public", DRILL_TABLE)
+    try:
+        await admin.rows(_CREATE.format(table))
+        await admin.rows(SQL("GRANT SELECT, INSERT, DELETE ON {} TO {}").format(table, Identifier(user)))
+    except psycopg.Error as error:
+        raise ActionError(words_of(error)) from None
+    finally:
+        await admin.drop()
+
+
+class _Table:
+    def __init__(self, connection: Connection, name: str) -> None:
+        self._connection = connection
+        self._name = name
+
+    async def reset(self) -> None:
+        if await self._rows(SQL("SELECT 1 WHERE to_regclass({}) IS NULL").format(self._name)):  # IF NOT EXISTS needs the privilege too
+            await self._rows(_CREATE.format(Identifier(self._name)))
+        await self._rows(SQL("DELETE FROM {}").format(Identifier(self._name)))
+
+    async def write(self, number: int) -> None:
+        await self._rows(SQL("INSERT INTO {} (id) VALUES ({})").format(Identifier(self._name), number))
+
+    async def stored(self) -> set[int]:
+        return {row[0] for row in await self._rows(SQL("SELECT id FROM {}").format(Identifier(self._name)))}
+
+    async def _rows(self, query: Composed) -> list[TupleRow]:
+        try:
+            return await within(self._connection, fetch(self._connection, query), math.inf)  # the writer cancels it at its deadline
+        except psycopg.Error as error:
+            raise ActionError(words_of(error)) from None

@@ -1,0 +1,144 @@
+"""The client itself. It makes one attempt at a time, reconnects after any error, and never sends a write twice."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Sequence
+from typing import Protocol
+
+from actions.base import ActionError
+from actions.workload.ledger import Ledger
+from agent.toolkit.clock import Clock
+from agent.toolkit.instant import NANOSECONDS
+from agent.toolkit.words import clean, reason_of
+
+TIMEOUT_S = 5.0
+SHORTEST_TIMEOUT_S = 0.2
+MOST_DOUBLINGS = 10
+READ_BACK_TIMEOUT_S = 30.0
+
+
+class Connection(Protocol):
+    """A connection to a server that accepts writes. Methods raise ActionError or OSError, and end when they are cancelled."""
+
+    async def reset(self) -> None:
+        """Create the place for the writes if it is missing, and empty it."""
+
+    async def write(self, number: int) -> None:
+        """Return once the server has acknowledged the write."""
+
+    async def stored(self) -> set[int] | None:
+        """The numbers that the server has. None if it does not store them."""
+
+
+class Server(Protocol):
+    """One address at which the primary may be found."""
+
+    @property
+    def name(self) -> str:
+        """For messages. It contains no secret."""
+
+    def connect(self) -> contextlib.AbstractAsyncContextManager[Connection]:
+        """Resolve the name and connect, without blocking. Raises ActionError or OSError, also if the server is a standby."""
+
+
+class Writer:
+    """Writes to whichever of the servers accepts writes."""
+
+    def __init__(self, servers: Sequence[Server], every_s: float, clock: Clock) -> None:
+        self.ledger = Ledger()
+        self.every_s = every_s
+        self.connect_timeout_s = self.write_timeout_s = TIMEOUT_S
+        self._servers = servers
+        self._clock = clock
+        self._slowest_connect_s = self._slowest_write_s = 0.0
+        self._number = self._abandoned = 0
+
+    def now_s(self) -> float:
+        """Seconds of CLOCK_BOOTTIME, as in the agents' events."""
+        return self._clock.now().boot_ns / NANOSECONDS
+
+    def shorten_timeouts(self) -> None:
+        """Wait four times as long as the slowest response so far, because a wait for a dead server adds to the measured outage."""
+        self.connect_timeout_s = min(max(SHORTEST_TIMEOUT_S, 4 * self._slowest_connect_s), TIMEOUT_S)
+        self.write_timeout_s = min(max(SHORTEST_TIMEOUT_S, 4 * self._slowest_write_s), TIMEOUT_S)
+
+    async def run(self) -> None:
+        """Write until cancelled. Late writes are not made up for."""
+        while True:
+            # A new primary may need longer for a login. A tenth of the outage so far is also the most that this adds to it.
+            outage_s = self.now_s() - self.ledger.last_s if self.ledger.acknowledged else 0.0
+            timeout_s = max(self.connect_timeout_s, min(outage_s / 10, TIMEOUT_S))
+            try:
+                async with self._connected(timeout_s) as (name, connection):
+                    await self._keep_writing(name, connection)
+            except ActionError as error:
+                self.ledger.failures += 1
+                self.ledger.last_error = str(error)
+            await asyncio.sleep(self.every_s)
+
+    async def _keep_writing(self, name: str, connection: Connection) -> None:
+        """The timeout doubles with each write in a row that is abandoned.
+
+        A commit that waits for a standby keeps its Postgres backend after the client has left, so a fixed timeout would use up all
+        connections during a long stall. Waiting longer adds nothing to the outage, because the commit returns when the stall ends.
+        """
+        due_s = self.now_s()
+        while True:
+            self._number += 1
+            sent_s = self.now_s()
+            async with _bounded(name, self.write_timeout_s * 2 ** min(self._abandoned, MOST_DOUBLINGS)):
+                try:
+                    await connection.write(self._number)
+                except asyncio.CancelledError:
+                    self._abandoned += 1
+                    raise
+            self._abandoned = 0
+            now_s = self.ledger.acknowledged[self._number] = self.now_s()
+            self._slowest_write_s = max(self._slowest_write_s, now_s - sent_s)
+            due_s = max(due_s + self.every_s, now_s)
+            await asyncio.sleep(due_s - now_s)
+
+    async def reset(self) -> None:
+        """Remove all writes from the server. Raises ActionError."""
+        async with self._connected(TIMEOUT_S) as (name, connection), _bounded(name, TIMEOUT_S):
+            await connection.reset()
+
+    async def missing(self) -> tuple[int, ...] | None:
+        """The acknowledged writes that the current primary lacks. None if the service stores nothing. Raises ActionError."""
+        acknowledged = set(self.ledger.acknowledged)  # the query may not see what is written from now on
+        async with self._connected(TIMEOUT_S) as (name, connection), _bounded(name, READ_BACK_TIMEOUT_S):
+            stored = await connection.stored()
+        return None if stored is None else tuple(sorted(acknowledged - stored))
+
+    @contextlib.asynccontextmanager
+    async def _connected(self, timeout_s: float) -> AsyncIterator[tuple[str, Connection]]:
+        errors = []
+        for server in self._servers:
+            began_s = self.now_s()
+            async with contextlib.AsyncExitStack() as stack:
+                try:
+                    async with _bounded(server.name, timeout_s):
+                        connection = await stack.enter_async_context(server.connect())
+                except ActionError as error:
+                    errors.append(str(error))
+                    continue
+                self._slowest_connect_s = max(self._slowest_connect_s, self.now_s() - began_s)
+                yield server.name, connection
+                return
+        raise ActionError(clean("; ".join(errors), 600))
+
+
+@contextlib.asynccontextmanager
+async def _bounded(name: str, timeout_s: float) -> AsyncIterator[None]:
+    """Set a deadline, and turn every failure into an ActionError that names the server."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            yield
+    except TimeoutError:
+        raise ActionError(f"{name}: no response within {timeout_s:.1f} s") from None
+    except OSError as error:
+        raise ActionError(f"{name}: {reason_of(error)}") from None
+    except ActionError as error:
+        raise ActionError(f"{name}: {clean(str(error))}") from None

@@ -1,0 +1,79 @@
+"""`quorate drill`: run a switchover, kill or restore drill, and print its measurements."""
+
+from __future__ import annotations
+
+import sys
+from enum import StrEnum
+from typing import Annotated
+
+import typer
+
+from agent.cli.job_progress import JobCommand, client_for
+from agent.cli.operator_commands import DetachOption, ReasonOption, YesOption, agrees
+from agent.cli.options import Asked, GroupArgument, Refused, asking
+from agent.toolkit.errors import UsageError
+
+app = typer.Typer()
+
+
+class Drill(StrEnum):
+    """The drills. The kind of job is the name followed by `-drill`."""
+
+    SWITCHOVER = "switchover"
+    KILL = "kill"
+    RESTORE = "restore"
+
+
+APPLIES_TO = {"now": (Drill.SWITCHOVER, Drill.KILL), "allow_data_loss": (Drill.KILL,), "repo": (Drill.RESTORE,)}
+
+
+@asking(app)
+def drill(
+    group: GroupArgument,
+    kind: Annotated[Drill, typer.Argument(metavar="DRILL", help="switchover, kill or restore.", show_default=False)],
+    reason: ReasonOption = "",
+    *,
+    asked: Asked,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show the guards and the steps; exit 0 if it could start.")] = False,
+    yes: YesOption = False,
+    now: Annotated[bool, typer.Option("--now", help="Start although the leader has changed within the last hour.")] = False,
+    allow_data_loss: Annotated[bool, typer.Option("--allow-data-loss", help="kill: accept that real writes can be lost.")] = False,
+    repo: Annotated[
+        int | None, typer.Option("--repo", metavar="N", min=1, max=256, help="restore: the repository to restore from.", show_default=False)
+    ] = None,
+    detach: DetachOption = False,
+) -> None:
+    """Run a drill, and compare the measured RTO and RPO with the objectives.
+
+    switchover and kill interrupt the service and measure the outage as a client. restore restores the newest backup into a temporary
+    directory, and does not disturb the group.
+
+    Example: quorate drill pg-main kill --dry-run
+    """
+    parameters = {name: value for name, value in {"now": now, "allow_data_loss": allow_data_loss, "repo": repo}.items() if value}
+    for name in parameters:
+        if kind not in APPLIES_TO[name]:
+            raise UsageError(f"--{name.replace('_', '-')} does not apply to the {kind} drill")
+    configuration = asked.configuration()
+    command = JobCommand(client_for(asked, configuration, group), group, f"{kind}-drill", parameters, asked.output)
+    section = configuration.groups[group]
+    if section.is_led_elsewhere and kind is not Drill.SWITCHOVER:
+        raise UsageError(f"Sentinel manages {group}, so it has only the switchover drill")
+    if dry_run:
+        command.dry_run()
+        return
+    if kind is not Drill.RESTORE and not yes:
+        may_lose = section.is_led_elsewhere or (kind is Drill.KILL and section.engine != "service" and section.durability != "sync")
+        _confirm(command, kind, "unlogged tables are emptied" * (section.engine == "postgres"), "recent writes can be lost" * may_lose)
+    command.run(reason, detach=detach)
+
+
+def _confirm(command: JobCommand, kind: Drill, *effects: str) -> None:
+    if refusal := command.plan().refusal:
+        raise Refused(refusal)
+    warning = "; ".join(filter(None, ("clients are disconnected", *effects)))
+    if not sys.stdin.isatty():
+        raise Refused(f"this drill interrupts {command.subject} ({warning}). To run it without a terminal, add --yes")
+    action = "Kill the leader's service" if kind is Drill.KILL else "Switch over to another member"
+    if not agrees(f"{action} in {command.subject}? {warning.capitalize()}."):
+        raise Refused("cancelled")

@@ -1,0 +1,73 @@
+"""`quorate files` lists, prints or writes the units, alerting rules, dashboards and examples that are installed with quorate.
+
+In the repository, agent/shipped holds only symbolic links, so each file exists once. A wheel contains the files themselves.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path, PurePosixPath
+from typing import Annotated
+
+import typer
+
+from agent.cli.options import Refused, note, say
+from agent.toolkit.errors import UsageError
+
+SHIPPED = Path(__file__).parents[1] / "shipped"
+UNITS_PREFIX = "/opt/quorate"
+"""The installation that the systemd units start."""
+
+app = typer.Typer()
+
+
+@app.command()
+def files(
+    name: Annotated[str, typer.Argument(metavar="[PATH]", help="A file or directory of the list.", show_default=False)] = "",
+    to: Annotated[Path | None, typer.Option("--to", metavar="DIRECTORY", help="Write the file, or the directory's contents, here.")] = None,
+    *,
+    force: Annotated[bool, typer.Option("--force", help="Replace files that differ, and keep a copy of each.")] = False,
+) -> None:
+    """List, print or write the files that come with quorate.
+
+    These are the systemd units, alerting rules, dashboards and example configurations, under their paths in the repository. Without --to,
+    a directory is listed and a file is printed. If an existing file differs, nothing is written and the exit code is 1.
+
+    Example: quorate files config/systemd --to /etc/systemd/system
+    """
+    known, wanted = shipped_files(), PurePosixPath(name)
+    chosen = [path for path in known if path.is_relative_to(wanted)]
+    if not chosen:
+        raise UsageError(f"quorate has no file or directory {name}; to list them, run: quorate files")
+    is_file = wanted in known
+    if to is not None:
+        _write({to / path.relative_to(wanted.parent if is_file else wanted): _text(path) for path in chosen}, force=force)
+        if any(path.suffix == ".service" for path in chosen) and sys.prefix != UNITS_PREFIX:
+            note(f"warning: the units start {UNITS_PREFIX}/bin/quorate, but this quorate is in {sys.prefix}; adjust ExecStart")
+    elif is_file:
+        typer.echo(_text(wanted).encode(), nl=False)
+    else:
+        for path in chosen:
+            say(str(path))
+
+
+def shipped_files() -> list[PurePosixPath]:
+    """The relative paths of all files, sorted, without the tests of the alerting rules."""
+    paths = (Path(directory, name) for directory, _, names in os.walk(SHIPPED, followlinks=True) for name in names)
+    relative = (PurePosixPath(path.relative_to(SHIPPED)) for path in paths)
+    return sorted(path for path in relative if not {"tests", "__pycache__"} & set(path.parts))
+
+
+def _text(path: PurePosixPath) -> str:
+    return (SHIPPED / path).read_text(encoding="utf-8")
+
+
+def _write(texts: dict[Path, str], *, force: bool) -> None:
+    from agent.setup.whole_files import has_text, put_file  # noqa: PLC0415 - --help does without
+
+    differing = [str(path) for path, text in texts.items() if os.path.lexists(path) and not has_text(path, text)]
+    if differing and not force:
+        raise Refused(f"nothing was written, because these files exist and differ: {', '.join(differing)}. To replace them, add --force")
+    for path, text in texts.items():
+        say(put_file(path, text, 0o644))

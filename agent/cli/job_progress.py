@@ -1,0 +1,173 @@
+"""For commands that start a job: plan it, start it, follow it to its end, and report the result.
+
+Progress goes to standard error and the result to standard output. Ctrl-C only detaches, because the job runs in the agents.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+import typer
+
+from agent.cli.main import CANNOT_TELL, INTERRUPTED, NO
+from agent.cli.operator_commands import prompt, who
+from agent.cli.options import Asked, NobodyAnswered, Output, Refused, note, refuse_unknown, say, say_json
+from agent.reporting.job_status import JobOutcome, JobPlanStatus, JobStatus
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.instant import observer_elapsed_s
+
+if TYPE_CHECKING:
+    from agent.cli.api_client import ApiClient
+    from agent.configuration.model import Configuration
+
+POLL_S = 0.25
+QUIET_S = 2.0
+"""The least time between two lines of progress within a step."""
+SILENT_S = 120.0
+"""How long a command keeps asking while no agent answers."""
+
+
+def client_for(asked: Asked, configuration: Configuration, group: str) -> ApiClient:
+    """A client for the members and witnesses of the group. Raises UsageError if it is unknown."""
+    refuse_unknown("group", group, configuration.groups)
+    return asked.client(configuration).among((*configuration.groups[group].members, *configuration.groups[group].witnesses))
+
+
+@dataclass(frozen=True, slots=True)
+class JobCommand:
+    """One job, as a command requests it."""
+
+    client: ApiClient
+    subject: str
+    kind: str
+    parameters: Mapping[str, object] = field(default_factory=dict)
+    output: Output = Output.TABLE
+
+    def plan(self) -> JobPlanStatus:
+        return self.client.post("/api/v1/jobs/plan", self._body(), is_repeatable=True).parsed(JobPlanStatus)
+
+    def dry_run(self) -> None:
+        """Print the plan. The exit code is 1 if the job would be refused."""
+        plan = self.plan()
+        if self.output is Output.JSON:
+            say_json(plan)
+        else:
+            for line in (*plan.lines, *([f"refused: {plan.refusal}"] if plan.refusal else [])):
+                say(line)
+        if plan.refusal:
+            raise typer.Exit(NO)
+
+    def start(self, reason: str = "", *, is_confirmed: bool = False) -> JobStatus:
+        """`is_confirmed` answers the job's question in advance. Raises Refused."""
+        identity = SystemClock().nonce()[:8]
+        body = {**self._body(), "identity": identity, "confirmed": is_confirmed, "who": who(), "why": reason}
+        try:
+            job = self.client.post("/api/v1/jobs", body, is_repeatable=True).parsed(JobStatus)
+        except NobodyAnswered as error:
+            raise NobodyAnswered(f"{error}. The job may have started; see: quorate job show {identity}") from None
+        note(f"started the {self.kind} of {self.subject} as job {identity}")
+        return job
+
+    def run(self, reason: str = "", *, detach: bool = False, is_confirmed: bool = False, stops_at_question: bool = False) -> JobStatus:
+        """Start the job, follow it, and print the result. Raises typer.Exit unless it succeeds or is left running."""
+        job = self.start(reason, is_confirmed=is_confirmed)
+        if not detach:
+            job = follow(self.client, job, None if stops_at_question else ask_operator)
+        report(job, self.output)
+        return job
+
+    def _body(self) -> dict[str, object]:
+        return {"subject": self.subject, "kind": self.kind, "parameters": dict(self.parameters)}
+
+
+def ask_operator(job: JobStatus) -> bool | None:
+    """Whether the operator confirms the job's question; None if there is no terminal to ask at."""
+    if not sys.stdin.isatty():
+        return None
+    note(job.question)
+    return prompt(f'Type "{job.subject}" to accept this and continue') == job.subject
+
+
+def follow(client: ApiClient, job: JobStatus, answer: Callable[[JobStatus], bool | None] | None, after_event: int = 0) -> JobStatus:
+    """Print the job's progress until it has ended, or asks a question to which `answer` has none. Declining leaves it waiting."""
+    follower = _Follower(client, job, after_event)
+    try:
+        return follower.follow(answer)
+    except (KeyboardInterrupt, typer.Abort):
+        if follower.job.question:
+            note(f"\nThe job is still waiting, and no backup runs meanwhile. To continue: quorate job confirm {job.identity}")
+        else:
+            note(f"\nThe job continues. To follow it: quorate job show {job.identity} --follow")
+        note(f"To stop it: quorate job abort {job.identity}")
+        raise typer.Exit(INTERRUPTED) from None
+
+
+class _Follower:
+    def __init__(self, client: ApiClient, job: JobStatus, after_event: int) -> None:
+        self._client, self.job, self._clock = client, job, SystemClock()
+        self._path = f"/api/v1/jobs/{job.identity}"
+        self._heard = self._printed = self._clock.now()
+        self._event, self._line = after_event, ""
+
+    def follow(self, answer: Callable[[JobStatus], bool | None] | None) -> JobStatus:
+        while True:
+            self._show()
+            if self.job.outcome is not None:
+                return self.job
+            if self.job.question:
+                if answer is None or not answer(self.job):
+                    return self.job
+                self.job = self._client.post(f"{self._path}/confirm", {"who": who()}, is_repeatable=True).parsed(JobStatus)
+                self._heard = self._clock.now()
+            time.sleep(POLL_S)
+            self._read()
+
+    def _read(self) -> None:
+        try:
+            response = self._client.get(self._path)
+        except (NobodyAnswered, Refused) as error:
+            if isinstance(error, Refused) or observer_elapsed_s(self._heard, self._clock.now()) > SILENT_S:
+                raise NobodyAnswered(f"{error}. The job's result is unknown; see: quorate job show {self.job.identity}") from None
+            self._print(str(error))
+            return
+        self.job, self._heard, self._client = response.parsed(JobStatus), self._clock.now(), self._client.preferring(response.node)
+
+    def _show(self) -> None:
+        job = self.job
+        for event in job.events:
+            if event.number > self._event:
+                note(f"  {event.node}: {event.sentence}")
+                self._event, self._printed = event.number, self._clock.now()
+        if job.outcome is None and job.activity != job.step:
+            self._print(job.activity.removeprefix(f"{job.step}: "))
+
+    def _print(self, line: str) -> None:
+        if line != self._line and observer_elapsed_s(self._printed, self._clock.now()) >= QUIET_S:
+            note(f"    {line}")
+            self._line, self._printed = line, self._clock.now()
+
+
+def report(job: JobStatus, output: Output, wanted: JobOutcome = JobOutcome.SUCCEEDED) -> None:
+    """Print the result. Raises typer.Exit if the job has ended with another outcome than `wanted`."""
+    if output is Output.JSON:
+        say_json(job)
+    else:
+        for line in result_lines(job):
+            say(line)
+    if job.outcome not in (None, wanted):
+        raise typer.Exit(CANNOT_TELL if job.outcome is JobOutcome.UNDECIDED else NO)
+
+
+def result_lines(job: JobStatus) -> list[str]:
+    """How the job has ended, or what it is doing and what can be done about it."""
+    if job.outcome is None:
+        lines = [f"job {job.identity} is running{f' on {job.node}' if job.node else ''}: {job.activity}", *job.report]
+        if job.question:
+            lines += [job.question, f"To continue: quorate job confirm {job.identity}", f"To cancel: quorate job abort {job.identity}"]
+    else:
+        lines = [job.result, *job.report]
+    return [*lines, *([job.way_back] if job.way_back else [])]

@@ -1,0 +1,164 @@
+"""Validation of `groups.*.sites` and `coordination.consul.sites`. Pure. It is imported only for a file that has one of them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from agent.configuration.document import Document, Path, Problem
+from agent.configuration.gates import check_of, named
+from agent.configuration.group_spec import consul_sites
+from agent.configuration.model import Configuration, Consul, Group
+from agent.configuration.wording import nearest
+from agent.decision.lease import Terms
+from agent.toolkit.units import format_duration
+
+SITE_PATTERN = r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
+"""Operators type the name, and `--assume-down` separates names with commas."""
+LONGEST_TAKEOVER_WAIT_S = 20.0
+"""A site that cannot reach the other one promotes nobody after about 50 s without a primary. A failover must fit well inside that."""
+CONSUL_SITES: Path = ("coordination", "consul", "sites")
+
+
+def site_problems(configuration: Configuration, document: Document) -> Iterator[Problem]:
+    two = consul_sites(configuration)
+    yield from _site_names(configuration, document.names("nodes"))
+    consul = configuration.coordination.consul
+    if consul is not None and two:
+        yield from _two_consuls(consul)
+        yield from _nodes_in_two_sites(configuration, two)
+        yield from _gates(configuration, two)
+        if configuration.api.peer_key_file is None and any(group.sites is not None for group in configuration.groups.values()):
+            sentence = "two sites need api.peer_key_file, because the new primary tells the old site directly that the group has moved"
+            yield Problem(CONSUL_SITES, sentence, (("api",),))
+    for name, group in configuration.groups.items():
+        base: Path = ("groups", name)
+        if group.sites is None:
+            yield from _without_sites(base, group, configuration) if two else ()
+        elif group.is_led_elsewhere:
+            yield Problem((*base, "sites"), f"{group.engine} manages failover for this group and knows no sites; remove this key")
+        elif configuration.coordination.local is not None:
+            yield Problem((*base, "sites"), "the local coordinator serves a single host; use coordination.consul, or remove this key")
+        elif two:
+            yield from _with_two_consuls(base, group, configuration, two)
+        else:
+            yield from _with_one_consul(base, group, configuration)
+
+
+def _site_of_nodes(group: Group, configuration: Configuration) -> dict[str, str | None]:
+    return {node: configuration.nodes[node].site for node in (*group.members, *group.witnesses) if node in configuration.nodes}
+
+
+def _site_names(configuration: Configuration, nodes: tuple[str, ...]) -> Iterator[Problem]:
+    """Each name is reported once. The site of a node that no group with `sites` uses is only a label."""
+    places: dict[str, Path] = {site: (*CONSUL_SITES, site) for site in consul_sites(configuration)}
+    for group in configuration.groups.values() if not places else ():
+        for node, site in _site_of_nodes(group, configuration).items() if group.sites is not None else ():
+            if site is not None:
+                places.setdefault(site, ("nodes", node, "site"))
+    for site, path in places.items():
+        if re.fullmatch(SITE_PATTERN, site) is None:
+            yield Problem(path, "expected a site name of letters, digits, dots, - and _ (at most 63, beginning with a letter or digit)")
+        elif site in nodes:
+            yield Problem(path, f"{site} is also the name of a node, and `--assume-down` takes both; rename the site")
+
+
+def _unknown_site(site: str, two: tuple[str, ...]) -> str:
+    shown = f" {site}" if re.fullmatch(SITE_PATTERN, site) else ""
+    return f"unknown site{shown}{nearest(site, two)}; coordination.consul.sites has {' and '.join(two)}"
+
+
+# ------------------------------------------------------------------ one Consul cluster
+
+
+def _with_one_consul(base: Path, group: Group, configuration: Configuration) -> Iterator[Problem]:
+    assert group.sites is not None
+    for node, site in _site_of_nodes(group, configuration).items():
+        if site is None:
+            sentence = f"the node has no site, but group {base[1]} has `sites`; add the key site"
+            yield Problem(("nodes", node), sentence, (("nodes", node, "site"),))
+    if group.sites.first is not None:
+        sentence = "this key applies only if each site has its own Consul; remove it, or set coordination.consul.sites"
+        yield Problem((*base, "sites", "first"), sentence, (("coordination",),))
+
+
+# ------------------------------------------------------------------ a Consul cluster in each of two sites
+
+
+def _two_consuls(consul: Consul) -> Iterator[Problem]:
+    assert consul.sites is not None
+    one, other = consul.sites
+    for url in sorted({*consul.in_site(one).urls} & {*consul.in_site(other).urls}):
+        sentence = f"{url} is also the Consul of {one}; each site needs its own cluster, at a URL that the nodes of both sites can reach"
+        yield Problem((*CONSUL_SITES, other, "url"), sentence, (("coordination",),))
+    if "url" in consul.model_fields_set and all("url" in own.model_fields_set for own in consul.sites.values()):
+        yield Problem(("coordination", "consul", "url"), "this key has no effect, because each site has its own url; remove it")
+
+
+def _nodes_in_two_sites(configuration: Configuration, two: tuple[str, ...]) -> Iterator[Problem]:
+    """A site that no node has is taken for the typing error, instead of every node that has the intended name."""
+    used = {node.site for node in configuration.nodes.values() if node.site is not None}
+    unused, strange = [site for site in two if site not in used], sorted(used - set(two))
+    is_misspelt = len(unused) == len(strange) == 1 and sum(node.site in strange for node in configuration.nodes.values()) > 1
+    for site in unused if is_misspelt or not strange else ():
+        hint = nearest(site, strange) or "; set the key site of its nodes"
+        yield Problem((*CONSUL_SITES, site), f"no node is in this site{hint}", (("nodes",),))
+    for name, node in configuration.nodes.items():
+        if node.site is None:
+            sentence = f"the node has no site, so it has no Consul; add the key site, with {' or '.join(two)}"
+            yield Problem(("nodes", name), sentence, (("nodes", name, "site"),))
+        elif node.site not in two and not is_misspelt:
+            yield Problem(("nodes", name, "site"), _unknown_site(node.site, two))
+
+
+def _are_sites_known(configuration: Configuration, two: tuple[str, ...]) -> bool:
+    return {node.site for node in configuration.nodes.values()} == set(two)
+
+
+def _without_sites(base: Path, group: Group, configuration: Configuration) -> Iterator[Problem]:
+    two = consul_sites(configuration)
+    if not group.is_led_elsewhere and set(two) <= {*_site_of_nodes(group, configuration).values()}:
+        sentence = f"the group has nodes in both sites, which would each elect a leader; add `sites: {{first: {two[0]}}}`"
+        yield Problem(base, sentence, ((*base, "sites"),))
+
+
+def _with_two_consuls(base: Path, group: Group, configuration: Configuration, two: tuple[str, ...]) -> Iterator[Problem]:
+    assert group.sites is not None
+    at, first = (*base, "sites"), group.sites.first
+    if first is None:
+        yield Problem(at, f"the key first is required; set it to the site that has the primary now, {' or '.join(two)}")
+    elif first not in two and not any(node.site == first for node in configuration.nodes.values()):
+        yield Problem((*at, "first"), _unknown_site(first, two))
+    for key in ("sync_standby", "failover_delay"):
+        if key in group.sites.model_fields_set:
+            yield Problem((*at, key), "this key applies only if all sites share one Consul; with two, only an operator moves the group")
+    wait_s = Terms(group.lease.ttl, group.lease.fence_budget).takeover_wait_s
+    if wait_s > LONGEST_TAKEOVER_WAIT_S:
+        sentence = (
+            f"with two sites, the wait for an expired lease (ttl + fence_budget + the clock margin) may be at most "
+            f"{format_duration(LONGEST_TAKEOVER_WAIT_S)}, not {wait_s:.1f}s; lower ttl"
+        )
+        yield Problem((*base, "lease", "ttl"), sentence, ((*base, "lease"),))
+    if not _are_sites_known(configuration, two) or not group.members.keys() <= configuration.nodes.keys():
+        return
+    for site in two:
+        there = [each for node, each in group.candidacies.items() if configuration.nodes[node].site == site]
+        if not any(each.may_lead for each in there):
+            problem = "has no member" if not there else "has only members with nofailover or priority 0"
+            yield Problem((*base, "members"), f"site {site} {problem}, so the group could never move there; add one that may lead")
+        elif site == first and group.sync_timeout == "never" and sum(each.may_be_synchronous for each in there) < 2:
+            sentence = (
+                f"never needs two possible synchronous standbys in {site}, or commits would wait for ever; add one, or set a duration"
+            )
+            yield Problem((*base, "sync_timeout"), sentence, ((*base, "members"),))
+
+
+def _gates(configuration: Configuration, two: tuple[str, ...]) -> Iterator[Problem]:
+    """Check results are shared through the site's own Consul, so they never reach the other site."""
+    for name, gate in configuration.gates.items() if _are_sites_known(configuration, two) else ():
+        for check in sorted({check_of(need) for need in named(gate)} & configuration.checks.keys()):
+            on = configuration.checks[check].on
+            there = {configuration.nodes[node].site for node in on or () if node in configuration.nodes}
+            for site in sorted(set(two) - there) if there else ():
+                sentence = f"no node of {site} runs check {check}, and each site evaluates gates by itself; add one to the check's `on`"
+                yield Problem(("gates", name, "needs"), sentence, (("checks", check),))

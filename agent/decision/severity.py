@@ -1,0 +1,25 @@
+"""How urgent a check's status is. Alerts, notifications, `quorate status` and the web UI all follow this rule."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+SKIPPED = "required_check_unhealthy"
+"""The cause of a check that did not run because of its `requires`. The required check reports the problem."""
+
+
+class Severity(StrEnum):
+    """Prometheus's usual severities, the most urgent first."""
+
+    CRITICAL = "critical"
+    WARNING = "warning"
+    INFO = "info"
+
+
+def severity_of(status: str, configured: str) -> Severity | None:
+    """The severity of a check in this status; None if it is healthy. Only an unhealthy check can be critical."""
+    if status == "healthy":
+        return None
+    if configured == Severity.INFO:
+        return Severity.INFO
+    return Severity.CRITICAL if status == "unhealthy" and configured == Severity.CRITICAL else Severity.WARNING

@@ -1,0 +1,155 @@
+"""Rules for a group whose two sites each have their own coordinator. Pure. docs/protocol.md gives the reasons.
+
+The lease is in the coordinator of the active site. Every node also reads the standby site's coordinator, and writes its heartbeat there.
+A recovery that names a member of the standby site is stored there too, and *moves* the group: the newer lease is then in that coordinator.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from agent.decision.group import GroupSpec
+from agent.decision.order import SILENCE_S, OpenOrder, OrderKind, OrderRequest
+from agent.decision.quorum import FRESH_PERIODS, has_spoken, is_fresh
+from agent.decision.view import CoordinationView, MemberView, ServiceState, StandbySite, View
+from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
+
+CLOCK_MARGIN_S = 2.0
+"""Exceeds what the clocks of two hosts may differ by in SILENCE_S."""
+MAX_TAKEOVER_WAIT_S = 20.0
+"""A longer one would leave too little of SILENCE_S for a failover."""
+
+
+def is_move(group: GroupSpec, request: OrderRequest) -> bool:
+    """Whether the order belongs in the standby site's coordinator."""
+    return request.kind is OrderKind.RECOVER and group.active_site is not None and request.node in {*group.nodes} - {*group.voters}
+
+
+def has_answered(coordination: CoordinationView, group: GroupSpec, now: Instant) -> bool:
+    return coordination.answered is not None and observer_elapsed_s(coordination.answered, now) <= FRESH_PERIODS * group.renew_s
+
+
+def is_reachable(view: View, now: Instant) -> bool:
+    """Whether the standby site's coordinator has answered lately."""
+    return view.standby_site is not None and has_answered(view.standby_site.coordination, view.group, now)
+
+
+def current_orders(view: View, now: Instant) -> tuple[OpenOrder, ...]:
+    """Without the orders in a standby site that is unreachable, which may have been closed long ago."""
+    return tuple(each for each in view.orders if not is_move(view.group, each.order.request) or is_reachable(view, now))
+
+
+# ------------------------------------------------------------------ which site is active
+
+
+def is_superseded(view: View) -> bool:
+    """Whether the standby site's coordinator has the newer lease."""
+    own, other = view.lease.record, None if view.standby_site is None else view.standby_site.lease.record
+    return other is not None and other.epoch >= view.highest_epoch and (own is None or other.epoch > own.epoch)
+
+
+def must_move(view: View, now: Instant) -> bool:
+    """A primary is not given up for a site that has none: that site may have been recovered by mistake, and have been down since."""
+    if view.standby_site is None or view.recovery is not None or not is_superseded(view):
+        return False
+    return not _had_a_primary(view, now) or _has_a_primary(view.standby_site, view.group)
+
+
+def _had_a_primary(view: View, now: Instant) -> bool:
+    """A primary that was seen before a move to which this node consented proves nothing."""
+    return view.move_epoch <= view.highest_epoch and _is_recent(view, view.active_at, now)
+
+
+def _is_recent(view: View, moment: Instant | None, now: Instant) -> bool:
+    return moment is not None and holder_elapsed_s(moment, now) < evidence_lasts_s(view)
+
+
+def _has_a_primary(site: StandbySite, group: GroupSpec) -> bool:
+    """As of the last reading."""
+    answered, since = site.coordination.answered, site.coordination.since
+    primaries = (member for name, member in site.members.items() if member.state is ServiceState.PRIMARY and name not in group.voters)
+    return answered is not None and any(is_fresh(member, group.renew_s, answered) and has_spoken(member, since) for member in primaries)
+
+
+def stands_by(view: View) -> bool:
+    """Whether the last reading of the standby site's coordinator shows that this site is the active one.
+
+    It must have been read for long enough that the nodes there were heard, in case it was emptied or restored.
+    """
+    site, group = view.standby_site, view.group
+    if site is None or site.coordination.since is None or site.coordination.answered is None:
+        return False
+    if observer_elapsed_s(site.coordination.since, site.coordination.answered) < group.terms.takeover_wait_s:
+        return False
+    members = [site.members.get(name) for name in group.members if name not in group.voters]
+    knows_no_more = all(m is not None and m.recollection is not None and m.recollection.epoch <= view.highest_epoch for m in members)
+    return knows_no_more and view.recovery is None and not is_superseded(view) and not _has_a_primary(site, group)
+
+
+def evidence_lasts_s(view: View) -> float:
+    """A promotion that the evidence allows has ended, or has been fenced, before the other site can assume this one down."""
+    recorded_s = 0.0 if view.lease.record is None else view.lease.record.longest_wait_s
+    return SILENCE_S - CLOCK_MARGIN_S - max(view.group.terms.takeover_wait_s, recorded_s)
+
+
+def is_active(view: View, now: Instant) -> bool:
+    """Whether there is recent evidence that the group has not moved. Always true with one coordinator."""
+    if view.standby_site is None:
+        return True
+    if is_superseded(view):
+        return False
+    return _had_a_primary(view, now) or (_is_recent(view, view.standby_site.contact, now) and stands_by(view))
+
+
+# ------------------------------------------------------------------ the view during a recovery
+
+
+def with_all_heartbeats(view: View, now: Instant) -> View:
+    """A node that is silent in the active site's coordinator is shown with its heartbeat from the other one, if that is newer."""
+    if view.standby_site is None:
+        return view
+    return replace(view, members=_merged(view.members, view.standby_site.members, view.group.renew_s, now))
+
+
+def _merged(first: Mapping[str, MemberView], second: Mapping[str, MemberView], renew_s: float, now: Instant) -> dict[str, MemberView]:
+    def is_better(name: str) -> bool:
+        own = first.get(name)
+        return own is None or (not is_fresh(own, renew_s, now) and own.moved.boot_ns < second[name].moved.boot_ns)
+
+    return {**first, **{name: member for name, member in second.items() if is_better(name)}}
+
+
+def for_order(view: View, request: OrderRequest, now: Instant) -> View:
+    """The view from the coordinator in which the order belongs, with the newer of the two lease records."""
+    site, active = view.standby_site, view.group.active_site
+    if site is None or active is None or request.kind is not OrderKind.RECOVER:
+        return view
+    lease = site.lease if is_superseded(view) else view.lease
+    if not is_move(view.group, request):
+        return replace(with_all_heartbeats(view, now), lease=replace(lease, entry=view.lease.entry))
+    members = {**site.members, view.node: view.members[view.node]}
+    return replace(
+        view,
+        group=view.group.with_active_site(site.name),
+        coordination=replace(site.coordination, heard_epoch=view.coordination.heard_epoch, heard_sequence=view.coordination.heard_sequence),
+        lease=replace(lease, entry=site.lease.entry),
+        members=_merged(members, view.members, view.group.renew_s, now),
+        standby_site=StandbySite(active, view.coordination, view.lease, view.members),
+        is_of_standby_site=not view.is_of_standby_site,
+    )
+
+
+def for_decision(view: View, now: Instant) -> View:
+    """During a recovery a leader keeps its own view, in order to renew until it has stopped. The other nodes take that of the order.
+
+    A record that comes from another coordinator than the lease entry is not trusted, so that only the rules of the recovery act.
+    """
+    if view.standby_site is None or view.recovery is None:
+        return view
+    if view.tenure is not None:
+        return with_all_heartbeats(view, now)
+    shown = for_order(view, view.recovery.order.request, now)
+    if shown.is_of_standby_site or is_superseded(view):
+        return replace(shown, coordination=replace(shown.coordination, went_back=True))
+    return shown

@@ -1,0 +1,254 @@
+"""Backups of a Postgres group with pgBackRest, as one member sees them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from pathlib import Path
+from typing import LiteralString
+
+import psycopg
+from psycopg.rows import TupleRow
+
+from actions.base import ActionError
+from actions.postgres import archive_gaps, files
+from actions.postgres.archive_history import Backup, History, coverage, history_name, timelines_in
+from actions.postgres.instance import PostgresInstance, parse_lsn
+from actions.postgres.lifecycle import flush
+from actions.postgres.pgbackrest import OTHER_CLUSTER, Repository, Stanza
+from actions.postgres.session import PostgresSession, words_of
+from agent.configuration.model import Configuration
+from agent.engines.backup_tool import BackupTool, Repair, Requirement
+from agent.engines.postgres.adapter import instance_and_upstreams
+from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected, with_owner
+from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange
+
+SERVER = """
+SELECT pg_is_in_recovery(), (SELECT system_identifier FROM pg_control_system()), coalesce(last_archived_wal, ''),
+  coalesce(pg_last_wal_replay_lsn(), '0/0')::text,
+  (SELECT json_object_agg(name, setting) FROM pg_settings
+   WHERE name IN ('archive_mode', 'archive_command', 'archive_library', 'archive_timeout', 'wal_keep_size'))
+FROM pg_stat_archiver
+"""
+TIMELINES = "SELECT timeline_id, pg_walfile_name(pg_current_wal_lsn()) FROM pg_control_checkpoint()"
+CHECKPOINT_S = 1800.0
+MAX_TIMELINES_TRIED = 16
+DAMAGED = "it contains pages with invalid checksums"
+
+
+@dataclass(frozen=True, slots=True)
+class _Server:
+    is_standby: bool
+    system_id: int
+    last_archived: str
+    replayed_lsn: int
+    settings: Mapping[str, str]
+    history: History
+
+
+def stanza_of(configuration: Configuration, group: str, node: str) -> Stanza:
+    """For a member of a group that has `backups.pgbackrest`."""
+    backups = configuration.groups[group].backups
+    assert backups is not None
+    assert backups.pgbackrest is not None
+    config = backups.pgbackrest.config
+    own = None if config is None else Path(str(config).replace("{node}", node))
+    return Stanza(with_owner(instance_and_upstreams(configuration, group, node)[0]), backups.pgbackrest.stanza or group, own)
+
+
+async def finish_promotion(instance: PostgresInstance) -> None:
+    """Hasten the first checkpoint after a promotion. Postgres spreads it over minutes, and pgBackRest refuses a primary until then."""
+    session = PostgresSession(instance)
+    try:
+        with contextlib.suppress(ActionError, psycopg.Error):  # pgBackRest reports whatever is wrong with the server
+            checkpointed, segment = (await session.rows(TIMELINES))[0]
+            if checkpointed != int(segment[:8], 16):
+                await flush(session, CHECKPOINT_S)
+    finally:
+        await session.drop()
+
+
+class PostgresBackups(BackupTool):
+    """pgBackRest."""
+
+    name = "pgBackRest"
+
+    def __init__(self, configuration: Configuration, group: str, node: str) -> None:
+        super().__init__(configuration, group, node)
+        self._stanza = stanza_of(configuration, group, node)
+        self._instance = self._stanza.instance
+        self._missing: dict[int, tuple[str, ...]] = {}
+        self._row_for_root: TupleRow | None = None
+
+    async def begin_command(self) -> None:
+        try:
+            await self._query(SERVER)
+        except ActionError as error:
+            if is_root_rejected(str(error)):
+                with contextlib.suppress(ActionError, OSError), as_data_owner(self._instance):
+                    self._row_for_root = await self._query(SERVER)
+
+    async def _query(self, statement: LiteralString) -> TupleRow:
+        session = PostgresSession(self._instance)
+        try:
+            return (await session.rows(statement))[0]
+        except psycopg.Error as error:
+            raise ActionError(f"cannot query Postgres on {self.node}: {words_of(error)}") from error
+        finally:
+            await session.drop()
+
+    async def _server(self) -> _Server:
+        is_standby, system_id, last_archived, replayed, settings = self._row_for_root or await self._query(SERVER)
+        try:
+            timeline = await asyncio.to_thread(files.newest_timeline, self._instance.data_dir)
+            history = History(timeline, await asyncio.to_thread(files.read_history, self._instance.data_dir, timeline))
+        except OSError as error:
+            raise ActionError(f"cannot read the timeline history on {self.node}: {words_of(error)}") from error
+        return _Server(is_standby, system_id % (1 << 64), last_archived, parse_lsn(replayed), settings, history)
+
+    async def unmet_requirements(self) -> tuple[Requirement, ...]:
+        try:
+            archive_command = self._stanza.archive_command
+        except ActionError as error:
+            return (Requirement(str(error)),)
+        group = self.configuration.groups[self.group]
+        from_standby = group.backups is not None and group.backups.read_from == "standby"
+        unmet = [Requirement(*each) for each in await self._stanza.configuration_problems(from_standby=from_standby)]
+        try:
+            settings = (await self._server()).settings
+        except ActionError:
+            if unmet:
+                return tuple(unmet)
+            raise
+        if lines := tuple(missing_settings(settings, archive_command, self._stanza.name, group.objectives.restore.rpo)):
+            apply = "reload Postgres" if settings["archive_mode"] == "on" else f"run: quorate restart {self.group}"
+            names = ", ".join(line.partition(" ")[0] for line in lines)
+            unmet.append(Requirement(f"Postgres is not set up for archiving ({names}); change postgresql.conf, then {apply}", lines))
+        return tuple(unmet)
+
+    async def prepare(self) -> bool:
+        if (await self._server()).is_standby:
+            for repository in await asyncio.gather(*map(self._stanza.info, await self.repository_numbers())):
+                if not repository.has_stanza:
+                    return False
+                if repository.problem:
+                    raise ActionError(f"repository {repository.number}: {repository.problem}")
+            return True
+        await self._stanza.create()
+        await self._stanza.check()
+        return True
+
+    async def repository_numbers(self) -> tuple[int, ...]:
+        return await self._stanza.repository_numbers()
+
+    async def read(self, number: int) -> RepositoryStatus:
+        """The history is the local server's if it is running, and otherwise the newest one that the repository can restore."""
+        self._missing.pop(number, None)
+        try:
+            server = await self._server()  # before the listing, which must then include `last_archived`
+        except ActionError:
+            server = None
+        repository = await self._stanza.info(number)
+        if repository.problem:
+            raise ActionError(repository.problem)
+        archived = await self._stanza.archived(repository)
+        is_own = server is not None and server.system_id == repository.system_id
+        history = server.history if server is not None and is_own else await self._newest_history(repository, archived)
+        last_archived = server.last_archived if server is not None and is_own and not server.is_standby else ""
+        status, missing = await asyncio.to_thread(_status, repository, archived, history, last_archived)
+        if server is not None and not is_own:
+            return replace(status, problem=OTHER_CLUSTER, is_broken=True)
+        if server is None:  # without the group's history, no timeline is known to be foreign
+            return replace(status, warning="")
+        self._missing[number] = missing
+        return status
+
+    async def _newest_history(self, repository: Repository, archived: Mapping[str, float]) -> History:
+        if not repository.backups:
+            return History(1)
+        newest = repository.backups[-1]
+        candidates = [each for each in timelines_in(archived) if each >= newest.timeline and history_name(each) in archived]
+        for timeline in reversed(candidates[-MAX_TIMELINES_TRIED:]):
+            if (history := await self._stanza.history(repository, timeline)).includes(newest):
+                return history
+        return History(newest.timeline)
+
+    async def access_problem(self, number: int) -> str:
+        repository = await self._stanza.info(number)
+        return repository.problem if repository.has_stanza else "it has no stanza here; a directory must be shared by all members"
+
+    async def archive_lag_s(self, now_wall_s: float) -> float | None:
+        since_wall_s = await asyncio.to_thread(archive_gaps.waiting_since_wall_s, self._instance.data_dir)
+        return 0.0 if since_wall_s is None else max(0.0, now_wall_s - since_wall_s)
+
+    async def archive_now(self) -> None:
+        """A promotion restarts the timer of archive_timeout, so the writes just before it would wait up to twice as long."""
+        await self._query("SELECT pg_switch_wal()")
+
+    async def repair(self, number: int) -> Repair:
+        if (missing := self._missing.get(number)) is None:
+            raise ActionError("cannot check the WAL archive, because Postgres did not respond")
+        absent = await asyncio.to_thread(archive_gaps.send_again, self._instance.data_dir, missing)
+        return Repair(len(absent) < len(missing), absent)
+
+    async def supply(self, wanted: tuple[str, ...]) -> int:
+        try:
+            server = await self._server()
+            history, replayed_lsn = server.history, server.replayed_lsn
+        except ActionError:
+            history, replayed_lsn = History(0), 0
+        found = await asyncio.to_thread(archive_gaps.complete_files, self._instance.data_dir, wanted, history, replayed_lsn)
+        for path in found:
+            await self._stanza.push(path)
+        return len(found)
+
+
+def missing_settings(settings: Mapping[str, str], archive_command: str, stanza: str, rpo_s: float) -> Iterator[str]:
+    """The lines that postgresql.conf needs. `archive_command` may be a script of the user's, so only an obvious mistake counts."""
+    if settings["archive_mode"] != "on":
+        yield "archive_mode = on"
+    words = settings["archive_command"].replace("--stanza=", "--stanza ").split()
+    named = [name.strip("'\"") for word, name in pairwise(words) if word == "--stanza"]
+    if "pgbackrest" not in settings["archive_command"] or named not in ([], [stanza]):
+        yield "archive_command = '" + archive_command.replace("\\", "\\\\").replace("'", "''") + "'"
+    if settings.get("archive_library"):
+        yield "archive_library = ''"
+    if not 0 < int(settings["archive_timeout"]) <= max(1.0, rpo_s):
+        yield f"archive_timeout = {max(1, min(60, int(rpo_s / 2)))}"
+    if int(settings["wal_keep_size"]) == 0:
+        yield "wal_keep_size = 1GB"
+
+
+def _status(
+    repository: Repository, archived: Mapping[str, float], history: History, last_archived: str
+) -> tuple[RepositoryStatus, tuple[str, ...]]:
+    """The repository's status, and the files that it lacks."""
+    found = coverage(repository.backups, archived, history, last_archived)
+    # pgBackRest expires the history files of timelines before that of the oldest backup.
+    first = max(2, found.backups[0].timeline if found.backups else history.timeline)
+    histories = tuple(name for name in map(history_name, range(first, history.timeline + 1)) if name not in archived)
+    newest_timeline = max((int(name[:8], 16) for name in archived), default=0)
+    foreign = (
+        f"it contains timeline {newest_timeline}, which this group never used, and which a restore without quorate would follow. "
+        "Turn off archive_mode in test restores, and switch over"
+    )
+    usable = frozenset(found.backups)
+    status = RepositoryStatus(
+        repository.number,
+        backups=tuple(_entry(backup, history, is_usable=backup in usable) for backup in repository.backups),
+        restorable=tuple(TimeRange(each.from_wall_s, each.to_wall_s) for each in found.restorable),
+        holes=tuple(TimeRange(each.from_wall_s, each.to_wall_s) for each in found.holes),
+        warning=foreign if newest_timeline > history.timeline and found.backups else "",
+        is_broken=found.is_broken,
+        newest_timeline=newest_timeline,
+    )
+    return status, (*histories, *found.missing)
+
+
+def _entry(backup: Backup, history: History, *, is_usable: bool) -> BackupEntry:
+    unusable = "its WAL is missing" if history.includes(backup) else f"it is not in the history of timeline {history.timeline}"
+    problem = unusable if not is_usable else DAMAGED if backup.has_damaged_pages else ""
+    return BackupEntry(backup.label, backup.type, backup.started_wall_s, backup.ended_wall_s, backup.size_bytes, problem, is_usable)

@@ -1,0 +1,1 @@
+"""Jobs: backups, restores, drills and restarts. Each is a fixed list of steps with one record in the coordinator."""

@@ -1,0 +1,1 @@
+"""Backups: the job that takes them, and the check that watches the repositories."""

@@ -1,0 +1,106 @@
+"""What a group's nodes tell each other about its backups, through the coordinator.
+
+The leader writes the status, and may ask one member at a time for WAL files. Each member writes whether it is set up for backups.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import ClassVar
+
+from agent.coordination.coordinator import Coordinator, Snapshot
+from agent.coordination.values import decode, encode
+from agent.decision.transaction import Operation, Verb
+from agent.reporting.backup_status import BackupStatus
+from agent.toolkit.clock import Clock
+from agent.toolkit.errors import CoordinationError
+from agent.toolkit.instant import Instant, observer_elapsed_s
+
+WAIT_S = 30.0
+WRITE_S = 5.0
+RETRY_S = 2.0
+STALE_S = 120.0
+
+
+@dataclass(frozen=True, slots=True)
+class FileRequest:
+    """Asks `node` to archive those of `files` that it has. Two members that sent one file at once could damage it."""
+
+    may_grow: ClassVar[bool] = True
+    identity: str
+    node: str
+    files: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderReport:
+    """Rewritten well within `STALE_S`."""
+
+    may_grow: ClassVar[bool] = True
+    status: BackupStatus
+    wall_s: float
+    request: FileRequest | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class MemberReport:
+    """`answered` is the last request that the member has completed, and `supplied` the number of files that it archived for it."""
+
+    may_grow: ClassVar[bool] = True
+    problem: str = ""
+    answered: str = ""
+    supplied: int = 0
+
+
+class Board:
+    """One group's reports, as last read."""
+
+    def __init__(self, group: str, coordinator: Coordinator, clock: Clock) -> None:
+        self._coordinator, self._clock = coordinator, clock
+        self._folder = f"_backups/{group}/"
+        self._changed: Instant | None = None
+        self.leader: LeaderReport | None = None
+        self.members: dict[str, MemberReport] = {}
+
+    @property
+    def is_stale(self) -> bool:
+        return self._changed is None or observer_elapsed_s(self._changed, self._clock.now()) > STALE_S
+
+    async def watch(self) -> None:
+        index = 0
+        while True:
+            try:
+                snapshot = await (
+                    self._coordinator.wait(self._folder, index, WAIT_S) if index else self._coordinator.read(self._folder, WAIT_S)
+                )
+            except CoordinationError:
+                await asyncio.sleep(RETRY_S)
+                continue
+            self._take(snapshot)
+            index = snapshot.index
+            await asyncio.sleep(0.05 if index else RETRY_S)
+
+    def _take(self, snapshot: Snapshot) -> None:
+        values = {key.removeprefix(self._folder): entry.value for key, entry in snapshot.entries.items()}
+        reports = {key.removeprefix("members/"): decode(MemberReport, value) for key, value in values.items() if key.startswith("members/")}
+        self.members = {node: report for node, report in reports.items() if report is not None}
+        leader = decode(LeaderReport, values["leader"]) if "leader" in values else None
+        if leader is not None and leader != self.leader:
+            # Only a report that was there before this agent started has to be dated by the wall clock.
+            is_old = self.leader is None and self._clock.wall_s() - leader.wall_s > STALE_S
+            self.leader, self._changed = leader, None if is_old else self._clock.now()
+
+    async def write_leader(self, report: LeaderReport) -> bool:
+        self.leader, self._changed = report, self._clock.now()
+        return await self._write("leader", report)
+
+    async def write_member(self, node: str, report: MemberReport) -> bool:
+        return await self._write(f"members/{node}", report)
+
+    async def _write(self, key: str, report: object) -> bool:
+        try:
+            await self._coordinator.transact((Operation(Verb.SET, f"{self._folder}{key}", value=encode(report)),), WRITE_S)
+        except CoordinationError:
+            return False
+        return True

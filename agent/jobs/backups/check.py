@@ -1,0 +1,185 @@
+"""The backup check of one group on one node. Every node follows the leader's report, and a member also does its share of the work."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import replace
+
+import structlog
+
+from actions.base import ActionError
+from agent.decision.event_kind import EventKind
+from agent.engines.backup_tool import BackupTool, backup_tool_of
+from agent.engines.contract import SupportsBackups
+from agent.jobs.backups.board import Board, FileRequest, MemberReport
+from agent.jobs.backups.survey import Survey
+from agent.jobs.control import JobControl
+from agent.jobs.host import Host
+from agent.reporting.backup_status import BackupStatus
+from agent.reporting.job_status import JobsStatus
+from agent.toolkit.instant import observer_elapsed_s
+from checks.base import Status
+
+log = structlog.get_logger()
+
+POLL_S = 0.5
+INSPECT_S = 60.0
+INSPECT_AGAIN_S = 5.0
+"""While this member is not set up correctly, or its server does not respond."""
+AFTER_BUG_S = 60.0
+STOP_S = 1.0
+
+
+class BackupCheck:
+    """The check `GROUP-backup`. `start` may be called again after a reload."""
+
+    def __init__(self, host: Host, group: str, control: Callable[[], Awaitable[JobControl]], jobs: Callable[[], JobsStatus]) -> None:
+        self._host, self._group, self._control, self._jobs = host, group, control, jobs
+        self._board = Board(group, host.coordinator, host.clock)
+        self._report = MemberReport()
+        self._problem: str | None = None
+        self._logged = Status.UNKNOWN.value
+        self._tasks: list[asyncio.Task[None]] = []
+
+    @property
+    def status(self) -> BackupStatus:
+        """From memory."""
+        report = self._board.leader
+        if report is None:
+            group, sentence = self._host.group(self._group), "no leader has read the repositories yet"
+            if group is not None and group.leader is None:
+                sentence += f". If the group's data was lost, restore it with: quorate create {self._group} --from-backup"
+            return BackupStatus(self._group, "", "", 0.0, Status.UNKNOWN.value, sentence)
+        if not self._board.is_stale:
+            return report.status
+        sentence = f"{report.status.node} no longer reports; the group has no primary, or the coordinator is unreachable"
+        return replace(report.status, status=Status.UNKNOWN.value, sentence=sentence, archive_lag_s=None)
+
+    async def start(self) -> None:
+        await self._cancel()
+        host = self._host
+        loops: list[Callable[[], Coroutine[None, None, None]]] = [self._board.watch]
+        if host.node in host.configuration.groups[self._group].members:
+            tool = await asyncio.to_thread(backup_tool_of, host.configuration, self._group, host.node)
+            loops += [lambda: self._follow_role(tool), lambda: self._inspect(tool), lambda: self._serve(tool)]
+        self._tasks = [asyncio.create_task(_keep_running(loop), name=f"backup check of {self._group}") for loop in loops]
+
+    async def stop(self) -> None:
+        await self._cancel()
+        self._tell_service(None)
+
+    async def _cancel(self) -> None:
+        tasks, self._tasks = self._tasks, []
+        await _end(*tasks)
+
+    def _tell_service(self, newest_timeline: int | None) -> None:
+        service = self._host.loops[self._group].tools.service
+        if isinstance(service, SupportsBackups):
+            service.use_backups(newest_timeline)
+
+    async def _follow_role(self, tool: BackupTool) -> None:
+        """Run a survey while this node is the primary."""
+        while True:
+            await asyncio.sleep(POLL_S)
+            self._note_status()
+            if not self._host.groups.is_primary_here(self._group):
+                continue
+            survey = Survey(self._host, tool, self._board, self._control)
+            task = asyncio.create_task(survey.run(), name=f"survey the backups of {self._group}")
+            try:
+                await self._accompany(survey, task)
+            finally:
+                await _end(task)
+
+    async def _accompany(self, survey: Survey, task: asyncio.Task[None]) -> None:
+        ended, members = self._ended_jobs(), self._board.members
+        while self._host.groups.is_primary_here(self._group, or_unresponsive=True):
+            if (await asyncio.wait({task}, timeout=POLL_S))[0]:
+                return task.result()
+            self._note_status()
+            if ended != (ended := self._ended_jobs()):
+                survey.refresh()
+            if members != (members := self._board.members):
+                survey.publish_soon()
+        return None
+
+    def _ended_jobs(self) -> list[str]:
+        return [kind.last.identity for kind in self._jobs().kinds if kind.subject == self._group and kind.last is not None]
+
+    def _note_status(self) -> None:
+        status, audit = self.status, self._host.audit
+        own = (each.newest_timeline for each in status.repositories if not (each.problem and each.is_broken))
+        self._tell_service(max(own, default=0))
+        if status.status != self._logged:
+            self._logged = status.status
+            note = audit.note if status.status == Status.HEALTHY else audit.warn
+            note(EventKind.CHECK_CHANGED, None, None, f"{status.check_name} is {status.status}: {status.sentence}", check=status.check_name)
+
+    async def _inspect(self, tool: BackupTool) -> None:
+        while True:
+            delay_s = INSPECT_AGAIN_S
+            with contextlib.suppress(ActionError):
+                unmet = await tool.unmet_requirements()
+                self._problem = (
+                    f"{unmet[0].problem} (see: quorate backup setup {self._group})" if unmet else await self._access_problem(tool)
+                )
+                delay_s = INSPECT_AGAIN_S if self._problem else INSPECT_S
+            await asyncio.sleep(delay_s)
+
+    async def _access_problem(self, tool: BackupTool) -> str:
+        """Only for repositories that the leader can read, so the cause is on this member."""
+        status = self.status
+        for repository in status.repositories if status.node != self._host.node else ():
+            if not repository.problem and (problem := await tool.access_problem(repository.number)):
+                return f"cannot use repository {repository.number}: {problem}"
+        return ""
+
+    async def _serve(self, tool: BackupTool) -> None:
+        """Answer the leader's requests, and keep this member's report in the coordinator."""
+        host, written = self._host, None
+        while True:
+            request = self._request()
+            if request is not None and request.identity != self._report.answered:
+                self._report = replace(self._report, answered=request.identity, supplied=await self._supply(tool, request))
+            if self._problem is not None:
+                self._report = replace(self._report, problem=self._problem)
+            is_recent = (
+                written is not None and written[0] == self._report and observer_elapsed_s(written[1], host.clock.now()) < INSPECT_AGAIN_S
+            )
+            if self._board.members.get(host.node) != self._report and not is_recent:
+                written = self._report, host.clock.now()
+                await self._board.write_member(host.node, self._report)
+            await asyncio.sleep(POLL_S)
+
+    def _request(self) -> FileRequest | None:
+        request = None if self._board.leader is None or self._board.is_stale else self._board.leader.request
+        return request if request is not None and request.node == self._host.node else None
+
+    async def _supply(self, tool: BackupTool, request: FileRequest) -> int:
+        """It stops when the leader withdraws the request, because another member is asked next."""
+        task = asyncio.create_task(tool.supply(request.files))
+        try:
+            while self._request() == request:
+                if (await asyncio.wait({task}, timeout=POLL_S))[0]:
+                    return task.result()
+        except ActionError as error:
+            log.warning("archive.audit_failed", group=self._group, reason=str(error))
+        finally:
+            await _end(task)
+        return 0
+
+
+async def _keep_running(loop: Callable[[], Coroutine[None, None, None]]) -> None:
+    while True:
+        try:
+            await loop()
+        except Exception:
+            log.exception("jobs.internal_error")
+        await asyncio.sleep(AFTER_BUG_S)
+
+
+async def _end(*tasks: asyncio.Task[object]) -> None:
+    if running := [task for task in tasks if task.cancel()]:
+        await asyncio.wait(running, timeout=STOP_S)

@@ -1,0 +1,222 @@
+"""The leader's part of the backup check: it reads the repositories, repairs their archives, and publishes the result.
+
+Each repository has its own task, so a frozen one delays no other. A hole is repaired from the leader's WAL, then from that of the other
+members. If it remains and follows the newest backup, a new backup is started.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+
+import structlog
+
+from actions.base import ActionError
+from agent.engines.backup_tool import BackupTool
+from agent.jobs.backups.board import Board, FileRequest, LeaderReport
+from agent.jobs.backups.verdict import Evidence, abridged, assess, overdue_before_wall_s
+from agent.jobs.contract import JobRefused
+from agent.jobs.control import JobControl
+from agent.jobs.host import Host
+from agent.jobs.schedules import schedules_of
+from agent.reporting.backup_status import BackupStatus, RepositoryStatus
+from agent.reporting.job_status import JobRequest
+from agent.toolkit.errors import CoordinationError
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.waiting import wait_for_event
+
+log = structlog.get_logger()
+
+READ_S = 300.0
+RETRY_S = 30.0
+"""Between reads of a repository that is not in order."""
+FIRST_REPAIR_S = 1.0
+REPAIR_S = 120.0
+"""How long a hole may be under repair before the check is unhealthy."""
+SUPPLY_S = 60.0
+MAX_REQUESTED = 256
+HEARD_S = 5.0
+NEXT_BACKUP_S = 900.0
+"""The least time between two backups that one repository's holes cause."""
+MEASURE_S = 5.0
+REPUBLISH_S = 30.0
+
+
+@dataclass(slots=True)
+class _Repository:
+    number: int
+    status: RepositoryStatus | None
+    read_wall_s: float | None
+    bell: asyncio.Event = field(default_factory=asyncio.Event)
+    broken_since: Instant | None = None
+    is_beyond_repair: bool = False
+    backup_started: Instant | None = None
+
+
+class Survey:
+    """One term of this node as the group's leader. It begins with what the previous leader published."""
+
+    def __init__(self, host: Host, tool: BackupTool, board: Board, control: Callable[[], Awaitable[JobControl]]) -> None:
+        self._host, self._tool, self._board, self._control = host, tool, board, control
+        self._group = tool.configuration.groups[tool.group]
+        self._repositories: list[_Repository] = []
+        self._problem = ""
+        self._request: FileRequest | None = None
+        self._asking = asyncio.Lock()
+        self._changed = asyncio.Event()
+        self._began = host.clock.now()
+        self._has_taken_over = board.leader is not None and board.leader.status.node != host.node
+
+    def refresh(self) -> None:
+        for repository in self._repositories:
+            repository.bell.set()
+
+    def publish_soon(self) -> None:
+        self._changed.set()
+
+    async def run(self) -> None:
+        """Returns when the list of repositories has changed."""
+        try:
+            await self._tool.archive_now()
+        except ActionError as error:
+            log.warning("archive.audit_failed", group=self._tool.group, reason=str(error))
+        numbers = await self._numbers()
+        before = None if self._board.leader is None else self._board.leader.status
+        known = {} if before is None else {each.number: each for each in before.repositories}
+        self._repositories = [_Repository(n, known.get(n), before.read_wall_s if before and n in known else None) for n in numbers]
+        async with asyncio.TaskGroup() as tasks:
+            running = [tasks.create_task(self._publish()), *(tasks.create_task(self._keep(each)) for each in self._repositories)]
+            while await self._numbers() == numbers:  # noqa: ASYNC110 - the tool's configuration file can change at any time
+                await asyncio.sleep(RETRY_S if numbers else MEASURE_S)
+            for task in running:
+                task.cancel()
+
+    async def _numbers(self) -> tuple[int, ...]:
+        try:
+            numbers, self._problem = await self._tool.repository_numbers(), ""
+        except ActionError as error:
+            numbers, self._problem = (), str(error)
+        return numbers
+
+    async def _keep(self, repository: _Repository) -> None:
+        repair_s = FIRST_REPAIR_S
+        while True:
+            repository.bell.clear()
+            status = await self._read(repository)
+            if not status.problem and await self._repair(repository, status):
+                wait_s, repair_s = repair_s, min(READ_S, 2 * repair_s)
+            else:
+                wait_s, repair_s = RETRY_S if status.problem or status.is_broken or status.newest is None else READ_S, FIRST_REPAIR_S
+            await wait_for_event(repository.bell, wait_s)
+
+    async def _read(self, repository: _Repository) -> RepositoryStatus:
+        wall_s = self._host.clock.wall_s()
+        try:
+            status = abridged(await self._tool.read(repository.number))
+        except ActionError as error:
+            status = replace(repository.status or RepositoryStatus(repository.number), problem=str(error))
+        repository.status, repository.read_wall_s = status, wall_s
+        repository.broken_since = (repository.broken_since or self._host.clock.now()) if status.is_broken else None
+        repository.is_beyond_repair &= status.is_broken
+        self._changed.set()
+        return status
+
+    async def _repair(self, repository: _Repository, status: RepositoryStatus) -> bool:
+        """Whether the repair is unfinished, so that the repository should be read again soon."""
+        try:
+            repair = await self._tool.repair(repository.number)
+        except ActionError as error:
+            log.warning("archive.audit_failed", group=self._tool.group, reason=str(error))
+            return True
+        if (bool(repair.wanted) and await self._ask_members(repair.wanted)) or repair.is_pending:
+            return True
+        if status.is_broken:
+            repository.is_beyond_repair = True
+            self._changed.set()
+            await self._back_up(repository)
+        return False
+
+    async def _ask_members(self, wanted: tuple[str, ...]) -> bool:
+        """Whether one of them has archived a file."""
+        async with self._asking:
+            try:
+                for node in self._group.members:
+                    if node != self._host.node and self._is_heard(node) and await self._ask(node, wanted[:MAX_REQUESTED]):
+                        return True
+            finally:
+                self._request = None
+                self._changed.set()
+        return False
+
+    async def _ask(self, node: str, wanted: tuple[str, ...]) -> bool:
+        request = self._request = FileRequest(self._host.clock.nonce(), node, wanted)
+        self._changed.set()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(SUPPLY_S):
+                while self._is_heard(node):
+                    if (report := self._board.members.get(node)) is not None and report.answered == request.identity:
+                        return report.supplied > 0
+                    await asyncio.sleep(0.1)
+        return False
+
+    def _is_heard(self, node: str) -> bool:
+        group = self._host.group(self._tool.group)
+        ages = [member.heartbeat_age_s for member in (() if group is None else group.members) if member.name == node]
+        return node in self._board.members and any(age is not None and age < HEARD_S + self._group.lease.ttl for age in ages)
+
+    async def _back_up(self, repository: _Repository) -> None:
+        """If another job is open, its end causes the next attempt."""
+        clock, started = self._host.clock, repository.backup_started
+        if started is not None and observer_elapsed_s(started, clock.now()) < NEXT_BACKUP_S:
+            return
+        parameters = {"type": "diff", "repo": repository.number}
+        request = JobRequest(clock.nonce()[:8], self._tool.group, "backup", parameters, "the backup check", "the WAL archive has a hole")
+        with contextlib.suppress(JobRefused, CoordinationError):
+            await (await self._control()).start(request)
+            repository.backup_started = clock.now()
+
+    async def _publish(self) -> None:
+        clock = self._host.clock
+        published: tuple[object, Instant] | None = None
+        while True:
+            self._changed.clear()
+            status = await self._status()
+            content = (replace(status, archive_lag_s=None), self._request)
+            is_due = published is None or published[0] != content or observer_elapsed_s(published[1], clock.now()) >= REPUBLISH_S
+            if is_due:
+                is_stored = await self._board.write_leader(LeaderReport(status, clock.wall_s(), self._request))
+                published = (content, clock.now()) if is_stored else None
+            await wait_for_event(self._changed, MEASURE_S)
+
+    async def _status(self) -> BackupStatus:
+        host, name = self._host, self._tool.group
+        lag_s = await self._tool.archive_lag_s(host.clock.wall_s())
+        now, wall_s = host.clock.now(), host.clock.wall_s()
+        if lag_s is not None and self._has_taken_over:  # files may be left from this member's earlier term
+            lag_s = min(lag_s, observer_elapsed_s(self._began, now))
+        due_wall_s = overdue_before_wall_s([each for each in schedules_of(name, self._group) if each.kind == "backup"], wall_s)
+        known = [each.status for each in self._repositories if each.status is not None]
+        problems = {node: report.problem for node, report in self._board.members.items() if report.problem and node in self._group.members}
+        evidence = Evidence(
+            name,
+            host.node,
+            self._group.objectives.restore.rpo,
+            tuple(replace(each, is_overdue=each.newest is not None and each.newest.ended_wall_s < due_wall_s) for each in known),
+            unread=tuple(each.number for each in self._repositories if each.status is None),
+            repairing=frozenset(each.number for each in self._repositories if _is_repairing(each, now)),
+            archive_lag_s=lag_s,
+            member_problems=problems,
+            problem=self._problem,
+        )
+        status, sentence = assess(evidence)
+        read_wall_s = min((each.read_wall_s for each in self._repositories if each.read_wall_s is not None), default=0.0)
+        return BackupStatus(
+            name, self._tool.name, host.node, read_wall_s, status.value, sentence, evidence.repositories, lag_s, evidence.rpo_s
+        )
+
+
+def _is_repairing(repository: _Repository, now: Instant) -> bool:
+    since = repository.broken_since
+    return since is not None and not repository.is_beyond_repair and observer_elapsed_s(since, now) < REPAIR_S

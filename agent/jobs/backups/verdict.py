@@ -1,0 +1,96 @@
+"""Decides the status of the backup check. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from agent.jobs.schedules import Schedule
+from agent.reporting.backup_status import RepositoryStatus, utc_text
+from agent.reporting.status import lasting
+from checks.base import Status
+
+WORST_FIRST = (Status.UNHEALTHY, Status.DEGRADED, Status.UNKNOWN)
+MAX_FINDINGS = 3
+KEPT_BACKUPS = 5
+KEPT_PERIODS = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """What the leader knows."""
+
+    group: str
+    leader: str
+    rpo_s: float
+    repositories: tuple[RepositoryStatus, ...] = ()
+    unread: tuple[int, ...] = ()
+    """Repositories of which nothing is known yet."""
+    repairing: frozenset[int] = frozenset()
+    archive_lag_s: float | None = None
+    member_problems: Mapping[str, str] = field(default_factory=dict)
+    problem: str = ""
+    """Why the leader cannot tell which repositories there are."""
+
+
+def assess(evidence: Evidence) -> tuple[Status, str]:
+    findings = sorted(_findings(evidence), key=lambda finding: WORST_FIRST.index(finding[0]))
+    if findings:
+        more = f" (and {len(findings) - MAX_FINDINGS} more)" if len(findings) > MAX_FINDINGS else ""
+        return findings[0][0], ". ".join(sentence for _, sentence in findings[:MAX_FINDINGS]) + more
+    ended = [each.newest.ended_wall_s for each in evidence.repositories if each.newest is not None]
+    if not ended:
+        return Status.UNKNOWN, "the repositories have not been read yet"
+    return Status.HEALTHY, f"the last backup {'to all repositories ' if len(ended) > 1 else ''}ended at {utc_text(min(ended))}"
+
+
+def _findings(evidence: Evidence) -> Iterator[tuple[Status, str]]:
+    if evidence.problem:
+        yield Status.UNHEALTHY, f"{evidence.leader}: {evidence.problem}"
+        return
+    for problem in sorted(set(evidence.member_problems.values())):
+        yield Status.DEGRADED, f"{', '.join(sorted(node for node, own in evidence.member_problems.items() if own == problem))}: {problem}"
+    if evidence.archive_lag_s is not None and evidence.archive_lag_s > evidence.rpo_s:
+        late = f"WAL has waited {lasting(evidence.archive_lag_s)} to be archived, longer than the RPO of {lasting(evidence.rpo_s)}"
+        yield Status.UNHEALTHY, f"{late}, and is filling pg_wal on {evidence.leader}"
+    affected: dict[tuple[Status, str], list[str]] = {}
+    for repository in evidence.repositories:
+        for finding in _repository_findings(repository, evidence):
+            affected.setdefault(finding, []).append(str(repository.number))
+    for (status, sentence), numbers in affected.items():
+        yield status, f"{'repository' if len(numbers) == 1 else 'repositories'} {', '.join(numbers)}: {sentence}"
+    for number in evidence.unread:
+        yield Status.UNKNOWN, f"repository {number} has not been read yet"
+
+
+def _repository_findings(repository: RepositoryStatus, evidence: Evidence) -> Iterator[tuple[Status, str]]:
+    newest, run = repository.newest, f"run: quorate backup run {evidence.group}"
+    if repository.problem:
+        yield Status.UNHEALTHY if newest is None or repository.is_broken else Status.DEGRADED, repository.problem
+    elif newest is None:
+        yield Status.UNHEALTHY, f"there is no {'usable ' if repository.backups else ''}backup; {run}"
+    elif repository.is_broken and repository.number in evidence.repairing:
+        yield Status.DEGRADED, "a hole in the WAL archive is being repaired"
+    elif repository.is_broken:
+        since = utc_text(repository.restorable[-1].to_wall_s) if repository.restorable else "the last backup"
+        yield Status.UNHEALTHY, f"the WAL archive has a hole, so nothing after {since} can be restored until the next backup"
+    if newest is not None and repository.is_overdue:
+        yield Status.UNHEALTHY, f"the last backup ended at {utc_text(newest.ended_wall_s)}, and two scheduled ones are missing; {run}"
+    if newest is not None and newest.problem:
+        yield Status.DEGRADED, f"backup {newest.label} may not restore correctly, because {newest.problem}"
+    if repository.warning:
+        yield Status.DEGRADED, repository.warning
+
+
+def overdue_before_wall_s(schedules: Sequence[Schedule], now_wall_s: float) -> float:
+    """The last scheduled time but one. The backup for the last one may still be running."""
+    latest = max((each.around(now_wall_s)[0] for each in schedules), default=0)
+    return max((each.around(latest - 1)[0] for each in schedules), default=0) if latest else 0
+
+
+def abridged(repository: RepositoryStatus) -> RepositoryStatus:
+    """For the status document. It keeps the newest usable backup, and the beginning of the restorable time."""
+    older = [each for each in repository.backups[:-KEPT_BACKUPS] if each is repository.newest]
+    restorable = (*repository.restorable[:1], *repository.restorable[1:][1 - KEPT_PERIODS :])
+    backups = (*older, *repository.backups[-KEPT_BACKUPS:])
+    return replace(repository, backups=backups, restorable=restorable, holes=repository.holes[-KEPT_PERIODS:])

@@ -1,0 +1,135 @@
+"""What a kind of job implements, and what the runner offers to its steps. `kinds.py` lists the kinds."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import ClassVar, Generic, Protocol, TypeVar
+
+from pydantic import BaseModel
+
+from agent.jobs.host import Host
+from agent.jobs.record import Job, Step
+from agent.reporting.job_status import JobOutcome
+from agent.toolkit.errors import QuorateError, RequestRefused
+
+P = TypeVar("P", bound=BaseModel)
+R = TypeVar("R")
+
+
+class JobFailed(QuorateError):
+    """Ends the job, after its undo steps. Any other `QuorateError`, `ActionError` or `OSError` from a step has the same effect."""
+
+    outcome: ClassVar[JobOutcome] = JobOutcome.FAILED
+
+
+class JobRefused(JobFailed, RequestRefused):
+    """The job cannot run, and has changed nothing. `lines` are shown with the refusal of a plan."""
+
+    outcome = JobOutcome.REFUSED
+
+    def __init__(self, sentence: str, lines: tuple[str, ...] = ()) -> None:
+        super().__init__(sentence)
+        self.lines = lines
+
+
+class JobUndecided(JobFailed):
+    """The job cannot find out its result."""
+
+    outcome = JobOutcome.UNDECIDED
+
+
+@dataclass(frozen=True, slots=True)
+class Plan(Generic[R]):
+    """The steps of a job, which are fixed at its start."""
+
+    steps: tuple[Step, ...]
+    results: R
+    """The initial results. Values from the configuration belong here, so that a reload does not change a running job."""
+    undo: tuple[Step, ...] = ()
+    """Run after a failure or an abort, unless the job is past its point of no return."""
+    lines: tuple[str, ...] = ()
+    """What the job will do, for a dry run. Default: the titles of the steps."""
+    turn: str = ""
+    """Jobs with the same turn run one after the other, even for different subjects."""
+    is_disruptive: bool = False
+    """The job interrupts the service on purpose, so remediations wait for it."""
+
+
+class JobContext(Protocol[R]):
+    """What a step can do with its job. A step is cancelled on an abort, at its limit, and when its agent loses the job or stops.
+
+    A program that a step starts with `actions.program.run_to_end` waits for `ensure_owner`, runs at low priority, and is treated as
+    `adopt` describes.
+    """
+
+    @property
+    def job(self) -> Job:
+        """The record, with this step's latest changes."""
+
+    @property
+    def results(self) -> R:
+        """What the steps have recorded so far."""
+
+    @property
+    def resources(self) -> AsyncExitStack:
+        """Closed when the job has ended or this agent stops. Use it for a server or a task that outlives a step."""
+
+    @property
+    def local(self) -> dict[str, object]:
+        """Values for later steps on this node. It is empty again after a restart of the agent."""
+
+    def record(self, results: R) -> None:
+        """Replace the results. They are stored with the next heartbeat, and at the latest when the step ends."""
+
+    def progress(self, text: str, fraction: float | None = None) -> None:
+        """Say what the step is doing or waiting for."""
+
+    def event(self, sentence: str) -> None:
+        """Add a line to the job's timeline, which commands print as it grows."""
+
+    def conclude(self, sentence: str, report: tuple[str, ...] = ()) -> None:
+        """Set the sentence for a success, and the lines that follow the sentence with any outcome."""
+
+    async def ensure_owner(self) -> None:
+        """Call this immediately before an effect. It waits until this agent is known to own the step."""
+
+    async def save(self) -> None:
+        """Wait until the results are stored."""
+
+    async def confirmation(self, question: str) -> str:
+        """Wait until an operator confirms, and return who did. A job has at most one question. The step's limit applies."""
+
+    async def wait_until(self, condition: Callable[[], bool], what: str) -> None:
+        """Poll the condition, with the progress "waiting for WHAT". The step's limit applies."""
+
+    async def scratch(self, parent: Path) -> Path:
+        """The path of this job's temporary directory in `parent`, which the caller creates. It is deleted when the job has ended."""
+
+    async def adopt(self, pid: int) -> None:
+        """Kill this process and its process group when the job has ended, or when the agent stops or restarts."""
+
+
+class Kind(ABC, Generic[P, R]):
+    """A kind of job, for one job on one node. Each step is a method `async def NAME(self, context: JobContext[R]) -> None`.
+
+    `P` validates the parameters of a request. `R` is a frozen dataclass that `agent.toolkit.codec` can store, with `may_grow`.
+    """
+
+    parameters_type: type[P]
+    results_type: type[R]
+
+    def __init__(self, host: Host, subject: str, parameters: P) -> None:
+        self.host = host
+        self.subject = subject
+        self.parameters = parameters
+
+    @abstractmethod
+    async def plan(self, *, is_scheduled: bool) -> Plan[R]:
+        """Plan the job without changing anything, on any member or witness, within a few seconds. Raises `JobRefused`.
+
+        A refused scheduled job is planned again every few seconds, until its time has passed.
+        """

@@ -1,0 +1,175 @@
+"""Requests about jobs: plan, start, read, abort and confirm. Any member or witness of the subject can serve them.
+
+The methods raise `JobRefused`, and `CoordinationError` if the outcome is unknown.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from importlib import import_module
+from typing import Any, cast
+
+from pydantic import ValidationError
+
+from actions.base import ActionError
+from agent.decision.event_kind import EventKind
+from agent.jobs import rules
+from agent.jobs.contract import JobRefused, Kind, Plan
+from agent.jobs.host import Host
+from agent.jobs.kinds import KINDS
+from agent.jobs.record import Job
+from agent.jobs.status import job_status, kind_statuses
+from agent.jobs.store import JobStore, Slot
+from agent.reporting.events import EventLog
+from agent.reporting.job_status import JobList, JobOutcome, JobPlanStatus, JobRequest, JobStatus
+from agent.toolkit.codec import to_json
+from agent.toolkit.errors import CoordinationError, QuorateError
+from agent.toolkit.words import clean
+
+PLAN_S = 6.0
+WRITE_ATTEMPTS = 8
+
+
+async def kind_of(host: Host, subject: str, name: str, parameters: Mapping[str, object]) -> Kind[Any, Any]:
+    """Raises JobRefused if this agent does not know the kind or its parameters."""
+    if not host.groups.has(subject):
+        raise JobRefused(f"{host.node} is neither a member nor a witness of {subject}")
+    engine = host.configuration.groups[subject].engine
+    module, _, attribute = KINDS.get((name, engine), "").partition(":")
+    if not module:
+        raise JobRefused(f"a group with the engine {engine} has no job of the kind {name}")
+    kind: type[Kind[Any, Any]] = getattr(await asyncio.to_thread(import_module, module), attribute)
+    try:
+        return kind(host, subject, kind.parameters_type.model_validate(dict(parameters)))
+    except ValidationError as error:
+        first = error.errors(include_url=False, include_input=False)[0]
+        raise JobRefused(clean(f"{'.'.join(map(str, ('parameters', *first['loc'])))}: {first['msg']}")) from None
+
+
+def note_end(audit: EventLog, report: Job) -> None:
+    assert report.outcome is not None
+    sentence = f"{report.kind} {report.identity} {report.outcome.value}: {report.sentence}".removesuffix(": ")
+    audit.note(EventKind.JOB_ENDED, report.subject, None, sentence, job=report.identity, outcome=report.outcome.value)
+    if report.outcome in (JobOutcome.FAILED, JobOutcome.UNDECIDED, JobOutcome.SKIPPED):
+        audit.warn(EventKind.JOB_FAILED, report.subject, None, sentence, job=report.identity, outcome=report.outcome.value)
+
+
+class JobControl:
+    """Implements web.source.JobSource. `changed` tells this node's runner to read the open jobs."""
+
+    def __init__(self, host: Host, store: JobStore, changed: Callable[[], None]) -> None:
+        self._host, self._store, self._changed = host, store, changed
+        self.next_times: Mapping[tuple[str, str], float] = {}
+        """The next scheduled time, by subject and kind."""
+
+    async def plan(self, subject: str, kind: str, parameters: Mapping[str, object]) -> JobPlanStatus:
+        try:
+            _, plan = await self._plan(JobRequest("", subject, kind, parameters, ""), None)
+        except JobRefused as refusal:
+            return JobPlanStatus(subject, kind, refusal.lines, str(refusal))
+        return JobPlanStatus(subject, kind, plan.lines or tuple(step.title for step in plan.steps))
+
+    async def _plan(self, request: JobRequest, slot: Slot | None) -> tuple[Kind[Any, Any], Plan[Any]]:
+        kind = await kind_of(self._host, request.subject, request.kind, request.parameters)
+        others = [each.job for each in (await self._store.open_jobs()).values()]
+        if others:
+            self._changed()
+        _refuse_beside(job for job in others if job.subject == request.subject)
+        try:
+            async with asyncio.timeout(PLAN_S):
+                plan = await kind.plan(is_scheduled=slot is not None)
+        except (JobRefused, CoordinationError):
+            raise
+        except (QuorateError, ActionError, OSError) as error:
+            raise JobRefused(str(error) or f"planning took more than {PLAN_S:.0f} s") from error
+        _refuse_beside(job for job in others if plan.turn and job.turn == plan.turn)
+        return kind, plan
+
+    async def start(self, request: JobRequest, slot: Slot | None = None) -> JobStatus:
+        if (known := await self._same_request(request)) is not None:
+            return job_status(known)
+        kind, plan = await self._plan(request, slot)
+        job = Job(
+            *(request.identity, request.subject, request.kind, request.who, request.why, self._host.clock.wall_s()),
+            parameters=kind.parameters.model_dump(mode="json", exclude_unset=True),
+            schedule="" if slot is None else slot.schedule,
+            steps=plan.steps,
+            undo=plan.undo,
+            turn=plan.turn,
+            is_disruptive=plan.is_disruptive,
+            confirmed_by=request.who if request.is_confirmed else "",
+            results=cast("dict[str, object]", to_json(plan.results)),
+        )
+        try:
+            is_stored = await self._store.open(job, slot)
+        finally:
+            self._changed()
+        if not is_stored and await self._same_request(request) is None:
+            raise JobRefused("another job has just started. See: quorate job list")
+        sentence = f"{job.kind} {job.identity} started by {job.who}{f': {job.why}' if job.why else ''}"
+        self._host.audit.note(EventKind.JOB_STARTED, job.subject, None, sentence, job=job.identity)
+        return job_status(job)
+
+    async def _same_request(self, request: JobRequest) -> Job | None:
+        known = await self._store.find(request.identity)
+        if known is not None and (known.subject, known.kind) != (request.subject, request.kind):
+            raise JobRefused(f"another job has the ID {request.identity}")
+        return known
+
+    async def abort(self, identity: str, who: str, why: str, *, is_forced: bool) -> JobStatus | None:
+        def change(job: Job) -> Job:
+            if not job.aborted_by and (refusal := rules.abort_refusal(job, is_forced=is_forced)):
+                raise JobRefused(refusal)
+            return replace(job, aborted_by=job.aborted_by or f"{who}{f': {why}' if why else ''}")
+
+        return await self._change(identity, change)
+
+    async def confirm(self, identity: str, who: str) -> JobStatus | None:
+        def change(job: Job) -> Job:
+            if not job.question and not job.confirmed_by:
+                raise JobRefused(f"job {identity} is not waiting for a confirmation")
+            return replace(job, confirmed_by=job.confirmed_by or who)
+
+        return await self._change(identity, change)
+
+    async def _change(self, identity: str, change: Callable[[Job], Job]) -> JobStatus | None:
+        """None if the job is unknown."""
+        for _ in range(WRITE_ATTEMPTS):
+            found = next((each for each in (await self._store.open_jobs()).values() if each.job.identity == identity), None)
+            if found is None:
+                if await self._store.find(identity) is not None:
+                    raise JobRefused(f"job {identity} has already ended")
+                return None
+            changed = change(found.job)
+            if changed == found.job or await self._store.write(changed, found.index) is not None:
+                self._changed()
+                return job_status(changed)
+        raise JobRefused("the job was changed concurrently. Try again")
+
+    async def find(self, identity: str) -> JobStatus | None:
+        job = await self._store.find(identity)
+        return None if job is None else job_status(job)
+
+    async def listing(self, subject: str, kind: str, limit: int) -> JobList:
+        """An empty `subject` or `kind` selects all, and the kind `drill` selects all drills."""
+
+        def is_selected(of_subject: str, of_kind: str) -> bool:
+            return subject in ("", of_subject) and (kind in ("", of_kind) or (kind == "drill" and of_kind.endswith("-drill")))
+
+        open_jobs = [each.job for _, each in sorted((await self._store.open_jobs()).items())]
+        summaries = {key: summary for key, summary in (await self._store.summaries()).items() if is_selected(*key)}
+        reports = [job for key in (summaries if limit else ()) for job in await self._store.reports(*key)]
+        reports.sort(key=lambda job: -(job.ended_wall_s or 0))
+        return JobList(
+            tuple(job_status(job) for job in open_jobs if is_selected(job.subject, job.kind)),
+            kind_statuses(summaries, {key: wall_s for key, wall_s in self.next_times.items() if is_selected(*key)}),
+            tuple(job_status(replace(job, events=())) for job in reports[:limit]),
+        )
+
+
+def _refuse_beside(others: Iterable[Job]) -> None:
+    for job in others:
+        state = "is waiting for confirmation" if job.question else "is still running"
+        raise JobRefused(f"the {job.kind} {job.identity} of {job.subject} {state}. See: quorate job show {job.identity}")

@@ -1,0 +1,64 @@
+"""The addresses and credentials of a drill's client, from the configuration. Only the engine's own client library is imported."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from actions.instance import Login
+from actions.workload.writer import Server
+from agent.configuration.drills import DrillClient
+from agent.configuration.engine_section import postgres_of, redis_of
+from agent.configuration.model import Configuration
+from agent.configuration.redis_tls import redis_context
+from agent.configuration.secrets import read_login
+from agent.toolkit.secrets import current_secret
+from agent.toolkit.tls_options import TlsOptions
+
+
+def servers_for(configuration: Configuration, group: str) -> tuple[Server, ...]:
+    """`drills.client`, or else the members. It reads files, so call it in a thread. Raises ConfigurationError."""
+    section = configuration.groups[group]
+    if section.drills is not None and section.drills.client is not None:
+        return _configured(section.drills.client)
+    member = _postgres_member if section.engine == "postgres" else _redis_member
+    return tuple(member(configuration, group, name) for name in sorted(section.members))
+
+
+def _configured(client: DrillClient) -> tuple[Server, ...]:
+    password = None if client.password_file is None else current_secret(client.password_file)
+    if client.dsn is not None:
+        from actions.workload.postgres import servers_of  # noqa: PLC0415 - only for this engine
+
+        return servers_of(client.dsn, password)
+    if client.url is not None:
+        from actions.workload.http import HttpServer  # noqa: PLC0415 - the same
+
+        return (HttpServer(client.url, (client.tls or TlsOptions()).client_tls.context() if client.url.startswith("https:") else None),)
+    from actions.redis.instance import Address  # noqa: PLC0415 - the same
+    from actions.workload.redis import RedisServer  # noqa: PLC0415 - the same
+
+    assert client.host is not None
+    tls = None if client.tls is None else replace(client.tls.client_tls, server_name=client.tls.tls_server_name or client.host).context()
+    return (RedisServer(Address(client.host, client.port or 6379, Login(client.user or "default", password), tls=tls)),)
+
+
+def _postgres_member(configuration: Configuration, group: str, name: str) -> Server:
+    from psycopg.conninfo import make_conninfo  # noqa: PLC0415 - only for this engine
+
+    from actions.workload.postgres import servers_of  # noqa: PLC0415 - the same
+
+    instance = postgres_of(configuration.groups[group], name)
+    user, password = read_login(instance.monitor)
+    place = make_conninfo("", host=configuration.nodes[name].address, port=instance.port, user=user, dbname=instance.database)
+    return servers_of(make_conninfo(place, **({} if instance.tls is None else instance.tls.parameters)), password)[0]
+
+
+def _redis_member(configuration: Configuration, group: str, name: str) -> Server:
+    from actions.redis.instance import Address  # noqa: PLC0415 - only for this engine
+    from actions.workload.redis import RedisServer  # noqa: PLC0415 - the same
+
+    instance, host = redis_of(configuration.groups[group], name), configuration.nodes[name].address
+    tls = redis_context(instance)
+    if instance.tls is not None and instance.tls.ca is None:  # only then is the name verified
+        tls = replace(instance.tls.client_tls, server_name=instance.tls.tls_server_name or host).context()
+    return RedisServer(Address(host, instance.port, Login(*read_login(instance.admin)), tls=tls))

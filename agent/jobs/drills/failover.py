@@ -1,0 +1,385 @@
+"""The steps of the switchover and kill drills. The client runs on a node that does not lead, from the warm-up to the end of the job."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from abc import abstractmethod
+from dataclasses import replace
+from functools import partial
+from typing import ClassVar
+
+from pydantic import BaseModel, ConfigDict
+
+from actions.base import ActionError
+from actions.workload.writer import Writer
+from agent.configuration.drills import Drills
+from agent.configuration.engine_section import postgres_of, service_of
+from agent.configuration.model import Group
+from agent.coordination.history import LED_ANEW, HistoryEntry, HistoryReason, read_history
+from agent.decision.command import IntentOutcome
+from agent.decision.view import IntentKind
+from agent.engines.contract import HasOwnTarget
+from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
+from agent.jobs.drills import guards, verdict
+from agent.jobs.drills.clients import servers_for
+from agent.jobs.drills.verdict import Observation, Results
+from agent.jobs.record import Step
+from agent.reporting.job_status import JobOutcome
+from agent.reporting.status import GroupStatus, Role
+from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
+from agent.toolkit.threads import in_thread
+from agent.watchdog.deadline import Target
+from agent.watchdog.places import may_kill, strike_place
+
+WRITE_EVERY_S = 0.02
+WARM_UP_S = 5.0
+POLL_S = 0.2
+REQUEST_TIMEOUT_S = 3.0
+ORDER_EXPIRES_S = 5.0
+GUARD_GRACE_S = 3.0
+"""Under a write load, and after each switch of the WAL segment, the lag can exceed its limit for a moment."""
+READ_BACK_ATTEMPTS = 3
+CLIENT = "client"
+
+Context = JobContext[Results]
+
+
+class Parameters(BaseModel):
+    """The options of `quorate drill`."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    now: bool = False
+    allow_data_loss: bool = False
+
+
+class FailoverDrill(Kind[Parameters, Results]):
+    """What both drills share. They differ in how they interrupt the service."""
+
+    parameters_type = Parameters
+    results_type = Results
+    is_kill: ClassVar[bool]
+
+    @abstractmethod
+    def _action(self, leader: str) -> str:
+        """The title of the step that interrupts the service."""
+
+    @abstractmethod
+    async def _interrupt(self, context: Context) -> None:
+        """Interrupt the service, at once."""
+
+    @abstractmethod
+    def _summary(self, results: Results) -> str:
+        """The sentence for a drill that has passed."""
+
+    @property
+    def _section(self) -> Group:
+        return self.host.configuration.groups[self.subject]
+
+    @property
+    def _settings(self) -> Drills:
+        return self._section.drills or Drills()
+
+    # ------------------------------------------------------------------ planning
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
+        del is_scheduled
+        self._refuse_unsupported()
+        history = await self._history()
+        await self._wait_for_guards(history)
+        group, checked = self._evaluate(history)
+        lines = tuple(guard.line for guard in checked)
+        if refusal := guards.refusal(checked):
+            raise JobRefused(refusal, lines)
+        assert group.leader is not None
+        section, steps = self._section, self._steps(group, group.leader)
+        results = Results(
+            rto_objective_s=section.objectives.failover.rto,
+            rpo_objective_s=section.objectives.failover.rpo_s(section.durability),
+            old_leader=group.leader,
+            epoch=group.epoch or 0,
+            version=next((member.agent_version for member in group.members if member.agent_version), ""),
+            guards=tuple(guard.name for guard in checked),
+            notes=self._untested(),
+        )
+        lines += tuple(f"{number}. {step.title}" for number, step in enumerate(steps, start=1))
+        return Plan(steps, results, lines=lines, turn="failover-drill", is_disruptive=True)
+
+    def _refuse_unsupported(self) -> None:
+        if self._settings.client is None and self._section.engine not in ("postgres", "redis"):
+            key = "url" if self._section.engine == "service" else "host"
+            raise JobRefused(f"the drill needs the address that clients use. Set groups.{self.subject}.drills.client.{key}")
+
+    def _untested(self) -> tuple[str, ...]:
+        section = self._section
+        host = f"the loss of a whole host, which also waits for the lease to expire (ttl {section.lease.ttl:g} s)"
+        routing = "client routing, because drills.client is not set and the client connected to the members directly"
+        return (*([host] if self.is_kill else []), *([routing] if self._settings.client is None else []))
+
+    def _steps(self, group: GroupStatus, leader: str) -> tuple[Step, ...]:
+        node = self._client_node(group)
+        step = partial(Step, limit_s=60.0, if_unclaimed=JobOutcome.REFUSED)
+        actor = node if self._section.is_led_elsewhere else leader
+        steps = (
+            step("warm_up", f"start a client on {node}, and let it write for {WARM_UP_S:.0f} s", node),
+            step("act", self._action(leader), actor, limit_s=90.0, once=True, wait_s=ORDER_EXPIRES_S),
+            Step("watch", "measure until the group has recovered", node, verdict.LONGEST_WATCH_S + 180, if_unclaimed=JobOutcome.UNDECIDED),
+        )
+        if self._section.engine == "postgres" and self._settings.client is None:
+            return (step("create_table", "create the table quorate_drill if it is missing", leader), *steps)
+        return steps
+
+    def _client_node(self, group: GroupStatus) -> str:
+        """A witness is disturbed least, but may not have Redis' admin password. Sentinel does not know which agents are running."""
+        if self._section.is_led_elsewhere and (self.host.node != group.leader or self.host.configuration.coordination.local):
+            return self.host.node
+        prefers_witness = self._section.engine == "postgres" or self._settings.client is not None
+        others = [member for member in group.members if member.name != group.leader]
+        others.sort(key=lambda member: ((member.role is Role.WITNESS) != prefers_witness, member.name in group.heirs[:1]))
+        return others[0].name if others else self.host.node
+
+    async def _history(self) -> tuple[HistoryEntry, ...] | None:
+        try:
+            return await read_history(self.host.coordinator, self.subject, REQUEST_TIMEOUT_S)
+        except CoordinationError:
+            return None
+
+    def _evaluate(self, history: tuple[HistoryEntry, ...] | None) -> tuple[GroupStatus, tuple[guards.Guard, ...]]:
+        document = self.host.status()
+        group = document.group(self.subject)
+        if group is None:
+            raise JobRefused(f"the agent on {self.host.node} has not evaluated {self.subject} yet. Try again")
+        conditions = guards.Conditions(
+            gate=self._settings.only_while,
+            has_backups=self._section.backups is not None,
+            ignores_recent_change=self.parameters.now,
+            is_kill=self.is_kill,
+            allows_data_loss=self.parameters.allow_data_loss or self._settings.kill.allow_data_loss,
+        )
+        return group, guards.evaluate(document, group, history, conditions)
+
+    async def _wait_for_guards(self, history: tuple[HistoryEntry, ...] | None) -> None:
+        for _ in range(round(GUARD_GRACE_S / POLL_S)):
+            if not guards.refusal(self._evaluate(history)[1]):
+                return
+            await asyncio.sleep(POLL_S)
+
+    # ------------------------------------------------------------------ steps
+
+    async def create_table(self, context: Context) -> None:
+        """Without `drills.client`, the client logs in as the monitoring role, which may not create tables."""
+        from actions.postgres.session import PostgresSession  # noqa: PLC0415 - only for this engine
+        from actions.workload.postgres import create_table_for  # noqa: PLC0415 - the same
+        from agent.engines.postgres.adapter import instance_and_upstreams  # noqa: PLC0415 - the same
+
+        instance, _ = await in_thread(partial(instance_and_upstreams, self.host.configuration, self.subject, self.host.node))
+        await context.ensure_owner()
+        try:
+            await create_table_for(postgres_of(self._section, self.host.node).monitor.user, PostgresSession(instance))
+        except ActionError as error:
+            raise JobRefused(f"cannot create the table for the drill's client: {error}") from None
+
+    async def warm_up(self, context: Context) -> None:
+        try:
+            servers = await in_thread(partial(servers_for, self.host.configuration, self.subject))
+            writer = Writer(servers, WRITE_EVERY_S, self.host.clock)
+            await writer.reset()
+        except (ActionError, ConfigurationError) as error:
+            raise JobRefused(f"the drill's client on {self.host.node} cannot write: {error}") from None
+        writing = asyncio.create_task(writer.run(), name=f"drill client {self.subject}")
+        context.resources.push_async_callback(_stop, writing)
+        ledger, end_s = writer.ledger, writer.now_s() + WARM_UP_S
+        await context.wait_until(lambda: ledger.failures > 0 or ledger.last_s >= end_s, "the end of the warm-up")
+        if ledger.failures:
+            raise JobRefused(f"the drill's client on {self.host.node} failed during the warm-up: {ledger.last_error}")
+        writer.shorten_timeouts()
+        context.local[CLIENT] = writer, writing, writer.now_s()
+        client = servers[0].name if len(servers) == 1 else f"{len(servers)} addresses in turn"
+        context.record(replace(context.results, client=client, client_agent=(self.host.node, self.host.incarnation)))
+
+    async def act(self, context: Context) -> None:
+        history = await self._history()
+        await self._wait_for_guards(history)
+        self._confirm(context.results, history)
+        context.record(replace(context.results, has_interrupted=True))
+        try:
+            async with asyncio.timeout(ORDER_EXPIRES_S):
+                await context.save()
+                await context.ensure_owner()
+            self._confirm(context.results, history)
+        except (JobRefused, TimeoutError) as error:
+            context.record(replace(context.results, has_interrupted=False))
+            raise JobRefused(str(error) or f"the coordinator did not respond within {ORDER_EXPIRES_S:.0f} s") from None
+        await self._interrupt(context)
+
+    def _confirm(self, results: Results, history: tuple[HistoryEntry, ...] | None) -> None:
+        group, checked = self._evaluate(history)
+        if (group.leader, group.epoch) != (results.old_leader, results.epoch):
+            raise JobRefused(f"the leadership of {self.subject} changed during the warm-up, so the drill did nothing")
+        if refusal := guards.refusal(checked):
+            raise JobRefused(refusal)
+        node, incarnation = results.client_agent
+        if self._incarnation_of(node) != incarnation:
+            raise JobRefused(f"the agent on {node}, which ran the client, was restarted, so the drill did nothing")
+
+    def _incarnation_of(self, node: str) -> str | None:
+        if node == self.host.node:
+            return self.host.incarnation
+        member = self.host.loops[self.subject].fresh_view().members.get(node)
+        return None if member is None else member.incarnation
+
+    async def watch(self, context: Context) -> None:
+        match context.local.get(CLIENT):
+            case (Writer() as writer, asyncio.Task() as writing, float(warm_s)) if not writing.done():
+                seen = await self._observe(context, writer)
+                await _stop(writing)
+            case _:
+                raise JobUndecided(f"the agent on {self.host.node} was restarted, so the client's measurements are lost")
+        group, ledger = self.host.group(self.subject), writer.ledger
+        has_resumed = seen.silent_s < verdict.STEADY_S
+        results = replace(
+            _with_history(context.results, await self._history() or (), context.job.started_wall_s),
+            new_leader=None if group is None or seen.writes_problem else group.leader,
+            rto_s=round(max(ledger.outage_s(min(warm_s, ledger.last_s)), 0.0 if has_resumed else seen.silent_s), 3),
+            acknowledged=len(ledger.acknowledged),
+            client_error="" if has_resumed else ledger.last_error or "no response",
+            group_problem=seen.writes_problem or seen.members_problem,
+            routing_problem=seen.routing_problem,
+        )
+        unread = ""
+        try:
+            results = await _read_back(results, writer) if has_resumed else results
+        except ActionError as error:
+            unread = f"the data loss is unknown, because the client could not read its writes back: {error}"
+        context.record(results)
+        context.conclude(self._summary(results), verdict.report(results))
+        if failures := verdict.failures(results):
+            raise JobFailed("; ".join(failures))
+        if unread:
+            raise JobUndecided(unread)
+
+    async def _observe(self, context: Context, writer: Writer) -> Observation:
+        began_s, leader = writer.now_s(), context.results.old_leader
+        longest_gap_s = max(1.0, 2 * writer.write_timeout_s)
+        while True:
+            group, now_s = self.host.group(self.subject), writer.now_s()
+            if group is None:
+                raise JobUndecided(f"the agent on {self.host.node} no longer knows the state of {self.subject}")
+            seen = Observation(
+                elapsed_s=now_s - began_s,
+                silent_s=now_s - writer.ledger.last_s,
+                is_steady=writer.ledger.is_steady(now_s - verdict.STEADY_S, now_s, longest_gap_s),
+                writes_problem=guards.writes_problem(group),
+                members_problem=guards.members_problem(group),
+                routing_problem=guards.routing_problem(group),
+            )
+            if group.leader is not None and group.leader != leader:
+                leader = group.leader
+                context.event(f"{leader} is the leader")
+            if not (what := verdict.waiting_for(seen, context.results.rto_objective_s)):
+                return seen
+            context.progress(f"waiting for {what}")
+            await asyncio.sleep(POLL_S)
+
+
+class SwitchoverDrill(FailoverDrill):
+    """Request an ordinary switchover."""
+
+    is_kill = False
+
+    def _action(self, leader: str) -> str:
+        return f"switch over from {leader} to another member"
+
+    def _summary(self, results: Results) -> str:
+        return f"{results.old_leader} handed over to {results.new_leader}, and all members are healthy"
+
+    async def _interrupt(self, context: Context) -> None:
+        job, leader = context.job, context.results.old_leader
+        try:
+            request = await self.host.groups.submit(IntentKind.SWITCHOVER, self.subject, None, job.who, job.why)
+        except CoordinationRefused as error:
+            raise JobFailed(f"the switchover was refused: {error}") from None
+        context.progress(f"waiting for {leader} to step down")
+        while (group := self.host.group(self.subject)) is not None and group.leader == leader:
+            try:
+                intent = await self.host.groups.intent(self.subject, request)
+            except CoordinationError:
+                intent = None
+            if intent is not None and intent.outcome is IntentOutcome.DONE:
+                return
+            if intent is not None and intent.outcome is not None:
+                raise JobFailed(f"the switchover was {intent.outcome.value}: {intent.sentence}")
+            await asyncio.sleep(POLL_S)
+
+
+class KillDrill(FailoverDrill):
+    """Kill the leader's service. The group's loop is not told, so that detection is part of the test."""
+
+    is_kill = True
+
+    def _action(self, leader: str) -> str:
+        return f"kill the service on {leader} with SIGKILL"
+
+    def _summary(self, results: Results) -> str:
+        leader = "it is the leader again" if results.new_leader == results.old_leader else f"{results.new_leader} is the leader"
+        return f"the service on {results.old_leader} was killed; {leader}, and all members are healthy"
+
+    def _refuse_unsupported(self) -> None:
+        super()._refuse_unsupported()
+        for name in self._section.members if self._section.engine == "service" else ():
+            instance = service_of(self._section, name)
+            if not (instance.unit or instance.container or instance.directory):
+                raise JobRefused(f"quorate cannot find the processes of the service on {name}. Set its unit, container or directory")
+
+    async def _interrupt(self, context: Context) -> None:
+        target = self._target()
+        if target is None or not may_kill(target):
+            raise JobRefused(f"the agent on {self.host.node} cannot find the processes of the service, or may not kill them")
+        pids = await in_thread(partial(strike_place, target))
+        if not pids:
+            raise JobRefused(f"no process of the service was found on {self.host.node}")
+        context.event(f"sent SIGKILL to the service on {self.host.node} (main process {pids[0]})")
+
+    def _target(self) -> Target | None:
+        """The processes that fencing would kill."""
+        service = self.host.loops[self.subject].tools.service
+        if isinstance(service, HasOwnTarget):
+            return service.target
+        if service is None or service.data_dir is None:
+            return None
+        return Target(str(service.data_dir), service.owner_uid, 0.0, kind=service.guarded_as.value)
+
+
+async def _stop(writing: asyncio.Task[None]) -> None:
+    writing.cancel()
+    await asyncio.wait({writing}, timeout=REQUEST_TIMEOUT_S)
+
+
+def _with_history(results: Results, history: tuple[HistoryEntry, ...], started_wall_s: float) -> Results:
+    """Add what the group itself has recorded since the drill began. A restart on the same member may keep the epoch."""
+    entries = [
+        entry
+        for entry in history
+        if (entry.reason in LED_ANEW and entry.epoch > results.epoch)
+        or (entry.reason is HistoryReason.BACK and entry.epoch >= results.epoch and entry.ended_wall_s > started_wall_s)
+    ]
+    losses = [entry.lost_bytes for entry in entries if entry.lost_bytes is not None]
+    return replace(results, failover_s=round(entries[0].duration_s, 3) if entries else None, lost_bytes=sum(losses) if losses else None)
+
+
+async def _read_back(results: Results, writer: Writer) -> Results:
+    """Count the lost writes, and remove the others. Raises ActionError."""
+    for attempts_left in reversed(range(READ_BACK_ATTEMPTS)):
+        try:
+            missing = await writer.missing()
+            break
+        except ActionError:
+            if not attempts_left:
+                raise
+            await asyncio.sleep(1.0)
+    with contextlib.suppress(ActionError):  # the next drill also begins with it
+        await writer.reset()
+    if missing is None:
+        return results
+    return replace(results, lost=len(missing), rpo_s=round(max(writer.ledger.span_s(missing), writer.every_s), 3) if missing else 0.0)

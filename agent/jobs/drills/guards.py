@@ -1,0 +1,135 @@
+"""The conditions under which a failover drill may interrupt a group. Pure. A condition that is unknown does not hold."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from agent.coordination.history import LED_ANEW, HistoryEntry, HistoryReason
+from agent.decision.view import VipState
+from agent.reporting.status import GroupStatus, Role, StatusDocument, lasting
+from agent.toolkit.words import size_text
+
+STABLE_S = 3600.0
+
+
+@dataclass(frozen=True, slots=True)
+class Guard:
+    """One condition. It holds if `problem` is empty."""
+
+    name: str
+    problem: str
+
+    @property
+    def line(self) -> str:
+        return f"{self.name:<14}{f'FAILED: {self.problem}' if self.problem else 'ok'}"
+
+
+@dataclass(frozen=True, slots=True)
+class Conditions:
+    """What the request and the configuration add to the guards."""
+
+    gate: str | None = None
+    has_backups: bool = False
+    ignores_recent_change: bool = False
+    is_kill: bool = False
+    allows_data_loss: bool = False
+
+
+def evaluate(
+    document: StatusDocument, group: GroupStatus, history: Sequence[HistoryEntry] | None, conditions: Conditions
+) -> tuple[Guard, ...]:
+    """Every guard that applies. `history` is None if it could not be read."""
+    problems = {
+        "coordinator": "" if document.coordination.up and history is not None else "the coordinator is unreachable",
+        "writes": writes_problem(group),
+        "not paused": f"the group is paused. Run: quorate resume {group.name}" if group.paused else "",
+        "failover": "" if group.failover_possible else "; ".join(group.blocking) or "no failover is possible",
+        "members": members_problem(group),
+        "lag": "; ".join(_lagging(group)),
+        "routing": routing_problem(group),
+        "versions": _versions_problem(group),
+        "other work": "; ".join(_other_work(document, group)),
+    }
+    if not conditions.ignores_recent_change:
+        problems["stable leader"] = _recent_change(history, document.wall_s)
+    if conditions.gate is not None:
+        gate = next((each for each in document.gates if each.name == conditions.gate), None)
+        problems["gate"] = "" if gate and gate.is_open else f"gate {conditions.gate} is {gate.state if gate else 'unknown'}"
+    if conditions.has_backups:
+        problems["backups"] = _backups_problem(document, group.name)
+    if conditions.is_kill and group.engine != "service":
+        is_accepted = conditions.allows_data_loss or (group.durability == "sync" and bool(group.sync_set))
+        loss = "replication is asynchronous, so the kill can lose real writes. To accept that, pass --allow-data-loss"
+        problems["data loss"] = "" if is_accepted else loss
+    return tuple(Guard(name, problem) for name, problem in problems.items())
+
+
+def refusal(guards: Sequence[Guard]) -> str:
+    """The guards that do not hold, as one message. Empty if all hold."""
+    return "; ".join(f'guard "{guard.name}" failed: {guard.problem}' for guard in guards if guard.problem)
+
+
+def writes_problem(group: GroupStatus) -> str:
+    writes = group.writes
+    if writes is not None and writes.taken and group.leader is not None and writes.node == group.leader:
+        return ""
+    return f"the leader is not known to accept writes{f' ({writes.sentence})' if writes and writes.sentence else ''}"
+
+
+def members_problem(group: GroupStatus) -> str:
+    return "; ".join(f"{member.name}: {member.problem}" for member in group.members if not member.healthy)
+
+
+def routing_problem(group: GroupStatus) -> str:
+    """The VIPs, DNS records and proxies that are not known to point to the leader."""
+    leader = next((member for member in group.members if member.name == group.leader), None)
+    if leader is None:
+        return "the group has no leader"
+    astray = [route.name for route in leader.routes if route.state is not VipState.PRESENT]
+    astray += [endpoint.name for endpoint in leader.signposts if not endpoint.here]
+    return "; ".join(f"{name} does not point to {leader.name}" for name in astray)
+
+
+def _lagging(group: GroupStatus) -> Iterator[str]:
+    if group.max_lag_bytes is None:
+        return
+    for member in group.members:
+        if member.role is not Role.STANDBY:
+            continue
+        if member.lag_bytes is None:
+            yield f"the lag of {member.name} is unknown"
+        elif member.lag_bytes > group.max_lag_bytes:
+            yield f"{member.name} is {size_text(member.lag_bytes)} behind (max_lag: {size_text(group.max_lag_bytes)})"
+
+
+def _versions_problem(group: GroupStatus) -> str:
+    """The agents of a Sentinel group need not share a coordinator, and then do not know each other's versions."""
+    versions = {member.name: member.agent_version for member in group.members if member.agent_version or group.engine != "sentinel"}
+    if len(set(versions.values())) <= 1 and all(versions.values()):
+        return ""
+    listed = ", ".join(f"{name}: {version or 'unknown'}" for name, version in versions.items())
+    return f"the agents must have the same version ({listed})"
+
+
+def _other_work(document: StatusDocument, group: GroupStatus) -> Iterator[str]:
+    for run in document.remediations.open if document.remediations else ():
+        yield f"remediation {run.remediation} is open for {run.node}"
+    yield from (f"{intent.who} has requested a {intent.kind}" for intent in group.intents)
+    yield from (f"{order.who} is running `{order.command}`" for order in group.orders)
+
+
+def _recent_change(history: Sequence[HistoryEntry] | None, wall_s: float) -> str:
+    if history is None:
+        return "the history cannot be read"
+    changes = [entry.ended_wall_s for entry in history if entry.reason in LED_ANEW and entry.reason is not HistoryReason.FORMED]
+    if not changes or wall_s - changes[-1] >= STABLE_S:
+        return ""
+    return f"the leader changed {lasting(max(0.0, wall_s - changes[-1]))} ago. Wait until an hour has passed, or pass --now"
+
+
+def _backups_problem(document: StatusDocument, group: str) -> str:
+    backups = next((each for each in document.backups if each.group == group), None)
+    if backups is None:
+        return "the state of the backups is unknown"
+    return "" if backups.status == "healthy" else f"the backups are {backups.status}: {backups.sentence}"

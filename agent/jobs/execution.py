@@ -1,0 +1,239 @@
+"""Runs one step of a job on this node: claims it, rewrites the record while it runs, and records how it has ended."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, cast
+
+import structlog
+
+from actions.base import ActionError
+from actions.program import SUPERVISOR
+from agent.decision.event_kind import EventKind
+from agent.jobs import rules
+from agent.jobs.contract import JobFailed, Kind
+from agent.jobs.record import Job, Place, Step
+from agent.jobs.store import JobStore
+from agent.jobs.workspace import Workspace
+from agent.reporting.job_status import JobOutcome
+from agent.reporting.status import lasting
+from agent.toolkit.codec import from_json, to_json
+from agent.toolkit.errors import CoordinationError, QuorateError
+from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
+from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.words import clean
+
+log = structlog.get_logger()
+
+POLL_S = 0.1
+WRITE_GAP_S = 0.5
+"""Changes of the progress are written at most this often."""
+CANCEL_S = 30.0
+MAX_REPORT_LINES = 30
+
+
+class Execution:
+    """Implements `JobContext`. `claim` is the record that names this agent as the runner, to be written over `index`."""
+
+    def __init__(self, kind: Kind[Any, Any], store: JobStore, workspace: Workspace, claim: Job, index: int) -> None:
+        assert claim.current is not None
+        self.job = claim
+        self.resources, self.local = workspace.resources, workspace.local
+        self.scratch: Callable[[Path], Any] = workspace.scratch
+        self.adopt: Callable[[int], Any] = workspace.adopt
+        self._kind, self._host, self._store, self._workspace = kind, kind.host, store, workspace
+        self._step: Step = claim.current
+        self._index = index
+        self._stored: Job | None = None
+        self._confirmed: Instant | None = None
+        """When the last write that is known to have committed was sent."""
+        self._progressed = kind.host.clock.now()
+        self._bell = asyncio.Event()
+        self._is_lost = False
+        self._is_stopping = False
+
+    # -------------------------------------------------------------- for the step
+
+    @property
+    def results(self) -> object:
+        return from_json(self._kind.results_type, self.job.results)
+
+    def record(self, results: object) -> None:
+        self.job = replace(self.job, results=cast("dict[str, object]", to_json(results)))
+
+    def progress(self, text: str, fraction: float | None = None) -> None:
+        text = clean(text, rules.MAX_SENTENCE)
+        fraction = None if fraction is None or math.isnan(fraction) else min(1.0, max(0.0, fraction))
+        if (text, fraction) != (self.job.progress, self.job.fraction):
+            self.job, self._progressed = replace(self.job, progress=text, fraction=fraction), self._host.clock.now()
+
+    def event(self, sentence: str) -> None:
+        self.job = rules.with_event(self.job, sentence, self._host.node, self._host.clock.wall_s())
+
+    def conclude(self, sentence: str, report: tuple[str, ...] = ()) -> None:
+        sentence = self.job.sentence if self.job.outcome is not None else clean(sentence, rules.MAX_SENTENCE)
+        self.job = replace(self.job, sentence=sentence, report=tuple(line[:300] for line in report[:MAX_REPORT_LINES]))
+
+    async def ensure_owner(self) -> None:
+        await self._poll(lambda: not self._is_stopping and not self._reason_to_stop() and self._since_write_s() < rules.OWNED_S)
+
+    async def save(self) -> None:
+        before = self._stored
+        self._bell.set()
+        await self._poll(lambda: self._stored is not before and self._stored is not None and self._stored.results == self.job.results)
+
+    async def confirmation(self, question: str) -> str:
+        if not self.job.confirmed_by:
+            self.job = replace(self.job, question=clean(question, rules.MAX_SENTENCE))
+            await self._poll(lambda: bool(self.job.confirmed_by))
+            self.job = replace(self.job, question="")
+        self.event(f"confirmed by {self.job.confirmed_by}")
+        return self.job.confirmed_by
+
+    async def wait_until(self, condition: Callable[[], bool], what: str) -> None:
+        if not condition():
+            self.progress(f"waiting for {what}")
+            await self._poll(condition)
+
+    async def before_start(self) -> None:
+        """A step that is being cancelled may run programs to clean up."""
+        if not self._is_stopping:
+            await self.ensure_owner()
+
+    async def after_start(self, pid: int) -> None:
+        if not self._is_stopping:
+            await self._workspace.adopt(pid)
+
+    async def _poll(self, condition: Callable[[], bool]) -> None:
+        while not condition():  # noqa: ASYNC110 - conditions have no events; the step's limit bounds the wait
+            await asyncio.sleep(POLL_S)
+
+    # -------------------------------------------------------------- for the runner
+
+    def hear(self, stored: Job) -> None:
+        """Take an operator's abort or confirmation from the stored record."""
+        job = self.job
+        self.job = replace(job, aborted_by=job.aborted_by or stored.aborted_by, confirmed_by=job.confirmed_by or stored.confirmed_by)
+
+    async def run(self) -> None:
+        if not await self._write_until_known(lambda job: job):
+            return
+        job, step = self.job, self._step
+        event = EventKind.JOB_TAKEN_OVER if job.attempt > 1 else EventKind.JOB_STEP
+        self._host.audit.note(event, job.subject, None, f"{job.kind} {job.identity}: {step.title}", job=job.identity, step=step.name)
+        self._progressed = self._host.clock.now()
+        work = asyncio.create_task(self._work(), name=f"job {job.identity}")
+        work.add_done_callback(lambda _: self._bell.set())
+        beating = asyncio.create_task(self._beat(work))
+        try:
+            end = await self._supervise(work)
+            if work.done():
+                await beating
+        finally:
+            self._is_stopping = True
+            beating.cancel()
+            if work.cancel():
+                await asyncio.wait({work}, timeout=1)
+        if self._is_lost:
+            self._workspace.kill_processes()
+        else:
+            await self._write_until_known(end)
+
+    async def _work(self) -> Callable[[Job], Job]:
+        SUPERVISOR.set(self)
+        try:
+            await getattr(self._kind, self._step.name)(self)
+        except JobFailed as error:
+            return self._failure(error.outcome, str(error))
+        except (QuorateError, ActionError, OSError) as error:
+            if self._has_lost_lead():
+                return self._interruption()
+            return self._failure(JobOutcome.FAILED, str(error) or f"cannot {self._step.title}: timed out")
+        except Exception as error:
+            log.exception("job.step_failed", job=self.job.identity, step=self._step.name)
+            return self._failure(JobOutcome.FAILED, f"internal error ({type(error).__name__}); see the agent's log on {self._host.node}")
+        return rules.advanced
+
+    async def _supervise(self, work: asyncio.Task[Callable[[Job], Job]]) -> Callable[[Job], Job]:
+        """Wait until the step has ended, or stop it. Returns the change to the record."""
+        while not work.done():
+            if (end := self._reason_to_stop()) is not None:
+                self._is_stopping = True
+                work.cancel()
+                await asyncio.wait({work}, timeout=CANCEL_S)
+                return end
+            await asyncio.wait({work}, timeout=WRITE_GAP_S / 2)
+        return self._failure(JobOutcome.FAILED, f"cannot {self._step.title}: it was cancelled") if work.cancelled() else work.result()
+
+    def _reason_to_stop(self) -> Callable[[Job], Job] | None:
+        if self._is_lost:
+            return lambda job: job
+        if self.job.is_aborting:
+            return lambda job: rules.aborted(job, self._host.node, self._host.clock.wall_s())
+        if self._has_lost_lead():
+            return self._interruption()
+        if observer_elapsed_s(self._progressed, self._host.clock.now()) < self._step.limit_s:
+            return None
+        limit = lasting(self._step.limit_s)
+        if self.job.question:
+            return self._failure(JobOutcome.ABORTED, f"it was not confirmed within {limit}")
+        state = f" ({self.job.progress})" if self.job.progress else ""
+        return self._failure(JobOutcome.FAILED, f"cannot {self._step.title}: no progress for {limit}{state}")
+
+    def _has_lost_lead(self) -> bool:
+        return self._step.place == Place.LEADER and not self._host.groups.is_primary_here(self.job.subject, or_unresponsive=True)
+
+    def _interruption(self) -> Callable[[Job], Job]:
+        node = self._host.node
+        return lambda job: rules.interrupted(job, f"{node} is no longer the primary", node, self._host.clock.wall_s())
+
+    def _failure(self, outcome: JobOutcome, sentence: str) -> Callable[[Job], Job]:
+        return lambda job: rules.failed(job, outcome, sentence, self._host.node, self._host.clock.wall_s())
+
+    # -------------------------------------------------------------- the record
+
+    def _since_write_s(self) -> float:
+        return math.inf if self._confirmed is None else holder_elapsed_s(self._confirmed, self._host.clock.now())
+
+    async def _beat(self, work: asyncio.Task[Any]) -> None:
+        while not self._is_lost:
+            await wait_for_event(self._bell, WRITE_GAP_S)
+            self._bell.clear()
+            if work.done():
+                return
+            if self.job != self._stored or self._since_write_s() >= rules.BEAT_S - WRITE_GAP_S / 2:
+                self.job = replace(self.job, beat=self.job.beat + 1)
+                await self._write(self.job)
+
+    async def _write_until_known(self, change: Callable[[Job], Job]) -> bool:
+        """While the coordinator is down, no other agent can end the job, so this waits for as long as that lasts."""
+        while not self._is_lost:
+            if await self._write(change(self.job)):
+                return True
+            await asyncio.sleep(0 if self._is_lost else WRITE_GAP_S)
+        return False
+
+    async def _write(self, job: Job) -> bool:
+        sent = self._host.clock.now()
+        with contextlib.suppress(CoordinationError):
+            index = await self._store.write(job, self._index)
+            if index is not None:
+                self._index, self._stored, self._confirmed = index, job, sent
+                return True
+        with contextlib.suppress(CoordinationError):
+            found = (await self._store.open_jobs()).get(job.subject)
+            if found is not None and (found.index == self._index or _claim_of(found.job) == _claim_of(self.job)):
+                self._index = found.index
+                self.hear(found.job)
+            else:
+                self._is_lost = True
+        return False
+
+
+def _claim_of(job: Job) -> tuple[object, ...]:
+    return job.identity, job.outcome, job.step, job.attempt, job.runner

@@ -1,0 +1,36 @@
+"""The parts of the agent that jobs may use."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.configuration.model import Configuration
+from agent.coordination.coordinator import Coordinator
+from agent.group.loop import GroupLoop
+from agent.groups import Groups
+from agent.reporting.events import EventLog
+from agent.reporting.status import GroupStatus, StatusDocument
+from agent.toolkit.clock import Clock
+
+
+@dataclass(slots=True)
+class Host:
+    """This node's agent. Jobs change a group only as operators do, through `groups`, and never write a lease."""
+
+    node: str
+    incarnation: str
+    clock: Clock
+    coordinator: Coordinator
+    audit: EventLog
+    directory: Path
+    """This node's state directory."""
+    configuration: Configuration
+    """Replaced by a reload."""
+    groups: Groups
+    loops: Mapping[str, GroupLoop]
+    """The control loops of the groups that quorate fails over."""
+    status: Callable[[], StatusDocument]
+    group: Callable[[str], GroupStatus | None]
+    """Cheaper than `status`. None if the group is unknown or has not been evaluated yet."""

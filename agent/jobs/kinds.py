@@ -1,0 +1,29 @@
+"""The kinds of job, by engine. A kind's module is imported when it is first used."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+KINDS: Mapping[tuple[str, str], str] = {
+    ("restart", "postgres"): "agent.jobs.restart:Restart",
+    ("restart", "redis"): "agent.jobs.restart:Restart",
+    ("restart", "service"): "agent.jobs.restart:Restart",
+    # Backups
+    ("backup", "postgres"): "agent.jobs.backups.job:PostgresBackup",
+    # Restores
+    ("restore", "postgres"): "agent.jobs.restores.postgres:PostgresRestore",
+    ("restore-drill", "postgres"): "agent.jobs.restores.postgres_drill:PostgresRestoreDrill",
+    # Failover drills
+    ("switchover-drill", "postgres"): "agent.jobs.drills.failover:SwitchoverDrill",
+    ("switchover-drill", "redis"): "agent.jobs.drills.failover:SwitchoverDrill",
+    ("switchover-drill", "service"): "agent.jobs.drills.failover:SwitchoverDrill",
+    ("switchover-drill", "sentinel"): "agent.jobs.drills.failover:SwitchoverDrill",
+    ("kill-drill", "postgres"): "agent.jobs.drills.failover:KillDrill",
+    ("kill-drill", "redis"): "agent.jobs.drills.failover:KillDrill",
+    ("kill-drill", "service"): "agent.jobs.drills.failover:KillDrill",
+    # Redis
+    ("backup", "redis"): "agent.jobs.redis.backup:RedisBackup",
+    ("restore", "redis"): "agent.jobs.redis.restore:RedisRestore",
+    ("restore-drill", "redis"): "agent.jobs.redis.drill:RedisRestoreDrill",
+}
+"""The class for a kind's name and an engine."""

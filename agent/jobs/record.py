@@ -1,0 +1,129 @@
+"""A job as it is stored in the coordinator. Pure.
+
+The record contains the job's steps, so any agent can tell whose turn it is and when a job has stalled, without knowing its kind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import ClassVar
+
+from agent.reporting.job_status import JobEvent, JobOutcome
+
+
+class Place(StrEnum):
+    """Where a step runs. No value is a valid node name."""
+
+    LEADER = "<leader>"
+    """On the member that holds the lease and is the primary. The step is stopped if that changes."""
+    MEMBER = "<member>"
+    """On any member."""
+    ANY = "<any>"
+    """On any member or witness."""
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One step of a job. It runs the method of the job's kind that has this `name`."""
+
+    may_grow: ClassVar[bool] = True
+    name: str
+    title: str
+    """For people: "back up to repository 2"."""
+    place: str
+    """A `Place`, or the name of a node."""
+    limit_s: float
+    """The step fails after this time without progress. Only `JobContext.progress` with new values counts as progress."""
+    once: bool = False
+    """The step is never repeated. If its runner is lost, the job ends as undecided. Other steps must be harmless when run twice."""
+    wait_s: float = 15.0
+    """How long the step may be without a runner, for example because its node is down or the group has no leader."""
+    if_unclaimed: JobOutcome = JobOutcome.FAILED
+    """The job's outcome after `wait_s`."""
+    no_return: bool = False
+    """From the start of this step on, the job is not undone, and only a forced abort is accepted."""
+    way_back: str = ""
+    """What an operator can do if the job is stuck in this step, or ends in it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Runner:
+    """The agent process that has claimed the current step."""
+
+    node: str
+    incarnation: str
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """An open job, or the report of one that has ended. Wall-clock times are only for display."""
+
+    may_grow: ClassVar[bool] = True
+    identity: str
+    subject: str
+    kind: str
+    who: str
+    why: str
+    started_wall_s: float
+    parameters: Mapping[str, object] = field(default_factory=dict)
+    schedule: str = ""
+    """The schedule that started the job; empty if a command did."""
+    steps: tuple[Step, ...] = ()
+    undo: tuple[Step, ...] = ()
+    turn: str = ""
+    """No two open jobs have the same turn, whatever their subjects."""
+    is_disruptive: bool = False
+    step: int = 0
+    """Index into `steps`, or into `undo` once `outcome` is set."""
+    attempt: int = 0
+    runner: Runner | None = None
+    beat: int = 0
+    progress: str = ""
+    fraction: float | None = None
+    question: str = ""
+    confirmed_by: str = ""
+    aborted_by: str = ""
+    results: Mapping[str, object] = field(default_factory=dict)
+    events: tuple[JobEvent, ...] = ()
+    report: tuple[str, ...] = ()
+    outcome: JobOutcome | None = None
+    sentence: str = ""
+    way_back: str = ""
+    ended_wall_s: float | None = None
+
+    @property
+    def current(self) -> Step | None:
+        """None if no step is left, and the job only has to be closed."""
+        steps = self.steps if self.outcome is None else self.undo
+        return steps[self.step] if self.step < len(steps) and self.ended_wall_s is None else None
+
+    @property
+    def is_aborting(self) -> bool:
+        """An operator has asked for an abort, and the job has not begun to undo yet."""
+        return bool(self.aborted_by) and self.outcome is None
+
+    @property
+    def is_past_return(self) -> bool:
+        begun = self.step + (self.attempt > 0)
+        return self.outcome is None and any(step.no_return for step in self.steps[:begun])
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """What every agent knows about the past jobs of one kind and subject."""
+
+    may_grow: ClassVar[bool] = True
+    last: Job | None = None
+    """The newest report of a job that ran, without its steps and events."""
+    success_identity: str = ""
+    success_wall_s: float | None = None
+    has_failed: bool = False
+    """A job has failed since the last success."""
+    reports: tuple[str, ...] = ()
+    """The IDs of the stored reports, oldest first."""
+    missed: int = 0
+    """Scheduled times that have passed without success since the last success."""
+    slots: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
+    """For each schedule, the times that were used last. This is a set, so a node with a wrong clock cannot block later times."""

@@ -1,0 +1,1 @@
+"""The jobs that back up and restore Redis."""

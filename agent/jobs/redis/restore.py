@@ -1,0 +1,140 @@
+"""The job `restore` for Redis: replace the data of a running group with a snapshot."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import ClassVar
+
+from actions.base import ActionError
+from actions.disk_space import RESERVE_BYTES, require_space
+from actions.redis import replaced_data
+from actions.redis.dump import local_info
+from actions.redis.instance import RedisInstance
+from actions.redis.programs import companion
+from actions.redis.snapshots import Snapshot
+from actions.redis.stage import FINISHED_COPIES, Stage
+from actions.relocation import delete
+from agent.engines.redis.adapter import redis_instance
+from agent.engines.redis.backups import restic_of
+from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
+from agent.jobs.record import Place, Step
+from agent.jobs.redis.backup import LIMIT_S, WAIT_S, take_snapshot
+from agent.jobs.redis.staging import job_stage, require_backups
+from agent.jobs.restores.installation import MINUTE_S, GroupRestore, RestoreParameters, RestoreResults, refusing
+from agent.toolkit.time_text import format_time, parse_time
+from agent.toolkit.words import counted
+
+
+@dataclass(frozen=True, slots=True)
+class Results(RestoreResults):
+    """`repo` and `snapshot` are known once the repositories have been read."""
+
+    may_grow: ClassVar[bool] = True
+    repo: int | None = None
+    snapshot: Snapshot | None = None
+
+
+Context = JobContext[Results]
+
+
+class RedisRestore(GroupRestore[RestoreParameters, Results]):
+    """The data is staged on the member that leads when the job starts."""
+
+    parameters_type = RestoreParameters
+    results_type = Results
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
+        del is_scheduled
+        require_backups(self.host, self.subject, self.parameters.repo)
+        if self.parameters.timeline is not None or self.parameters.assume_down:
+            raise JobRefused("--timeline and --assume-down apply only to Postgres; leave them out")
+        if (target := self._target_wall_s) is not None and target > self.host.clock.wall_s():
+            raise JobRefused(f"{format_time(target)} is in the future; leave out --to for the newest snapshot")
+        node = self.staging_node()
+        staging = (
+            Step("locate", "choose a snapshot", node, 10 * MINUTE_S, wait_s=MINUTE_S),
+            Step("stage", f"load a copy on {node}, while the group keeps running", node, LIMIT_S, wait_s=10 * MINUTE_S),
+        )
+        way_back = f"The restore is complete. Take a backup: quorate backup run {self.subject}"
+        return self.plan_with(
+            Results(node), staging, (Step("back_up", "take a backup", Place.LEADER, LIMIT_S, wait_s=WAIT_S, way_back=way_back),)
+        )
+
+    @property
+    def _target_wall_s(self) -> float | None:
+        return None if self.parameters.to is None else parse_time(self.parameters.to)
+
+    @property
+    def _instance(self) -> RedisInstance:
+        return redis_instance(self.host.configuration, self.subject, self.host.node)
+
+    async def _stage(self, context: Context) -> Stage:
+        return await job_stage(context, restic_of(self.host.configuration, self.subject, self.host.node), self._instance.data_dir)
+
+    async def locate(self, context: Context) -> None:
+        with refusing():
+            restic = restic_of(self.host.configuration, self.subject, self.host.node)
+            number, snapshot = await restic.find(self.parameters.repo, self._target_wall_s, context.event)
+        context.record(replace(context.results, repo=number, snapshot=snapshot, restored_wall_s=snapshot.wall_s))
+        context.event(f"using snapshot {snapshot.label} of {format_time(snapshot.wall_s)} from repository {number}")
+
+    async def stage(self, context: Context) -> None:
+        number, snapshot, stage = context.results.repo, _snapshot(context), await self._stage(context)
+        assert number is not None
+        with refusing():
+            await stage.fetch(number, snapshot, context.progress, copies=FINISHED_COPIES)
+            expired = await stage.load(snapshot, context.progress)
+        context.event(f"loaded {counted(snapshot.keys - expired, 'key')}" + (f"; {expired} more have expired" if expired else ""))
+
+    async def describe_staged(self, context: Context) -> str:
+        stage = await self._stage(context)
+        with refusing():
+            await stage.load(_snapshot(context), context.progress)
+            command = shlex.join((await asyncio.to_thread(companion, self._instance, "cli"), "-s", str(stage.socket)))
+        return f"to read the restored copy, run on {self.host.node} as the server's user: {command}"
+
+    async def protect(self, context: Context) -> None:
+        """Each member saves now, so that one that cannot is found while the restore can still be refused."""
+        instance = self._instance
+        with refusing(f"on {instance.node}, "):
+            needed_bytes = int((await local_info(instance))["used_memory"]) + 2 * _snapshot(context).size_bytes + RESERVE_BYTES
+            await asyncio.to_thread(require_space, instance.data_dir, needed_bytes, "the replaced and the restored data")
+            await context.ensure_owner()
+            await replaced_data.keep(instance, replaced_data.kept_directory(instance, context.job.identity))
+
+    async def release(self, context: Context) -> None:
+        await asyncio.to_thread(delete, replaced_data.kept_directory(self._instance, context.job.identity))
+
+    async def finish_staged(self, context: Context) -> None:
+        await (await self._stage(context)).finish(_snapshot(context), context.progress)
+
+    async def replace_data(self, context: Context, on_stop: Callable[[], None]) -> None:
+        kept = replaced_data.kept_directory(self._instance, context.job.identity)
+        await replaced_data.swap(self._instance, (await self._stage(context)).finished, kept, on_stop)
+
+    async def keep_data(self, context: Context) -> str:
+        kept = replaced_data.kept_directory(self._instance, context.job.identity)
+        if self.host.node != context.results.node:
+            try:
+                await replaced_data.keep(self._instance, kept)
+            except ActionError as error:
+                context.event(f"{self.host.node} keeps the copy that it saved before the pause, and cannot update it: {error}")
+        return str(kept)
+
+    async def back_up(self, context: Context) -> None:
+        """Otherwise the newest snapshot would be one of the replaced data."""
+        try:
+            stored, failures = await take_snapshot(self.host, self.subject, context)
+        except (ActionError, JobFailed) as error:
+            stored, failures = (), str(error)
+        context.conclude(context.job.sentence, (*context.job.report, *(each.line for each in stored)))
+        if failures:
+            raise JobFailed(f"{self.subject} was restored, but the backup that follows has failed: {failures}")
+
+
+def _snapshot(context: Context) -> Snapshot:
+    assert context.results.snapshot is not None
+    return context.results.snapshot

@@ -1,0 +1,103 @@
+"""The job behind `quorate restart`. Every step runs on the member, so nothing is switched over if its agent is down."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import ClassVar
+
+from agent.configuration.section import Name, Section
+from agent.decision.command import IntentOutcome
+from agent.decision.view import IntentKind
+from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
+from agent.jobs.record import Step
+from agent.reporting.group_status import is_streaming
+from agent.reporting.status import GroupStatus, lasting
+
+POLL_S = 0.1
+WAIT_S = 600.0
+"""A standby may have much WAL to replay before it streams again."""
+LIMIT_S = WAIT_S + 10
+AGENT_WAIT_S = 60.0
+
+
+class RestartParameters(Section):
+    """The parameters of the job."""
+
+    member: Name
+    switchover: bool = False
+    """Switch over first if the member is the leader. Otherwise the job is refused."""
+
+
+@dataclass(frozen=True, slots=True)
+class RestartResults:
+    """`intent`: the ID of the switchover request, if one was needed."""
+
+    may_grow: ClassVar[bool] = True
+    intent: str = ""
+
+
+class Restart(Kind[RestartParameters, RestartResults]):
+    """Restart a member's service as a standby."""
+
+    parameters_type = RestartParameters
+    results_type = RestartResults
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[RestartResults]:  # noqa: ARG002
+        name, group = self.parameters.member, self._group()
+        if name not in self.host.configuration.groups[self.subject].members:
+            raise JobRefused(f"{name} is not a member of {self.subject}")
+        if group.paused:
+            raise JobRefused(f"{self.subject} is paused. Restart the service manually; it keeps its role")
+        if group.leader == name and not self.parameters.switchover:
+            raise JobRefused(f"{name} is the leader of {self.subject}. Switch over to another member first")
+        steps = (
+            *([Step("switch_over", f"switch over from {name}", name, LIMIT_S)] if group.leader == name else []),
+            Step("await_streaming", f"wait until {name} is a streaming standby", name, LIMIT_S),
+            Step("restart", f"restart the service on {name}", name, LIMIT_S, once=True),
+            Step("await_return", f"wait until {name} streams again", name, LIMIT_S, wait_s=AGENT_WAIT_S),
+        )
+        return Plan(steps, RestartResults(), is_disruptive=True)
+
+    async def switch_over(self, context: JobContext[RestartResults]) -> None:
+        groups, job = self.host.groups, context.job
+        if not context.results.intent:
+            if self._group().leader != self.host.node:
+                return
+            await context.ensure_owner()
+            why = job.why or f"restart of {self.host.node}"
+            context.record(RestartResults(await groups.submit(IntentKind.SWITCHOVER, self.subject, None, job.who, why)))
+        intent = await groups.outcome_of(self.subject, context.results.intent, lambda: context.progress(self._group().sentence))
+        if intent.outcome is not IntentOutcome.DONE:
+            raise JobFailed(f"the switchover failed, so nothing was restarted: {intent.sentence}")
+
+    async def await_streaming(self, context: JobContext[RestartResults]) -> None:
+        await self._wait(context, lambda group: is_streaming(group, self.host.node))
+
+    async def restart(self, context: JobContext[RestartResults]) -> None:
+        await context.ensure_owner()
+        self.host.groups.restart(self.subject, context.job.who, context.job.why)
+        await self._wait(context, lambda group: not group.restart_wanted)
+
+    async def await_return(self, context: JobContext[RestartResults]) -> None:
+        await self.await_streaming(context)
+        context.conclude(f"the service on {self.host.node} was restarted and is streaming again")
+
+    async def _wait(self, context: JobContext[RestartResults], condition: Callable[[GroupStatus], bool]) -> None:
+        state = "the group has not been evaluated yet"
+        try:
+            async with asyncio.timeout(WAIT_S):
+                while (group := self.host.group(self.subject)) is None or not condition(group):
+                    for member in () if group is None else (each for each in group.members if each.name == self.host.node):
+                        state = member.last_error or member.problem or f"it is in the state {member.state.value}"
+                    context.progress(state)
+                    await asyncio.sleep(POLL_S)
+        except TimeoutError:
+            raise JobUndecided(f"timed out after {lasting(WAIT_S)}: {state}. See: quorate status {self.subject}") from None
+
+    def _group(self) -> GroupStatus:
+        group = self.host.group(self.subject)
+        if group is None:
+            raise JobRefused(f"the agent has just started and has not evaluated {self.subject} yet. Try again")
+        return group

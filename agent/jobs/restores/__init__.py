@@ -1,0 +1,1 @@
+"""Restores of a running group, and the restore drill."""

@@ -1,0 +1,57 @@
+"""Where a restore drill may run, and whether it has met its objectives, for any engine. It does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Annotated
+
+from pydantic import Field
+
+from agent.configuration.section import Section
+from agent.decision.view import ServiceState
+from agent.jobs.contract import JobRefused
+from agent.reporting.group_status import has_primary
+from agent.reporting.job_status import JobsStatus
+from agent.reporting.status import GateStatus, GroupStatus
+
+
+class Parameters(Section):
+    """The options of `quorate drill GROUP restore`."""
+
+    repo: Annotated[int, Field(ge=1, le=256)] | None = None
+
+
+def last_tested(jobs: JobsStatus, group: str) -> int:
+    """The repository of the last drill, or 0. A scheduled drill tests the next one."""
+    last = next((each.last for each in jobs.kinds if (each.subject, each.kind) == (group, "restore-drill")), None)
+    tested = None if last is None else last.results.get("repo")
+    return tested if isinstance(tested, int) else 0
+
+
+def choose_node(
+    group: str, status: GroupStatus | None, members: Collection[str], gates: Sequence[GateStatus], gate: str | None, is_scheduled: bool
+) -> str:
+    """A streaming standby, if possible one for which commits do not wait. Raises JobRefused."""
+    if status is None or not has_primary(status):
+        raise JobRefused(f"{group} has no primary. See: quorate status {group}")
+    if is_scheduled and status.paused:
+        raise JobRefused(f"{group} is paused")
+    if gate is not None and not any(each.name == gate and each.is_open for each in gates):
+        raise JobRefused(f"gate {gate} is not open. See: quorate gate {gate}")
+    if len(members) == 1:
+        return next(iter(members))
+    standbys = [each.name for each in status.members if each.state is ServiceState.STANDBY and each.receiving and each.healthy]
+    if not standbys:
+        raise JobRefused(f"{group} has no healthy standby, and the drill would slow down the primary. See: quorate status {group}")
+    return min(standbys, key=lambda name: (name in (status.sync_set or ()), name))
+
+
+def verdict(rto_s: float, rto_objective_s: float, rpo_s: float, rpo_objective_s: float) -> tuple[str, tuple[str, ...]]:
+    """What was missed (empty if nothing was), and the lines of the report."""
+    rows = (("restore time", "RTO", rto_s, rto_objective_s), ("backup delay", "RPO", rpo_s, rpo_objective_s))
+    missed = [f"the {short} of {value:.2f} s exceeds its objective of {most:g} s" for _, short, value, most in rows if value > most]
+    lines = (
+        f"{name:<16}{f'{value:.2f} s':>8}   objective {f'{most:g} s':<7} {'met' if value <= most else 'MISSED':<7}({short})"
+        for name, short, value, most in rows
+    )
+    return " and ".join(missed), (*lines, "not included: the time to decide, and to set up new hosts")

@@ -1,0 +1,369 @@
+"""The steps of a restore that every engine shares: confirm, pause, swap, recover, and rebuild the other members.
+
+They change the group only as an operator would, with `pause`, `recover --restored` and `reinit`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from abc import abstractmethod
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from typing import Annotated, ClassVar, TypeVar
+
+from pydantic import AfterValidator, Field
+
+from actions.base import ActionError
+from agent.configuration.section import Name, Section
+from agent.coordination import orders
+from agent.decision.command import IntentOutcome, RejoinMode
+from agent.decision.lease import LeaseRecord
+from agent.decision.order import Order, OrderKind, OrderRequest
+from agent.decision.order_checks import reachable
+from agent.decision.view import IntentKind, ServiceState, View
+from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, P, Plan
+from agent.jobs.record import Place, Step
+from agent.reporting.group_status import has_primary
+from agent.toolkit.errors import CoordinationError
+from agent.toolkit.time_text import format_time, parse_time
+
+MINUTE_S = 60.0
+HOUR_S = 3600.0
+DAY_S = 24 * HOUR_S
+POLL_S = 0.2
+READ_TIMEOUT_S = 5.0
+ORDER_ATTEMPTS = 3
+
+
+def _time(text: str) -> str:
+    parse_time(text)
+    return text
+
+
+class RestoreParameters(Section):
+    """The options of `quorate restore`."""
+
+    to: Annotated[str, Field(max_length=100), AfterValidator(_time)] | None = None
+    repo: Annotated[int, Field(ge=1, le=256)] | None = None
+    timeline: Annotated[int, Field(ge=1, lt=1 << 32)] | None = None
+    assume_down: Annotated[tuple[Name, ...], Field(max_length=64)] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreResults:
+    """The results that every restore has. An engine may add fields."""
+
+    may_grow: ClassVar[bool] = True
+    node: str
+    """The member that stages the data, and leads afterwards."""
+    restored_wall_s: float | None = None
+    """The time of the newest write in the restored data."""
+    has_paused: bool = False
+    epoch: int | None = None
+    """The last epoch of the replaced data."""
+    stopped_wall_s: float | None = None
+    outage_s: float | None = None
+    kept: tuple[str, ...] = ()
+    """Where the replaced data is, as NODE:PATH."""
+
+
+R = TypeVar("R", bound=RestoreResults)
+
+
+@contextlib.contextmanager
+def refusing(where: str = "") -> Iterator[None]:
+    """Around the steps that leave the group untouched."""
+    try:
+        yield
+    except ActionError as error:
+        raise JobRefused(f"nothing was changed: {where}{error}") from error
+
+
+class GroupRestore(Kind[P, R]):
+    """A restore of a running group. An engine adds its own steps to stage the data on `results.node`, and the abstract methods."""
+
+    @abstractmethod
+    async def describe_staged(self, context: JobContext[R]) -> str:
+        """Tell the operator how to inspect the staged data. Its server may have to be started again, after a restart of the agent."""
+
+    @abstractmethod
+    async def protect(self, context: JobContext[R]) -> None:
+        """A step on each member, before the pause: check the disk space, and arrange that this member's data will be kept."""
+
+    @abstractmethod
+    async def release(self, context: JobContext[R]) -> None:
+        """An undo step on each member: revert `protect`."""
+
+    @abstractmethod
+    async def finish_staged(self, context: JobContext[R]) -> None:
+        """A step on the staging member, in the pause: stop the staged server. The restore can still be aborted."""
+
+    @abstractmethod
+    async def replace_data(self, context: JobContext[R], on_stop: Callable[[], None]) -> None:
+        """Call `on_stop`, stop this member's server, keep its data, and install the staged data. It may be repeated from any point."""
+
+    @abstractmethod
+    async def keep_data(self, context: JobContext[R]) -> str:
+        """Return where this member's replaced data is kept. It is called after `replace_data`, and on the others before their rebuild."""
+
+    # ------------------------------------------------------------------ planning
+
+    def staging_node(self) -> str:
+        """The leader. Raises JobRefused unless the group can be restored."""
+        status = self.host.group(self.subject)
+        if self.subject not in self.host.loops:
+            raise JobRefused(f"quorate does not fail over {self.subject}, so it cannot restore it")
+        if status is None or not has_primary(status):
+            raise JobRefused(f"{self.subject} has no primary, and only a running group can be restored. See: quorate status {self.subject}")
+        assert status.leader is not None
+        if obstacle := self._obstacle(OrderRequest(OrderKind.RECOVER, status.leader, self.assumed_down, restored=True)):
+            raise JobRefused(f"every node must take part in a restore, or be named in --assume-down (Postgres only): {obstacle}")
+        return status.leader
+
+    def _obstacle(self, request: OrderRequest) -> str:
+        """Why the recovery would be refused now, without the command that applies only to `quorate recover`."""
+        return self.host.groups.plan(self.subject, request).refusal.partition(". Start it or")[0]
+
+    def _recovery(self, results: R) -> OrderRequest:
+        """A node that was assumed down takes part if it has returned."""
+        decision = self.host.loops[self.subject].decision
+        present = () if decision is None else reachable(decision.context)
+        return OrderRequest(
+            OrderKind.RECOVER, results.node, tuple(name for name in self.assumed_down if name not in present), restored=True
+        )
+
+    @property
+    def assumed_down(self) -> tuple[str, ...]:
+        """The nodes that the operator knows to be down. Their data is neither moved nor rebuilt."""
+        return ()
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        return tuple(name for name in self.host.configuration.groups[self.subject].members if name not in self.assumed_down)
+
+    def plan_with(self, results: R, staging: tuple[Step, ...], afterwards: tuple[Step, ...] = ()) -> Plan[R]:
+        """The engine's steps, with the shared ones between them."""
+        group, node = self.subject, results.node
+        others = tuple(name for name in self.members if name != node)
+        unchanged = "The other members still have the present data. To return to it"
+        back = f"{unchanged}: quorate recover {group} --to {others[0]}, then quorate reinit {group} {node}" if others else ""
+        by_hand = f"To install the restored data: quorate recover {group} --to {node} --restored, then quorate reinit for the others"
+        steps = (
+            *staging,
+            Step("confirm", "wait for confirmation", node, DAY_S, wait_s=10 * MINUTE_S),
+            *(Step("protect", f"prepare {name} to keep its data", name, 10 * MINUTE_S, wait_s=MINUTE_S) for name in self.members),
+            Step("pause", "pause the group", node, 10 * MINUTE_S, wait_s=MINUTE_S),
+            Step("finish_staged", "stop the restored copy", node, HOUR_S, wait_s=MINUTE_S),
+            Step("swap", f"stop {node} and replace its data", node, DAY_S, wait_s=DAY_S, no_return=True, way_back=back),
+            Step("recover", f"make {node} the primary", node, DAY_S, wait_s=DAY_S, way_back=f"{by_hand}. {back}".rstrip(". ")),
+            *(
+                Step("rebuild", f"rebuild {name}", name, HOUR_S, wait_s=HOUR_S, way_back=self._after_rebuilds(others[index:]))
+                for index, name in enumerate(others)
+            ),
+            *afterwards,
+        )
+        undo = (
+            Step("resume", "end the pause, if the restore has begun one", Place.ANY, 2 * MINUTE_S),
+            *(Step("release", f"clean up on {name}", name, MINUTE_S) for name in self.members),
+        )
+        lines = (
+            f"Plan for the restore of {group}:",
+            *(f"  {number}. {step.title}" for number, step in enumerate(steps, start=1)),
+            "Data loss: all writes after the target. Each member keeps its present data in another directory.",
+            "Only the job itself reads the repository and checks the disk space. --stage-only does that without changing the group.",
+        )
+        return Plan(steps, results, undo, lines, is_disruptive=True)
+
+    def refuse_before_first_backup(self, target_wall_s: float) -> None:
+        """Going by the backup check, if it has read every repository."""
+        repositories = [each for status in self.host.status().backups if status.group == self.subject for each in status.repositories]
+        if repositories and all(each.restorable and not each.problem for each in repositories):
+            first_wall_s = min(each.restorable[0].from_wall_s for each in repositories)
+            if target_wall_s < first_wall_s:
+                raise JobRefused(f"{format_time(target_wall_s)} is before the first backup, which ended at {format_time(first_wall_s)}")
+
+    def _after_rebuilds(self, waiting: tuple[str, ...]) -> str:
+        commands = ", ".join(f"quorate reinit {self.subject} {name}" for name in waiting)
+        return f"The group serves the restored data. To finish: {commands}, quorate backup run {self.subject}"
+
+    # ------------------------------------------------------------------ the steps
+
+    async def confirm(self, context: JobContext[R]) -> None:
+        context.event(await self.describe_staged(context))
+        restored_wall_s = context.results.restored_wall_s
+        assert restored_wall_s is not None
+        await context.confirmation(
+            f"Replace the data of {self.subject}? All writes after {format_time(restored_wall_s)} are discarded, and clients are"
+            " disconnected. Each member keeps its present data in another directory."
+        )
+
+    async def pause(self, context: JobContext[R]) -> None:
+        await self.wait_until_known(context)
+        while obstacle := self._obstacle(self._recovery(context.results)):  # a brief absence must not cost the staged data
+            context.progress(f"waiting: {obstacle}")
+            await asyncio.sleep(POLL_S)
+        if not self.record.paused:
+            context.record(replace(context.results, has_paused=True))
+            await context.save()
+        await self._request(context, IntentKind.PAUSE)
+
+    async def resume(self, context: JobContext[R]) -> None:
+        if context.results.has_paused:
+            await self.wait_until_known(context)
+            await self._request(context, IntentKind.RESUME)
+
+    async def swap(self, context: JobContext[R]) -> None:
+        await self.wait_until_known(context)
+        if self._is_recovered(context.results):
+            return
+        if not self.record.paused:
+            await self._request(context, IntentKind.PAUSE)
+            await context.wait_until(lambda: self.record.paused, "the pause")
+        context.record(replace(context.results, epoch=context.results.epoch or self.record.epoch))
+        await context.save()
+
+        def on_stop() -> None:
+            context.record(replace(context.results, stopped_wall_s=context.results.stopped_wall_s or self.host.clock.wall_s()))
+
+        await context.ensure_owner()
+        await self.replace_data(context, on_stop)
+        await self._note_kept(context)
+
+    async def recover(self, context: JobContext[R]) -> None:
+        node = context.results.node
+        await self._order(context, lambda: self._recovery(context.results), lambda: self._is_recovered(context.results))
+        await context.wait_until(lambda: self.view.service.state is ServiceState.PRIMARY, f"the promotion of {node}")
+        outage_s = max(0.0, self.host.clock.wall_s() - (context.results.stopped_wall_s or self.host.clock.wall_s()))
+        context.record(replace(context.results, outage_s=round(outage_s, 1)))
+        context.event(f"{node} is the primary with the restored data, after {outage_s:.1f} s without one")
+        self._conclude(context)
+
+    async def rebuild(self, context: JobContext[R]) -> None:
+        def has_joined() -> bool:
+            return self.view.joined_epoch >= (self._recovered_epoch(context.results) or math.inf) and self.view.service.receiving
+
+        await context.wait_until(lambda: self._is_known() and self._recovered_epoch(context.results) is not None, "the new leader")
+        await self._note_kept(context)
+        await self._order(context, lambda: OrderRequest(OrderKind.REINIT, self.host.node), has_joined)
+
+    # ------------------------------------------------------------------ the group
+
+    async def wait_until_known(self, context: JobContext[R]) -> None:
+        """An agent that has just started has no `view` and no `record` yet."""
+        await context.wait_until(self._is_known, "the state of the group")
+
+    def _is_known(self) -> bool:
+        loop = self.host.loops[self.subject]
+        return loop.decision is not None and loop.view is not None and loop.view.lease.record is not None
+
+    @property
+    def view(self) -> View:
+        view = self.host.loops[self.subject].view
+        if view is None:
+            raise JobFailed(f"{self.host.node} has not evaluated {self.subject} yet")
+        return view
+
+    @property
+    def record(self) -> LeaseRecord:
+        record = self.view.lease.record
+        if record is None:
+            raise JobFailed(f"{self.host.node} cannot read the lease of {self.subject}")
+        return record
+
+    def _recovered_epoch(self, results: R) -> int | None:
+        """The epoch in which the restored data became the group's, through this job's order or an operator's."""
+        since = math.inf if results.epoch is None else results.epoch
+        return next(
+            (each.epoch for each in self.record.overrides if each.epoch > since and each.copy_all and each.node == results.node), None
+        )
+
+    def _is_recovered(self, results: R) -> bool:
+        """Raises JobFailed if an operator has returned to the replaced data."""
+        if self._recovered_epoch(results) is not None:
+            return True
+        if (
+            results.epoch is not None
+            and self.record.epoch > results.epoch
+            and self.record.holder != results.node
+            and not self.record.paused
+        ):
+            raise JobFailed(f"{self.record.holder} has become the leader with the present data, so the restore was abandoned")
+        return False
+
+    async def _note_kept(self, context: JobContext[R]) -> None:
+        if not any(each.startswith(f"{self.host.node}:") for each in context.results.kept):
+            kept = f"{self.host.node}:{await self.keep_data(context)}"
+            context.record(replace(context.results, kept=(*context.results.kept, kept)))
+            self._conclude(context)
+            await context.save()
+
+    def _conclude(self, context: JobContext[R]) -> None:
+        results = context.results
+        outage = () if results.outage_s is None else (f"time without a primary: {results.outage_s:.1f} s",)
+        kept = (f"replaced data, to delete when you no longer need it: {place}" for place in results.kept)
+        absent = (
+            f"{name} stays read-only with its old data when it returns. To delete that and rebuild it: quorate reinit {self.subject} {name}"
+            for name in self.assumed_down
+            if name in self.host.configuration.groups[self.subject].members
+        )
+        context.conclude(f"{self.subject} was restored to {format_time(results.restored_wall_s or 0)}", (*outage, *kept, *absent))
+
+    async def _request(self, context: JobContext[R], kind: IntentKind) -> None:
+        await context.ensure_owner()
+        identity = await self.host.groups.submit(kind, self.subject, None, context.job.who, f"restore {context.job.identity}")
+        intent = await self.host.groups.outcome_of(self.subject, identity)
+        if intent.outcome is not IntentOutcome.DONE:
+            raise JobFailed(f"cannot {kind.value} {self.subject}: {intent.sentence}")
+
+    async def _order(self, context: JobContext[R], wanted: Callable[[], OrderRequest], is_done: Callable[[], bool]) -> None:
+        """Wait, within the step's limit, until the order can be given. Repeat it if it fails, as it does when an agent restarts."""
+        await self.wait_until_known(context)
+        failures = 0
+        while not is_done():
+            request = wanted()
+            order = await self._submit(context, request)
+            if order is None:
+                self._report_rebuild(context)
+                await asyncio.sleep(POLL_S)
+                continue
+            order = await self._outcome(context, order)
+            if order.outcome is IntentOutcome.DONE:
+                return
+            failures += 1
+            if failures >= ORDER_ATTEMPTS:
+                raise JobFailed(f"`{request.command_line(self.subject)}` has failed: {order.sentence}")
+            context.event(f"repeating `{request.command_line(self.subject)}`, which has failed: {order.sentence}")
+
+    async def _submit(self, context: JobContext[R], request: OrderRequest) -> Order | None:
+        groups = self.host.groups
+        try:
+            await context.ensure_owner()
+            planned = groups.plan(self.subject, request)
+            if planned.order is not None and RejoinMode.REPLACE not in planned.order.modes:
+                why = f"restore {context.job.identity}"
+                kept = f"{request.node} keeps its present data in another directory" if request.kind is OrderKind.REINIT else ""
+                return await groups.submit_order(self.subject, request, planned.token, context.job.who, why, accepts_loss=True, loss=kept)
+            obstacle = planned.refusal or f"{request.node} has no room for a second copy of the data"
+        except CoordinationError as error:
+            obstacle = str(error)
+        if self.view.service.rebuild is None:
+            context.progress(f"waiting: {obstacle}")
+        return None
+
+    async def _outcome(self, context: JobContext[R], order: Order) -> Order:
+        context.progress(f"running `{order.request.command_line(self.subject)}`")
+        while order.outcome is None:
+            await asyncio.sleep(POLL_S)
+            self._report_rebuild(context)
+            try:
+                found = await orders.read(self.host.coordinator, self.subject, order.identity, READ_TIMEOUT_S)
+            except CoordinationError:
+                continue
+            order = found or replace(order, outcome=IntentOutcome.EXPIRED, sentence="another order has replaced it")
+        return order
+
+    def _report_rebuild(self, context: JobContext[R]) -> None:
+        if (rebuild := self.view.service.rebuild) is not None:
+            context.progress(rebuild.phase, rebuild.done_bytes / rebuild.total_bytes if rebuild.total_bytes else None)

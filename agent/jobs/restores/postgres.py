@@ -1,0 +1,200 @@
+"""The job `restore` for Postgres: a point-in-time restore of a running group."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from typing import ClassVar, cast
+
+from actions.base import ActionError, Guard
+from actions.postgres import install, places, replaced_data
+from actions.postgres.lifecycle import Stop, flush
+from actions.postgres.pgbackrest import Stanza
+from actions.postgres.restore_choice import Source
+from actions.postgres.restore_source import find_source
+from actions.postgres.session import PostgresSession
+from actions.postgres.stage import Stage, Target
+from agent.engines.postgres.adapter import FLUSH_S
+from agent.engines.postgres.backups import stanza_of
+from agent.jobs.backups.job import LEADER_WAIT_S, STALLED_S, BackupResults, PostgresBackup
+from agent.jobs.backups.parameters import BackupParameters
+from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
+from agent.jobs.record import Place, Step
+from agent.jobs.restores.installation import HOUR_S, MINUTE_S, GroupRestore, RestoreParameters, RestoreResults, refusing
+from agent.jobs.restores.staging import history_of, job_stage, query, require_backups, wait_until_archived
+from agent.toolkit.time_text import format_time, parse_time
+
+ARCHIVE_WAIT_S = 60.0
+NO_COMMIT = "nothing was committed between the backup and the target"
+
+
+@dataclass(frozen=True, slots=True)
+class Results(RestoreResults):
+    """`source` is known once the repository has been read."""
+
+    may_grow: ClassVar[bool] = True
+    source: Source | None = None
+    staged_s: float | None = None
+    backup: BackupResults = field(default_factory=BackupResults)
+
+
+Context = JobContext[Results]
+
+
+class PostgresRestore(GroupRestore[RestoreParameters, Results]):
+    """The data is staged on the member that leads when the job starts."""
+
+    parameters_type = RestoreParameters
+    results_type = Results
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
+        del is_scheduled
+        require_backups(self.host, self.subject)
+        if self.parameters.to is None:
+            raise JobRefused("a restore of Postgres needs a target time; pass --to")
+        if self._target_wall_s > self.host.clock.wall_s():
+            raise JobRefused(f"{format_time(self._target_wall_s)} is in the future; it is now {format_time(int(self.host.clock.wall_s()))}")
+        if self.parameters.timeline is None:
+            self.refuse_before_first_backup(self._target_wall_s)
+        node = self.staging_node()
+        staging = (
+            Step("archive", "archive the newest WAL", Place.LEADER, 5 * MINUTE_S),
+            Step("locate", "choose a backup", node, 30 * MINUTE_S, wait_s=MINUTE_S),
+            *(Step("check_space", f"check the disk space on {name}", name, 10 * MINUTE_S, wait_s=MINUTE_S) for name in self.members),
+            Step("stage", f"restore a copy on {node}, while the group keeps running", node, HOUR_S, wait_s=10 * MINUTE_S),
+        )
+        way_back = f"The restore is complete. Take a full backup: quorate backup run {self.subject} --type full"
+        backup = Step("back_up", "take a full backup", Place.LEADER, 2 * STALLED_S, wait_s=LEADER_WAIT_S, way_back=way_back)
+        return self.plan_with(Results(node), staging, (backup,))
+
+    @property
+    def assumed_down(self) -> tuple[str, ...]:
+        return self.parameters.assume_down
+
+    @property
+    def _target_wall_s(self) -> float:
+        return parse_time(self.parameters.to or "")
+
+    @property
+    def _stanza(self) -> Stanza:
+        require_backups(self.host, self.subject)
+        return stanza_of(self.host.configuration, self.subject, self.host.node)
+
+    async def _stage(self, context: Context) -> Stage:
+        stanza = self._stanza
+        return await job_stage(context, stanza, stanza.instance.data_dir.parent)
+
+    async def archive(self, context: Context) -> None:
+        """Postgres recognises a target time by the first commit after it, so one is made. An older target needs no working archiver."""
+        instance = self._stanza.instance
+        with refusing():
+            self._stanza.command()
+            await query(instance, "SELECT txid_current()")
+            (segment,) = await query(instance, "SELECT pg_walfile_name(pg_switch_wal())")
+        context.progress(f"waiting for WAL segment {segment} to be archived")
+        if not await wait_until_archived(instance, segment, ARCHIVE_WAIT_S):
+            context.event(f"WAL segment {segment} was not archived within {ARCHIVE_WAIT_S:.0f} s, so the newest writes cannot be restored")
+
+    async def locate(self, context: Context) -> None:
+        stanza = self._stanza
+        await self.wait_until_known(context)
+        with refusing():
+            source = await find_source(
+                stanza,
+                repository=self.parameters.repo,
+                timeline=self.parameters.timeline or await history_of(stanza.instance),
+                target_wall_s=self._target_wall_s,
+                system_identifier=self.record.system_identifier,
+                on_skip=context.event,
+            )
+        context.record(replace(context.results, source=source))
+
+    async def check_space(self, context: Context) -> None:
+        source, node = context.results.source, self.host.node
+        assert source is not None
+        try:
+            is_staging_here = node == context.results.node
+            await asyncio.to_thread(install.require_room, self._stanza.instance, source.backup.size_bytes, is_staging_here=is_staging_here)
+        except ActionError as error:
+            raise JobRefused(f"nothing was changed: on {node}, {error}") from error
+
+    async def stage(self, context: Context) -> None:
+        source, stage, started_wall_s = context.results.source, await self._stage(context), self.host.clock.wall_s()
+        assert source is not None
+        with refusing():
+            replayed = await stage.restore(source, Target(self._target_wall_s))
+            if await asyncio.to_thread(places.has_tablespaces, stage.instance.data_dir):
+                raise ActionError(install.TABLESPACES)
+        restored_wall_s, staged_s = replayed.last_commit_wall_s or source.backup.started_wall_s, self.host.clock.wall_s() - started_wall_s
+        context.record(replace(context.results, restored_wall_s=restored_wall_s, staged_s=round(staged_s, 1)))
+        context.event(f"restored backup {source.backup.label} from repository {source.repository} in {staged_s:.1f} s")
+        context.event(
+            f"the last commit before the target is of {format_time(restored_wall_s)}" if replayed.last_commit_wall_s else NO_COMMIT
+        )
+
+    async def describe_staged(self, context: Context) -> str:
+        stage = await self._stage(context)
+        await stage.resume()
+        instance = stage.instance
+        command = shlex.join(("psql", "-h", str(stage.socket_dir), "-p", str(instance.port), "-U", instance.admin.user, instance.database))
+        return f"to read the restored copy, run on {instance.node} as the server's user: {command}"
+
+    async def protect(self, context: Context) -> None:
+        if self.host.node != context.results.node:
+            await self.check_space(context)
+        await context.ensure_owner()
+        await asyncio.to_thread(replaced_data.protect, self._stanza.instance.data_dir, context.job.identity)
+
+    async def release(self, context: Context) -> None:
+        del context
+        await asyncio.to_thread(replaced_data.release, self._stanza.instance.data_dir)
+
+    async def finish_staged(self, context: Context) -> None:
+        await self.wait_until_known(context)
+        context.event(f"the data that will be replaced is on timeline {(await history_of(self._stanza.instance)).timeline}")
+        known = (member.recollection.timeline for member in self.view.members.values() if member.recollection is not None)
+        await (await self._stage(context)).finish(max([0, *known, *(each.timeline for each in self.record.promotions)]))
+
+    async def replace_data(self, context: Context, on_stop: Callable[[], None]) -> None:
+        instance = self._stanza.instance
+        await asyncio.to_thread(install.prepare, instance, (await self._stage(context)).instance.data_dir)
+        if await asyncio.to_thread(install.is_waiting, instance):
+            await flush(PostgresSession(instance), FLUSH_S)
+            await context.ensure_owner()
+            on_stop()
+            await Stop(instance, PostgresSession(instance)).apply(Guard())
+        await asyncio.to_thread(install.swap, instance)
+
+    async def keep_data(self, context: Context) -> str:
+        return str(replaced_data.kept_directory(self._stanza.instance.data_dir, context.job.identity))
+
+    async def back_up(self, context: Context) -> None:
+        try:
+            await PostgresBackup(self.host, self.subject, BackupParameters()).back_up(
+                cast("JobContext[BackupResults]", _ForBackup(context))
+            )
+        except JobFailed as error:
+            raise JobFailed(f"{self.subject} was restored, but the backup that follows has failed: {error}") from error
+
+
+class _ForBackup:
+    """The restore's context, as the step of a backup job expects it."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._context, name)
+
+    @property
+    def results(self) -> BackupResults:
+        return self._context.results.backup
+
+    def record(self, results: BackupResults) -> None:
+        self._context.record(replace(self._context.results, backup=results))
+
+    def conclude(self, _sentence: str, report: tuple[str, ...] = ()) -> None:
+        job = self._context.job
+        self._context.conclude(job.sentence, tuple(dict.fromkeys((*job.report, *report))))

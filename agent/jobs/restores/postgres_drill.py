@@ -1,0 +1,196 @@
+"""The job `restore-drill` for Postgres: restore the newest backup up to a fresh restore point, verify the copy, and delete it."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import ClassVar, LiteralString
+
+import psycopg
+
+from actions.base import ActionError
+from actions.disk_space import OutOfSpace, require_space
+from actions.postgres.pgbackrest import Stanza
+from actions.postgres.restore_choice import Source
+from actions.postgres.restore_source import find_source
+from actions.postgres.session import words_of
+from actions.postgres.stage import Stage, Target, staged_bytes
+from agent.configuration.drills import Drills
+from agent.engines.postgres.backups import stanza_of
+from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
+from agent.jobs.record import Place, Step
+from agent.jobs.restores import drill_rules
+from agent.jobs.restores.drill_rules import Parameters
+from agent.jobs.restores.staging import history_of, job_stage, query, require_backups, wait_until_archived
+from agent.reporting.job_status import JobOutcome
+from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.words import clean, counted, size_text
+
+ARCHIVE_WAIT_S = 300.0
+STALL_S = 3600.0
+RESTORE_POINT = "SELECT pg_walfile_name(pg_create_restore_point(%s)), (SELECT system_identifier::text FROM pg_control_system())"
+DATABASES = "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
+"""-2 marks a database whose DROP was interrupted."""
+
+
+@dataclass(frozen=True, slots=True)
+class Results:
+    """The settings of the drill, and its measurements, which are None until they have been made."""
+
+    may_grow: ClassVar[bool] = True
+    rto_objective_s: float
+    rpo_objective_s: float
+    node: str
+    epoch: int | None
+    directory: str | None
+    database: str
+    sql: str | None
+    after_repo: int = 0
+    """A scheduled drill tests the repository after the one that was tested last."""
+    repo: int | None = None
+    backup: str = ""
+    size_bytes: int | None = None
+    restore_point: str = ""
+    system_identifier: str = ""
+    databases: int | None = None
+    rto_s: float | None = None
+    rpo_s: float | None = None
+
+
+Context = JobContext[Results]
+
+
+class PostgresRestoreDrill(Kind[Parameters, Results]):
+    """It runs on a standby's host, unless the group has only one member."""
+
+    parameters_type = Parameters
+    results_type = Results
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
+        require_backups(self.host, self.subject)
+        section, document = self.host.configuration.groups[self.subject], self.host.status()
+        status, drills = self.host.group(self.subject), section.drills or Drills()
+        node = drill_rules.choose_node(self.subject, status, section.members, document.gates, drills.only_while, is_scheduled)
+        assert status is not None
+        settings, objectives = drills.restore, section.objectives.restore
+        directory = None if settings.dir is None else str(settings.dir)
+        results = Results(objectives.rto, objectives.rpo, node, status.epoch, directory, settings.database, settings.sql)
+        if is_scheduled:
+            results = replace(results, after_repo=drill_rules.last_tested(document.jobs, self.subject))
+        archive_s, lost = 2 * objectives.rpo + 2 * ARCHIVE_WAIT_S, JobOutcome.UNDECIDED
+        steps = (
+            Step("mark", "create a restore point, and wait until it is archived", Place.LEADER, archive_s, if_unclaimed=lost),
+            Step("restore", f"restore the newest backup on {node}, and verify it", node, STALL_S + objectives.rto, if_unclaimed=lost),
+        )
+        return Plan(steps, results)
+
+    @property
+    def _stanza(self) -> Stanza:
+        require_backups(self.host, self.subject)
+        return stanza_of(self.host.configuration, self.subject, self.host.node)
+
+    async def mark(self, context: Context) -> None:
+        """The WAL segment is not switched, so the wait is what an application's write would see."""
+        instance, name, started = self._stanza.instance, f"quorate-{context.job.identity}-{context.job.attempt}", self.host.clock.now()
+        segment, system_identifier = await query(instance, RESTORE_POINT, (name,))
+        context.progress(f"waiting for WAL segment {segment} to be archived")
+        is_archived = await wait_until_archived(instance, segment, 2 * context.results.rpo_objective_s)
+        if not is_archived:
+            context.event(f"WAL segment {segment} was not archived within twice the objective, so it is switched now")
+            await query(instance, "SELECT pg_switch_wal()")
+            is_archived = await wait_until_archived(instance, segment, ARCHIVE_WAIT_S)
+        rpo_s = round(observer_elapsed_s(started, self.host.clock.now()), 2)
+        context.record(replace(context.results, restore_point=name, system_identifier=system_identifier, rpo_s=rpo_s))
+        if not is_archived:
+            raise JobFailed(f"WAL segment {segment} was not archived within {rpo_s:.0f} s. Check archive_command in the server's log")
+
+    async def restore(self, context: Context) -> None:
+        stanza, started = self._stanza, self.host.clock.now()
+        try:
+            source = await self._source(context, stanza)
+            stage = await self._stage(context, stanza, source)
+            try:
+                await stage.restore(source, Target(restore_point=context.results.restore_point))
+                await self._verify(context, stage)
+                context.record(replace(context.results, rto_s=round(observer_elapsed_s(started, self.host.clock.now()), 2)))
+            finally:
+                await stage.discard()
+        except OutOfSpace as error:
+            raise JobUndecided(f"the drill was ended: {error}") from error
+        except ActionError as error:
+            status = self.host.group(self.subject)
+            if status is not None and status.epoch != context.results.epoch:
+                raise JobUndecided(f"the leader changed during the drill, which may explain this: {error}") from error
+            raise
+        results = context.results
+        assert results.rto_s is not None
+        assert results.rpo_s is not None
+        missed, lines = drill_rules.verdict(results.rto_s, results.rto_objective_s, results.rpo_s, results.rpo_objective_s)
+        restored = f"backup {results.backup} ({size_text(results.size_bytes or 0)}) from repository {results.repo} was restored"
+        checked = counted(results.databases or 0, "database") + (", and the query" if results.sql else "")
+        context.conclude(f"{restored} on {results.node}; verified: {checked}", lines)
+        if missed:
+            raise JobFailed(f"{restored}, but {missed}")
+
+    async def _source(self, context: Context, stanza: Stanza) -> Source:
+        numbers = await stanza.repository_numbers()
+        number = self.parameters.repo or next((each for each in numbers if each > context.results.after_repo), numbers[0])
+        if number not in numbers:
+            raise JobRefused(f"pgBackRest has no repository {number}; repositories: {', '.join(map(str, numbers))}")
+        context.record(replace(context.results, repo=number))
+        context.progress(f"reading repository {number}")
+        history, system_identifier = await history_of(stanza.instance), context.results.system_identifier
+        source = await find_source(stanza, repository=number, timeline=history, system_identifier=system_identifier)
+        context.record(replace(context.results, backup=source.backup.label, size_bytes=source.backup.size_bytes))
+        return source
+
+    async def _stage(self, context: Context, stanza: Stanza, source: Source) -> Stage:
+        """The drill begins only if a tenth of the disk will stay free, and ends if less than a twentieth is."""
+        parent = Path(context.results.directory or stanza.instance.data_dir.parent)
+        has_standbys = len(self.host.configuration.groups[self.subject].members) > 1
+
+        def require_standby() -> None:
+            if has_standbys and self.subject in self.host.groups.led_by(self.host.node):
+                raise JobUndecided(f"the drill was ended because {self.host.node} has become the leader")
+
+        if not await asyncio.to_thread(parent.is_dir):
+            raise JobRefused(f"the directory {parent} does not exist on {self.host.node}. Create it, or change drills.restore.dir")
+        total_bytes = (await asyncio.to_thread(shutil.disk_usage, parent)).total
+        stage = await job_stage(context, stanza, parent, require_standby, total_bytes // 20)
+        await stage.discard()  # of an earlier attempt
+        try:
+            needed_bytes = staged_bytes(source.backup.size_bytes) + total_bytes // 10
+            await asyncio.to_thread(require_space, parent, needed_bytes, "the restored copy and a tenth of the disk")
+        except OutOfSpace as error:
+            raise JobRefused(f"on {self.host.node}, {error}") from error
+        return stage
+
+    async def _verify(self, context: Context, stage: Stage) -> None:
+        results = context.results
+        context.progress("verifying the restored copy")
+        ((found,),) = await _rows(stage, None, "SELECT system_identifier::text FROM pg_control_system()")
+        if found != results.system_identifier:
+            raise JobFailed(f"the restored copy has the system identifier {found}, and the group has {results.system_identifier}")
+        databases = await _rows(stage, None, DATABASES)
+        for (database,) in databases:
+            await _rows(stage, str(database), "SELECT count(*) FROM pg_class")
+        context.record(replace(context.results, databases=len(databases)))
+        if results.sql is not None:
+            rows = await _rows(stage, results.database, results.sql, max(60.0, results.rto_objective_s))
+            if len(rows) != 1 or len(rows[0]) != 1 or rows[0][0] is not True:
+                got = clean(", ".join(map(str, rows[0])), 100) if len(rows) == 1 else counted(len(rows), "row")
+                raise JobFailed(f"the query in drills.restore.sql returned {got} on the restored copy; expected true")
+
+
+async def _rows(stage: Stage, database: str | None, statement: LiteralString, timeout_s: float = 60.0) -> list[tuple[object, ...]]:
+    session = stage.session(database, timeout_s)
+    try:
+        return await session.rows(statement, once=True)
+    except (ActionError, psycopg.Error) as error:
+        raise JobFailed(
+            f"a query failed in database {database or stage.instance.database} of the restored copy: {words_of(error)}"
+        ) from None
+    finally:
+        await session.drop()

@@ -1,0 +1,149 @@
+"""How a job's record changes: who may claim a step, when a runner counts as lost, and how a job ends. Pure.
+
+Every change is written with compare-and-set, so of several agents that make the same decision, only one succeeds.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from agent.jobs.record import Job, Place, Runner, Step, Summary
+from agent.reporting.job_status import JobEvent, JobOutcome
+from agent.toolkit.words import clean
+
+BEAT_S = 2.0
+"""Interval at which a runner rewrites the record."""
+OWNED_S = 6.0
+"""A runner starts no effect if its last confirmed write was sent longer ago."""
+LOST_S = 10.0
+"""A runner is lost once the record has been unchanged for this long while the coordinator was answering."""
+ORPHANED_S = 60.0
+MAX_ATTEMPTS = 3
+MAX_EVENTS = 40
+MAX_SENTENCE = 600
+KEPT_SLOTS = 20
+KEPT_SCHEDULES = 16
+KEPT_REPORTS = 100
+NOT_RUN = frozenset({JobOutcome.REFUSED, JobOutcome.SKIPPED})
+
+
+@dataclass(frozen=True, slots=True)
+class Observer:
+    """An agent that looks at a job which it is not running."""
+
+    runner: Runner
+    wall_s: float
+    unchanged_s: float
+    is_member: bool = False
+    is_leader: bool = False
+    knows_step: bool = False
+    """An older agent may know neither the kind nor the step."""
+    knows_subject: bool = True
+
+    def can_run(self, step: Step) -> bool:
+        allowed = {Place.ANY: True, Place.MEMBER: self.is_member, Place.LEADER: self.is_leader, self.runner.node: True}
+        return self.knows_step and allowed.get(step.place, False)
+
+
+def next_record(job: Job, observer: Observer) -> Job | None:
+    """The record that this agent should write, if any. It has to run the step if it is that record's runner."""
+    step, node, wall_s = job.current, observer.runner.node, observer.wall_s
+    if step is None:
+        return ended(job, wall_s)
+    if not observer.knows_subject:
+        orphaned = replace(job, outcome=JobOutcome.ABORTED, sentence=f"{job.subject} is no longer in the configuration")
+        return ended(orphaned, wall_s) if observer.unchanged_s >= ORPHANED_S else None
+    if job.runner is not None:
+        if job.runner.node == node:
+            return interrupted(job, f"the agent on {node} was restarted", node, wall_s)
+        return (
+            interrupted(job, f"the agent on {job.runner.node} stopped responding", node, wall_s) if observer.unchanged_s >= LOST_S else None
+        )
+    if job.is_aborting:
+        return aborted(job, node, wall_s)
+    if observer.can_run(step):
+        return with_event(replace(job, runner=observer.runner, attempt=job.attempt + 1), step.title, node, wall_s)
+    if observer.unchanged_s >= step.wait_s:
+        return failed(job, step.if_unclaimed, f"cannot {step.title}: waited {step.wait_s:.0f} s for {awaited(step)}", node, wall_s)
+    return None
+
+
+def awaited(step: Step) -> str:
+    """What an unclaimed step is waiting for."""
+    places = {Place.ANY: "an agent", Place.MEMBER: "the agent of a member", Place.LEADER: "the group to have a primary"}
+    return next((text for place, text in places.items() if place == step.place), f"the agent on {step.place}")
+
+
+def with_event(job: Job, sentence: str, node: str, wall_s: float) -> Job:
+    number = job.events[-1].number + 1 if job.events else 1
+    return replace(job, events=(*job.events[1 - MAX_EVENTS :], JobEvent(number, wall_s, node, clean(sentence, MAX_SENTENCE // 2))))
+
+
+def advanced(job: Job) -> Job:
+    """The current step is done."""
+    return _at_step(job, job.step + 1)
+
+
+def _at_step(job: Job, step: int) -> Job:
+    return replace(job, step=step, attempt=0, runner=None, progress="", fraction=None, question="")
+
+
+def interrupted(job: Job, cause: str, node: str, wall_s: float) -> Job:
+    """The current step was stopped at an unknown point. It is offered again if that is safe."""
+    step = job.current
+    assert step is not None
+    if step.once:
+        return failed(job, JobOutcome.UNDECIDED, f'{cause} during the step "{step.title}", which is not repeated', node, wall_s)
+    if job.attempt >= MAX_ATTEMPTS:
+        return failed(job, JobOutcome.FAILED, f"cannot {step.title}: {cause}, in attempt {job.attempt} of {MAX_ATTEMPTS}", node, wall_s)
+    return with_event(replace(job, runner=None, progress="", fraction=None, question=""), cause, node, wall_s)
+
+
+def aborted(job: Job, node: str, wall_s: float) -> Job:
+    return failed(job, JobOutcome.ABORTED, f"aborted by {job.aborted_by}", node, wall_s)
+
+
+def failed(job: Job, outcome: JobOutcome, sentence: str, node: str, wall_s: float) -> Job:
+    """Fix the outcome, and begin to undo. If an undo step fails, the others still run and the first outcome stays."""
+    step = job.current
+    way_back = (step and step.way_back) or job.way_back
+    if job.outcome is not None:
+        both = clean(f"{job.sentence}. It was not fully undone: {sentence}", 2 * MAX_SENTENCE)
+        return with_event(replace(advanced(job), sentence=both, way_back=way_back), sentence, node, wall_s)
+    if outcome is JobOutcome.REFUSED and job.schedule:
+        outcome = JobOutcome.SKIPPED
+    undo = () if job.is_past_return or (job.step, job.attempt) == (0, 0) else job.undo
+    return replace(_at_step(job, 0), outcome=outcome, sentence=clean(sentence, MAX_SENTENCE), undo=undo, way_back=way_back)
+
+
+def ended(job: Job, wall_s: float) -> Job:
+    """The report."""
+    return replace(_at_step(job, 0), outcome=job.outcome or JobOutcome.SUCCEEDED, ended_wall_s=wall_s, steps=(), undo=())
+
+
+def abort_refusal(job: Job, *, is_forced: bool) -> str:
+    """Why the job cannot be aborted; empty if it can."""
+    if job.outcome is not None or job.current is None:
+        return f"job {job.identity} is already ending"
+    if job.is_past_return and not is_forced:
+        return f"job {job.identity} is past its point of no return. With --force it stops where it is, and nothing is undone"
+    return ""
+
+
+def with_slot(summary: Summary, schedule: str, slot: int) -> Summary:
+    """Mark a scheduled time as used."""
+    others = [(name, slots) for name, slots in summary.slots.items() if name != schedule][1 - KEPT_SCHEDULES :]
+    return replace(summary, slots={**dict(others), schedule: (*summary.slots.get(schedule, ()), slot)[-KEPT_SLOTS:]})
+
+
+def with_report(summary: Summary, report: Job) -> tuple[Summary, tuple[str, ...]]:
+    """The summary after a job has ended, and the IDs of the reports to delete. The newest success is always kept."""
+    if report.outcome is JobOutcome.SUCCEEDED:
+        summary = replace(summary, success_identity=report.identity, success_wall_s=report.ended_wall_s, missed=0, has_failed=False)
+    else:
+        has_failed = summary.has_failed or report.outcome is JobOutcome.FAILED
+        summary = replace(summary, missed=summary.missed + bool(report.schedule), has_failed=has_failed)
+    reports = (*summary.reports, report.identity)
+    surplus = tuple(identity for identity in reports[:-KEPT_REPORTS] if identity != summary.success_identity)
+    last = summary.last if report.outcome in NOT_RUN else replace(report, events=())
+    return replace(summary, last=last, reports=tuple(identity for identity in reports if identity not in surplus)), surplus

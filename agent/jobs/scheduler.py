@@ -1,0 +1,97 @@
+"""Starts the scheduled jobs of this node's groups. Every agent tries, and the transaction that uses the scheduled time lets one succeed."""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import dataclass
+
+from agent.jobs.contract import JobRefused
+from agent.jobs.control import JobControl, note_end
+from agent.jobs.host import Host
+from agent.jobs.record import Job, Summary
+from agent.jobs.schedules import Schedule, schedules_of
+from agent.jobs.store import JobStore, Slot
+from agent.reporting.job_status import JobOutcome, JobRequest
+from agent.toolkit.errors import CoordinationError
+
+RETRY_S = 5.0
+WHO = "the schedule"
+
+
+@dataclass(slots=True)
+class _Period:
+    """From one scheduled time to the next."""
+
+    slot: int
+    next_wall_s: float
+    is_settled: bool = False
+    reason: str = "no agent could start it"
+
+
+class JobScheduler:
+    """The schedules of one node."""
+
+    def __init__(self, host: Host, store: JobStore, control: JobControl) -> None:
+        self._host, self._store, self._control = host, store, control
+        self._periods: dict[Schedule, _Period] = {}
+
+    async def start_due(self) -> float:
+        """Returns the number of seconds until it should be called again."""
+        host = self._host
+        wanted = [each for name, group in host.configuration.groups.items() if host.groups.has(name) for each in schedules_of(name, group)]
+        self._periods = {each: self._periods.get(each) or _Period(*each.around(host.clock.wall_s())) for each in wanted}
+        for schedule in wanted:
+            with contextlib.suppress(CoordinationError):
+                await self._advance(schedule)
+        latest_first = sorted(self._periods.items(), key=lambda pair: -pair[1].next_wall_s)
+        self._control.next_times = {(schedule.subject, schedule.kind): period.next_wall_s for schedule, period in latest_first}
+        wall_s = host.clock.wall_s()
+        return min((period.next_wall_s - wall_s if period.is_settled else RETRY_S for period in self._periods.values()), default=60.0)
+
+    async def _advance(self, schedule: Schedule) -> None:
+        period, wall_s = self._periods[schedule], self._host.clock.wall_s()
+        if not period.slot <= wall_s < period.next_wall_s:
+            if not period.is_settled and wall_s >= period.next_wall_s:
+                await self._settle(schedule, period, is_late=True)
+            period = self._periods[schedule] = _Period(*schedule.around(wall_s))
+        if not period.is_settled:
+            period.is_settled = await self._settle(schedule, period, is_late=wall_s - period.slot > schedule.within_s)
+
+    async def _settle(self, schedule: Schedule, period: _Period, *, is_late: bool) -> bool:
+        """Try to use the period's time. Returns whether it has been used, by any agent."""
+        stored = await self._store.summary(schedule.subject, schedule.kind)
+        slot, used = Slot(stored, schedule.name, period.slot), stored.summary.slots.get(schedule.name)
+        if used is None:  # a new schedule begins with its next time
+            return await self._store.pass_over(slot, None)
+        if period.slot in used:
+            return True
+        if is_late:
+            return await self._skip(schedule, slot, period.reason)
+        try:
+            self._refuse_unfit(schedule, stored.summary)
+            request = JobRequest(self._host.clock.nonce()[:8], schedule.subject, schedule.kind, schedule.parameters, WHO)
+            await self._control.start(request, slot)
+        except JobRefused as refusal:
+            period.reason = str(refusal)
+            return False
+        return True
+
+    def _refuse_unfit(self, schedule: Schedule, summary: Summary) -> None:
+        group = self._host.group(schedule.subject)
+        if group is not None and group.paused and not schedule.runs_while_paused:
+            raise JobRefused(f"{schedule.subject} is paused")
+        if summary.has_failed and schedule.stops_after_failure:
+            raise JobRefused("the last drill of this kind failed. The schedule continues once you have run one that passes")
+
+    async def _skip(self, schedule: Schedule, slot: Slot, reason: str) -> bool:
+        clock = self._host.clock
+        report = Job(
+            *(clock.nonce()[:8], schedule.subject, schedule.kind, WHO, "", float(slot.wall_s), schedule.parameters, schedule.name),
+            outcome=JobOutcome.SKIPPED,
+            sentence=reason,
+            ended_wall_s=clock.wall_s(),
+        )
+        is_stored = await self._store.pass_over(slot, report)
+        if is_stored:
+            note_end(self._host.audit, report)
+        return is_stored

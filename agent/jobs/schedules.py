@@ -1,0 +1,55 @@
+"""The schedules in a group's configuration, and their times. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from cronsim import CronSim
+
+from agent.configuration.model import Group
+from agent.configuration.schedules import zone_named
+
+DRILL_WITHIN_S = 3600.0
+
+
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """One cron expression for one kind of job. A job that cannot start is retried for `within_s`, or until the next time."""
+
+    subject: str
+    kind: str
+    cron: str
+    timezone: str
+    parameters: Mapping[str, str] = field(default_factory=dict, hash=False)
+    within_s: float = math.inf
+    runs_while_paused: bool = True
+    stops_after_failure: bool = False
+
+    @property
+    def name(self) -> str:
+        """It changes with the schedule, so that an edit does not make a past time due."""
+        return " ".join((*self.parameters.values(), self.cron, self.timezone))
+
+    def around(self, wall_s: float) -> tuple[int, float]:
+        """The latest scheduled time up to `wall_s` (0 if there is none), and the first one after it."""
+        zone, now_s = zone_named(self.timezone), math.floor(wall_s)
+        earlier = CronSim(self.cron, datetime.fromtimestamp(now_s + 1, zone), reverse=True)
+        later = CronSim(self.cron, datetime.fromtimestamp(now_s, zone))
+        # In the hour that repeats when daylight saving time ends, the first result can lie on the wrong side.
+        latest = next((int(time.timestamp()) for time in earlier if time.timestamp() <= now_s), 0)
+        return latest, next((time.timestamp() for time in later if time.timestamp() > now_s), math.inf)
+
+
+def schedules_of(name: str, group: Group) -> Iterator[Schedule]:
+    """In the order in which they start when several are due."""
+    for backup in () if group.backups is None else group.backups.effective_schedules:
+        yield Schedule(name, "backup", backup.schedule, backup.timezone, {"type": backup.type})
+    if group.drills is None:
+        return
+    for kind, drill in (("switchover", group.drills.switchover), ("kill", group.drills.kill), ("restore", group.drills.restore)):
+        if drill.schedule is not None:
+            where = (name, f"{kind}-drill", drill.schedule, drill.timezone)
+            yield Schedule(*where, within_s=DRILL_WITHIN_S, runs_while_paused=False, stops_after_failure=kind != "restore")

@@ -1,0 +1,63 @@
+"""Converts stored jobs to what the API shows. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import replace
+
+from agent.coordination.values import alike
+from agent.jobs import rules
+from agent.jobs.record import Job, Summary
+from agent.reporting.job_status import JobKindStatus, JobStatus
+
+OVERDUE_AFTER = 2
+
+
+def job_status(job: Job) -> JobStatus:
+    status = JobStatus(**alike(job, JobStatus, "step"))
+    if job.ended_wall_s is not None:
+        return status
+    step, steps = job.current, job.steps if job.outcome is None else job.undo
+    return replace(
+        status,
+        outcome=None,
+        sentence=_activity(job),
+        step="" if step is None else step.title,
+        step_number=min(job.step + 1, len(steps)),
+        step_count=len(steps),
+        node=None if job.runner is None else job.runner.node,
+        question="" if job.confirmed_by or job.aborted_by else job.question,
+        can_abort=not rules.abort_refusal(job, is_forced=False),
+        way_back=step.way_back if step is not None and job.runner is None else "",
+    )
+
+
+def _activity(job: Job) -> str:
+    step = job.current
+    if step is None:
+        return "finishing"
+    if job.is_aborting:
+        return "aborting"
+    if job.runner is None:
+        return f"{step.title}: waiting for {rules.awaited(step)}"
+    if job.question and not job.confirmed_by:
+        return "waiting for confirmation"
+    return f"{step.title}: {job.progress}" if job.progress else step.title
+
+
+def kind_statuses(summaries: Mapping[tuple[str, str], Summary], next_times: Mapping[tuple[str, str], float]) -> tuple[JobKindStatus, ...]:
+    """One for each kind of job that has run or is scheduled."""
+    found = []
+    for key in sorted({*next_times, *(key for key, summary in summaries.items() if summary.last is not None)}):
+        summary, next_wall_s = summaries.get(key, Summary()), next_times.get(key, math.inf)
+        status = JobKindStatus(
+            *key,
+            last=None if summary.last is None else job_status(summary.last),
+            last_success_wall_s=summary.success_wall_s,
+            next_wall_s=next_wall_s if math.isfinite(next_wall_s) else None,
+            is_overdue=key in next_times and summary.missed >= OVERDUE_AFTER,
+            has_failed=summary.has_failed,
+        )
+        found.append(status)
+    return tuple(found)

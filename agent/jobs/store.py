@@ -1,0 +1,163 @@
+"""Jobs in the coordinator. A subject has at most one open job, because the record's key is the subject's name.
+
+Every method raises `CoordinationError` if the outcome is unknown. An unreadable value is never changed, except for a summary.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from agent.coordination.coordinator import Committed, Coordinator, Snapshot
+from agent.coordination.job_marker import JobMarker, marker_key
+from agent.decision.transaction import Entry, Operation, Verb
+from agent.jobs.record import Job, Summary
+from agent.jobs.rules import with_report, with_slot
+from agent.toolkit.codec import CodecError, dumps, loads
+
+T = TypeVar("T")
+
+OPEN = "_jobs/open/"
+SUMMARIES = "_jobs/summaries/"
+REPORTS = "_jobs/reports/"
+TURNS = "_jobs/turns/"
+TIMEOUT_S = 3.0
+MAX_REPORT_BYTES = 16 << 10
+
+
+@dataclass(frozen=True, slots=True)
+class OpenJob:
+    """A record and the index of its key."""
+
+    job: Job
+    index: int
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSummary:
+    """A summary and the index of its key, which is 0 if there is none yet."""
+
+    subject: str
+    kind: str
+    summary: Summary
+    index: int
+
+    def writing(self, summary: Summary) -> Operation:
+        return Operation(Verb.CAS, f"{SUMMARIES}{self.subject}/{self.kind}", index=self.index, value=dumps(summary))
+
+
+@dataclass(frozen=True, slots=True)
+class Slot:
+    """A scheduled time that was unused when `stored` was read."""
+
+    stored: StoredSummary
+    schedule: str
+    wall_s: int
+
+    @property
+    def used(self) -> Summary:
+        return with_slot(self.stored.summary, self.schedule, self.wall_s)
+
+
+def _decode(kind: type[T], entry: Entry | None) -> T | None:
+    try:
+        return None if entry is None else loads(kind, entry.value)
+    except CodecError:
+        return None
+
+
+def open_jobs_in(snapshot: Snapshot) -> dict[str, OpenJob]:
+    """By subject."""
+    decoded = ((_decode(Job, entry), entry.index) for entry in snapshot.entries.values())
+    return {job.subject: OpenJob(job, index) for job, index in decoded if job is not None}
+
+
+def _writing_report(report: Job) -> Operation:
+    while len(value := dumps(report)) > MAX_REPORT_BYTES and report.events:
+        report = replace(report, events=report.events[1:])
+    return Operation(Verb.SET, _report_key(report.subject, report.kind, report.identity), value=value)
+
+
+def _report_key(subject: str, kind: str, identity: str) -> str:
+    return f"{REPORTS}{subject}/{kind}/{identity}"
+
+
+class JobStore:
+    """Reads and transactions. A write returns False or None if another agent was faster."""
+
+    def __init__(self, coordinator: Coordinator) -> None:
+        self._coordinator = coordinator
+
+    async def open_jobs(self) -> dict[str, OpenJob]:
+        return open_jobs_in(await self._coordinator.read(OPEN, TIMEOUT_S))
+
+    async def summary(self, subject: str, kind: str) -> StoredSummary:
+        entry = await self._entry(f"{SUMMARIES}{subject}/{kind}")
+        return StoredSummary(subject, kind, _decode(Summary, entry) or Summary(), 0 if entry is None else entry.index)
+
+    async def summaries(self) -> Mapping[tuple[str, str], Summary]:
+        """By subject and kind."""
+        found = {}
+        for key, entry in (await self._coordinator.read(SUMMARIES, TIMEOUT_S)).entries.items():
+            subject, _, kind = key.removeprefix(SUMMARIES).partition("/")
+            found[subject, kind] = _decode(Summary, entry) or Summary()
+        return found
+
+    async def find(self, identity: str) -> Job | None:
+        """An open job or a report. The order of the reads finds a job that ends in between."""
+        for each in (await self.open_jobs()).values():
+            if each.job.identity == identity:
+                return each.job
+        for (subject, kind), summary in (await self.summaries()).items():
+            if identity in summary.reports:
+                return _decode(Job, await self._entry(_report_key(subject, kind, identity)))
+        return None
+
+    async def reports(self, subject: str, kind: str) -> list[Job]:
+        entries = (await self._coordinator.read(_report_key(subject, kind, ""), TIMEOUT_S)).entries.values()
+        return await asyncio.to_thread(lambda: [job for entry in entries if (job := _decode(Job, entry)) is not None])
+
+    async def open(self, job: Job, slot: Slot | None) -> bool:
+        """Store a new job, take its turn, and use its scheduled time."""
+        operations = [
+            Operation(Verb.CAS, f"{OPEN}{job.subject}", index=0, value=dumps(job)),
+            Operation(Verb.SET, marker_key(job.subject), value=dumps(JobMarker(job.identity, job.kind, job.is_disruptive))),
+        ]
+        operations += [Operation(Verb.CAS, f"{TURNS}{job.turn}", index=0, value=dumps(job.identity))] if job.turn else []
+        operations += [] if slot is None else [slot.stored.writing(slot.used)]
+        return await self._commit(*operations) is not None
+
+    async def write(self, job: Job, index: int) -> int | None:
+        """Replace an open job's record, and return its new index."""
+        return await self._commit(Operation(Verb.CAS, f"{OPEN}{job.subject}", index=index, value=dumps(job)))
+
+    async def close(self, report: Job, index: int) -> bool:
+        """Replace an open job with its report."""
+        stored = await self.summary(report.subject, report.kind)
+        deletions = await self._deleting(marker_key(report.subject), *([f"{TURNS}{report.turn}"] if report.turn else []))
+        deletions.append(Operation(Verb.DELETE_CAS, f"{OPEN}{report.subject}", index=index))
+        # Deleting a key that no longer exists succeeds, so the check is needed.
+        unchanged = Operation(Verb.CHECK_INDEX, f"{OPEN}{report.subject}", index=index)
+        return await self._commit(unchanged, *deletions, *await self._filing(stored, stored.summary, report)) is not None
+
+    async def pass_over(self, slot: Slot, report: Job | None) -> bool:
+        """Use a scheduled time without a job."""
+        operations = [slot.stored.writing(slot.used)] if report is None else await self._filing(slot.stored, slot.used, report)
+        return await self._commit(*operations) is not None
+
+    async def _filing(self, stored: StoredSummary, summary: Summary, report: Job) -> list[Operation]:
+        summary, surplus = with_report(summary, report)
+        deletions = await self._deleting(*(_report_key(report.subject, report.kind, identity) for identity in surplus))
+        return [stored.writing(summary), _writing_report(report), *deletions]
+
+    async def _deleting(self, *keys: str) -> list[Operation]:
+        return [Operation(Verb.DELETE_CAS, key, index=entry.index) for key in keys if (entry := await self._entry(key)) is not None]
+
+    async def _entry(self, key: str) -> Entry | None:
+        return (await self._coordinator.read(key, TIMEOUT_S)).entries.get(key)
+
+    async def _commit(self, *operations: Operation) -> int | None:
+        outcome = await self._coordinator.transact(operations, TIMEOUT_S)
+        return outcome.index if isinstance(outcome, Committed) else None

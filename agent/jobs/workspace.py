@@ -1,0 +1,119 @@
+"""What a job leaves on this node: processes, temporary directories and open resources.
+
+Child processes survive a restart of the agent, so they and the directories are recorded in `state_dir/NODE/jobs/ID.json`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+import signal
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import ClassVar
+
+import structlog
+
+from agent.toolkit.codec import CodecError, dumps, loads
+from agent.toolkit.files import private_folder, replace_file
+from agent.toolkit.processes import Life, is_over, life_of, own_life
+
+log = structlog.get_logger()
+
+NICENESS = 10
+"""Linux derives a process's I/O priority from this, too."""
+CLOSE_S = 30.0
+DELETE_ATTEMPTS = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Leftovers:
+    """The content of the file."""
+
+    may_grow: ClassVar[bool] = True
+    processes: tuple[Life, ...] = ()
+    directories: tuple[str, ...] = ()
+
+
+class Workspace:
+    """One job's belongings on this node."""
+
+    def __init__(self, path: Path, leftovers: Leftovers | None = None) -> None:
+        self.resources = contextlib.AsyncExitStack()
+        self.local: dict[str, object] = {}
+        self._path = path
+        self._leftovers = leftovers or Leftovers()
+        self._saving = asyncio.Lock()
+
+    async def scratch(self, parent: Path) -> Path:
+        directory = parent / f"quorate-job-{self._path.stem}"
+        if str(directory) not in self._leftovers.directories:
+            await self._save(replace(self._leftovers, directories=(*self._leftovers.directories, str(directory))))
+        return directory
+
+    async def adopt(self, pid: int) -> None:
+        try:
+            life = life_of(pid)
+        except OSError:
+            return
+        with contextlib.suppress(OSError):
+            os.setpriority(os.PRIO_PGRP, pid, NICENESS)
+        await self._save(replace(self._leftovers, processes=(*self._running(), life)))
+
+    async def _save(self, leftovers: Leftovers) -> None:
+        def write() -> None:
+            private_folder(self._path.parent)
+            replace_file(self._path, dumps(self._leftovers), durable=bool(self._leftovers.directories))
+
+        self._leftovers = leftovers
+        async with self._saving:
+            await asyncio.to_thread(write)
+
+    def _running(self) -> list[Life]:
+        here = own_life()
+        return [life for life in self._leftovers.processes if life.namespace == here.namespace and not is_over(life, here)]
+
+    def kill_processes(self) -> None:
+        for life in self._running():
+            for kill in (os.killpg, os.kill):
+                with contextlib.suppress(OSError):
+                    kill(life.pid, signal.SIGKILL)
+
+    async def stop(self, timeout_s: float = CLOSE_S) -> None:
+        """Close the resources and kill the processes. The directories stay, for a job that continues."""
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self.resources.aclose()
+        except Exception as error:  # noqa: BLE001 - whatever a kind's cleanup raises, the rest must go on
+            log.warning("job.cleanup_failed", job=self._path.stem, reason=repr(error))
+        finally:
+            self.kill_processes()
+
+    async def remove(self) -> None:
+        """The job has ended."""
+        await self.stop()
+        for directory in map(Path, self._leftovers.directories):
+            for _ in range(DELETE_ATTEMPTS):  # a killed process may still be writing
+                await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
+                if not await asyncio.to_thread(os.path.lexists, directory):
+                    break
+                await asyncio.sleep(1)
+            else:
+                log.warning("job.cleanup_failed", job=self._path.stem, reason=f"cannot delete {directory}. Delete it manually")
+        with contextlib.suppress(OSError):
+            await asyncio.to_thread(self._path.unlink)
+
+
+def earlier_workspaces(directory: Path) -> dict[str, Workspace]:
+    """Those of an earlier agent process, by job ID. Their processes are killed. Blocks."""
+    found = {}
+    for path in directory.glob("*.json"):
+        try:
+            leftovers = loads(Leftovers, path.read_bytes())
+        except (OSError, CodecError):
+            leftovers = Leftovers()
+        found[path.stem] = Workspace(path, leftovers)
+        found[path.stem].kill_processes()
+    return found

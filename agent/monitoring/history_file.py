@@ -1,0 +1,81 @@
+"""Keeps the check history in the state directory. It is only for display, so a full or hung disk causes a warning and nothing else."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+import structlog
+
+from agent.monitoring.check_history import CheckHistory, decode
+from agent.toolkit.clock import Clock
+from agent.toolkit.files import StorageError, open_regular, replace_file
+from agent.toolkit.repeated_warning import RepeatedWarning
+from agent.toolkit.threads import LateAnswer, Worker
+
+log = structlog.get_logger()
+
+FILE_NAME = "check-history"
+SAVE_EVERY_S = 60.0
+DISK_TIMEOUT_S = 1.0
+MAX_FILE_BYTES = 32 << 20
+
+
+class HistoryFile:
+    """Loads `history` once, and saves it every minute and when the agent stops."""
+
+    def __init__(self, folder: Path, clock: Clock) -> None:
+        self.history = CheckHistory()
+        self._path = folder / FILE_NAME
+        self._thread = Worker("check history")
+        self._warning = RepeatedWarning("checks.history_not_saved", "", clock)
+        self._saving: asyncio.Task[None] | None = None
+
+    async def keep(self, names: Iterable[str]) -> None:
+        """Record these checks from now on."""
+        names = tuple(names)
+        if self._saving is not None:
+            self.history.keep(names, {})
+        elif names:
+            self.history.keep(names, await self._load())
+            self._saving = asyncio.create_task(self._save_regularly(), name="save check history")
+
+    async def close(self) -> None:
+        if self._saving is not None:
+            self._saving.cancel()
+            await self._save()
+        self._thread.stop()
+
+    async def _load(self) -> Mapping[bytes, bytes]:
+        try:
+            stored = await self._thread.run(lambda _: self._read(), 5 * DISK_TIMEOUT_S)
+            reason = "the file is damaged, or a newer version wrote it"
+        except FileNotFoundError:
+            return {}
+        except (OSError, LateAnswer) as error:
+            stored, reason = None, _reason(error)
+        if stored is None:
+            log.warning("checks.history_lost", path=str(self._path), reason=reason)
+        return stored or {}
+
+    def _read(self) -> Mapping[bytes, bytes] | None:
+        with open_regular(self._path) as file:
+            return decode(file.read(MAX_FILE_BYTES))
+
+    async def _save_regularly(self) -> None:
+        while True:
+            await asyncio.sleep(SAVE_EVERY_S)
+            await self._save()
+
+    async def _save(self) -> None:
+        content = self.history.encode()
+        try:
+            await self._thread.run(lambda _: replace_file(self._path, content, durable=False), DISK_TIMEOUT_S)
+            self._warning.over()
+        except (StorageError, LateAnswer) as error:
+            self._warning.tell(_reason(error))
+
+
+def _reason(error: Exception) -> str:
+    return "the disk did not respond in time" if isinstance(error, LateAnswer) else str(error)

@@ -1,0 +1,102 @@
+"""Exchanges the nodes' overviews through the coordinator, so that any node's web UI can list every check.
+
+An overview is large, so it is published only on demand: a node whose web UI is open says so in its health report.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+
+from agent.coordination.coordinator import Coordinator
+from agent.coordination.health_report import NodeHealthReport
+from agent.coordination.health_report_exchange import HealthReportExchange, is_current
+from agent.decision.transaction import Operation, Verb
+from agent.monitoring.overview import NodeOverview, Overview, pack, unpack
+from agent.toolkit.clock import Clock
+from agent.toolkit.errors import CoordinationError
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.repeated_warning import RepeatedWarning
+from agent.toolkit.waiting import wait_for_event
+
+FOLDER = "_overviews/"
+WANTED_FOR_S = 60.0
+PUBLISH_EVERY_S = 10.0
+MIN_INTERVAL_S = 2.0
+TIMEOUT_S = 2.0
+
+
+class OverviewExchange:
+    """One node's part. Call `serve_requests` whenever health reports have arrived."""
+
+    own: Callable[[], Awaitable[NodeOverview]]
+    """Builds this node's overview. It is set before the first health report is read."""
+
+    def __init__(self, node: str, clock: Clock, coordinator: Coordinator, reports: HealthReportExchange) -> None:
+        self._node, self._clock, self._coordinator, self._reports = node, clock, coordinator, reports
+        self._requested: Instant | None = None
+        self._changed = asyncio.Event()
+        self._publishing: asyncio.Task[None] | None = None
+        self.is_published = False
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether this node was asked for the overview lately."""
+        return self._requested is not None and observer_elapsed_s(self._requested, self._clock.now()) < WANTED_FOR_S
+
+    async def read(self, others: Iterable[str]) -> Overview:
+        """The overview of this node and of `others`. The first call asks them for theirs, and returns what they published last."""
+        was_wanted, self._requested = self.is_wanted, self._clock.now()
+        if not was_wanted:
+            self._reports.tell_soon()
+        names, current = tuple(others), {node for node, report in self._current_reports().items() if report.publishes_overview}
+        own = await self.own()
+        try:
+            entries = (await self._coordinator.read(FOLDER, TIMEOUT_S)).entries if names else {}
+        except CoordinationError as error:
+            return Overview((own, *map(NodeOverview, names)), f"cannot read the checks of the other nodes: {error}")
+        values = {name: entry.value if (entry := entries.get(FOLDER + name)) else b"" for name in names}
+        return Overview((own, *await asyncio.to_thread(lambda: [unpack(name, values[name], is_current=name in current) for name in names])))
+
+    def _current_reports(self) -> dict[str, NodeHealthReport]:
+        now, heard = self._clock.now(), self._reports.heard().items()
+        return {node: each.bulletin for node, each in heard if is_current(each, now)}
+
+    def _is_requested(self) -> bool:
+        return any(report.wants_overviews for report in self._current_reports().values())
+
+    def serve_requests(self) -> None:
+        if (self._publishing is None or self._publishing.done()) and self._is_requested():
+            self._publishing = asyncio.create_task(self._publish(), name="publish the overview")
+
+    def publish_soon(self) -> None:
+        """A check has changed its status."""
+        self._changed.set()
+
+    async def stop(self) -> None:
+        if self._publishing is not None:
+            self._publishing.cancel()
+            await asyncio.wait({self._publishing}, timeout=TIMEOUT_S)
+
+    async def _publish(self) -> None:
+        warning = RepeatedWarning("checks.overview_not_published", "", self._clock)
+        try:
+            while self._is_requested():
+                self._changed.clear()
+                value = await asyncio.to_thread(pack, await self.own())
+                try:
+                    await self._coordinator.transact((Operation(Verb.SET, FOLDER + self._node, value=value),), TIMEOUT_S)
+                    warning.over()
+                    self._announce(is_published=True)
+                except CoordinationError as error:
+                    warning.tell(str(error))
+                    self._announce(is_published=False)
+                await asyncio.sleep(MIN_INTERVAL_S)
+                await wait_for_event(self._changed, PUBLISH_EVERY_S - MIN_INTERVAL_S)
+        finally:
+            self._announce(is_published=False)
+
+    def _announce(self, *, is_published: bool) -> None:
+        if is_published is not self.is_published:
+            self.is_published = is_published
+            self._reports.tell_soon()

@@ -1,0 +1,85 @@
+"""A group's backups as the API, the command line and the web UI show them, whichever tool takes them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import ClassVar
+
+from agent.toolkit.time_text import format_time
+
+
+@dataclass(frozen=True, slots=True)
+class BackupEntry:
+    """One backup or snapshot."""
+
+    may_grow: ClassVar[bool] = True
+    label: str
+    type: str
+    started_wall_s: float
+    ended_wall_s: float
+    size_bytes: int | None = None
+    """The size of the data that a restore of it produces."""
+    problem: str = ""
+    is_usable: bool = True
+    """False if it cannot restore the group's data. `problem` then says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class TimeRange:
+    """A period of Unix time. A Redis snapshot is a period of no length."""
+
+    may_grow: ClassVar[bool] = True
+    from_wall_s: float
+    to_wall_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class RepositoryStatus:
+    """One repository. If it could not be read, `problem` says why, and the rest is what was last known."""
+
+    may_grow: ClassVar[bool] = True
+    number: int
+    backups: tuple[BackupEntry, ...] = ()
+    """Oldest first. The status document has only the newest few."""
+    restorable: tuple[TimeRange, ...] = ()
+    holes: tuple[TimeRange, ...] = ()
+    problem: str = ""
+    warning: str = ""
+    is_broken: bool = False
+    """The present cannot be restored: a hole follows the newest backup, or the repository belongs to another cluster."""
+    is_overdue: bool = False
+    """The newest backup is older than two scheduled periods."""
+    newest_timeline: int = 0
+    """Postgres: the highest timeline in the archive."""
+
+    @property
+    def newest(self) -> BackupEntry | None:
+        """The newest usable backup."""
+        return next((backup for backup in reversed(self.backups) if backup.is_usable), None)
+
+
+@dataclass(frozen=True, slots=True)
+class BackupStatus:
+    """What a member last saw in the group's repositories."""
+
+    may_grow: ClassVar[bool] = True
+    group: str
+    tool: str
+    node: str
+    read_wall_s: float
+    status: str
+    """healthy, degraded, unhealthy or unknown, as for a check."""
+    sentence: str
+    repositories: tuple[RepositoryStatus, ...] = ()
+    archive_lag_s: float | None = None
+    """How long the oldest unarchived WAL file has waited. None if it is unknown, or the engine has no archive."""
+    rpo_objective_s: float | None = None
+
+    @property
+    def check_name(self) -> str:
+        return f"{self.group}-backup"
+
+
+def utc_text(wall_s: float) -> str:
+    """In a form that `quorate restore --to` accepts."""
+    return format_time(int(wall_s))

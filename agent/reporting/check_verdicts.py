@@ -1,0 +1,105 @@
+"""Summarises the checks of all nodes, and the gates, for `quorate status --check`, the web UI's banner and notifications. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from agent.decision.severity import SKIPPED, Severity, severity_of
+from agent.reporting.backup_status import BackupStatus
+from agent.reporting.status import CheckStatus, GateStatus, Level, OtherCheck, OtherNode, StatusDocument, Step, Verdict, lasting, urgency
+from agent.toolkit.words import counted
+from checks.base import Status
+
+MAX_NODES_NAMED = 5
+_WORST_FIRST = (Status.UNHEALTHY, Status.DEGRADED, Status.UNKNOWN)
+"""Across nodes, a problem that one has found matters more than another's failure to probe."""
+
+
+@dataclass(frozen=True, slots=True)
+class CheckProblem:
+    """A check that is not healthy on at least one node, with its worst status."""
+
+    status: Status
+    severity: Severity
+    verdict: Verdict
+
+
+def check_verdicts(document: StatusDocument) -> tuple[Verdict, ...]:
+    """One verdict per problem, the most urgent first; without any, one that counts the checks. Empty if there are no checks."""
+    problems = (
+        *(problem.verdict for problem in check_problems(document).values()),
+        *filter(None, map(backup_verdict, document.backups)),
+        *filter(None, map(gate_verdict, document.gates)),
+        *filter(None, map(silence_verdict, document.others)),
+    )
+    return tuple(sorted(problems, key=lambda verdict: urgency(verdict.level))) or tuple(_without_problems(document))
+
+
+def _without_problems(document: StatusDocument) -> Iterator[Verdict]:
+    healthy = sum(check.status == Status.HEALTHY for check in document.checks) + sum(node.healthy_checks for node in document.others)
+    waiting = sum(check.last_run_wall_s is None for check in document.checks)
+    if healthy:
+        headline = f"{counted(healthy, 'check')} {'is' if healthy == 1 else 'are'} healthy"
+        yield Verdict(Level.GOOD, headline, f"{waiting} not run yet" if waiting else "")
+    elif waiting and not document.groups:
+        yield Verdict(Level.UNKNOWN, "no check has run yet")
+
+
+def check_problems(document: StatusDocument) -> Mapping[str, CheckProblem]:
+    """By check. A node that no longer reports does not count, nor does a check that was skipped because of its `requires`."""
+    found: dict[str, dict[str, CheckStatus | OtherCheck]] = {}
+    for check in document.checks:
+        if check.status != Status.HEALTHY and check.last_run_wall_s is not None and SKIPPED not in check.causes:
+            found[check.name] = {document.node: check}
+    for node in document.others:
+        for other in node.checks if node.silent_s is None else ():
+            if SKIPPED not in other.causes:
+                found.setdefault(other.name, {})[node.name] = other
+    clusters = {check.name: check.status for check in document.checks if check.kind == "cloudspace"}
+    all_down = clusters.keys() if len(clusters) > 1 and set(clusters.values()) == {Status.UNHEALTHY} else ()
+    return {name: _problem(document, name, results, is_critical=name in all_down) for name, results in sorted(found.items())}
+
+
+def _problem(document: StatusDocument, name: str, results: Mapping[str, CheckStatus | OtherCheck], *, is_critical: bool) -> CheckProblem:
+    statuses = {result.status for result in results.values()}
+    status = next((each for each in _WORST_FIRST if each in statuses), Status.UNKNOWN)
+    nodes = sorted(node for node, result in results.items() if result.status == status) or sorted(results)
+    asked = document.node if document.node in nodes else nodes[0]
+    severity = Severity.CRITICAL if is_critical else severity_of(status, results[asked].severity) or Severity.WARNING
+    *first, last = nodes if len(nodes) <= MAX_NODES_NAMED else (f"{len(nodes)} nodes",)
+    where = f" as seen by {' and '.join(filter(None, (', '.join(first), last)))}" if document.others else ""
+    step = Step(f"To re-run the check{f', run on {asked}' if document.others else ''}", f"quorate check {name}")
+    return CheckProblem(status, severity, Verdict(_level(status, severity), f"{name} is {status}{where}", results[asked].sentence, step))
+
+
+def _level(status: Status, severity: Severity) -> Level:
+    if severity is Severity.WARNING:
+        return Level.UNKNOWN if status is Status.UNKNOWN else Level.FAIR
+    return Level.BAD if severity is Severity.CRITICAL else Level.GOOD
+
+
+def backup_verdict(backups: BackupStatus) -> Verdict | None:
+    """None if the backup check is healthy."""
+    if backups.status == Status.HEALTHY:
+        return None
+    level = {Status.UNHEALTHY.value: Level.BAD, Status.DEGRADED.value: Level.FAIR}.get(backups.status, Level.UNKNOWN)
+    step = Step("To read the repositories, run on a member", f"quorate backup list {backups.group}")
+    return Verdict(level, f"{backups.check_name} is {backups.status}", backups.sentence, step)
+
+
+def gate_verdict(gate: GateStatus) -> Verdict | None:
+    """None if the gate is open."""
+    if gate.is_open:
+        return None
+    step = Step("To see what blocks it", f"quorate gate {gate.name}")
+    return Verdict(Level.UNKNOWN if gate.state == "unknown" else Level.FAIR, f"gate {gate.name} is {gate.state}", gate.sentence, step)
+
+
+def silence_verdict(node: OtherNode) -> Verdict | None:
+    """None unless the node should run checks and does not report."""
+    if node.silent_s is None or not node.configured_checks:
+        return None
+    why = f"no report for {lasting(node.silent_s)}; its agent is down, or the coordinator is unreachable"
+    step = Step(f"Check the host and the coordinator, then run on {node.name}", "systemctl start quorate-agent")
+    return Verdict(Level.FAIR, f"{node.name} does not report its checks", why, step)

@@ -1,0 +1,38 @@
+"""Reads the metrics of jobs and drills from the status document. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from agent.reporting.job_status import JobKindStatus
+from agent.reporting.status import StatusDocument
+
+Readings = Iterator[tuple[tuple[str, ...], float]]
+
+
+def running(document: StatusDocument) -> Readings:
+    open_kinds = {(job.subject, job.kind) for job in document.jobs.open}
+    for key in sorted({*open_kinds, *((each.subject, each.kind) for each in document.jobs.kinds)}):
+        yield key, key in open_kinds
+
+
+def by_kind(value: Callable[[JobKindStatus], float | None], document: StatusDocument) -> Readings:
+    return (((each.subject, each.kind), number) for each in document.jobs.kinds if (number := value(each)) is not None)
+
+
+def last_duration_s(kind: JobKindStatus) -> float | None:
+    """Two nodes' clocks may have measured it."""
+    return None if kind.last is None or kind.last.ended_wall_s is None else max(0.0, kind.last.ended_wall_s - kind.last.started_wall_s)
+
+
+def drill_result(name: str, document: StatusDocument) -> Readings:
+    """One value from the results of the last drill of each kind, if it got as far as measuring that."""
+    for each in document.jobs.kinds:
+        value = None if each.last is None or not each.kind.endswith("-drill") else each.last.results.get(name)
+        if isinstance(value, (int, float)):
+            yield (each.subject, each.kind.removesuffix("-drill")), value
+
+
+def drill_objectives(document: StatusDocument) -> Readings:
+    for objective in ("rto", "rpo"):
+        yield from (((*labels, objective), value) for labels, value in drill_result(f"{objective}_objective_s", document))

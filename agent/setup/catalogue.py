@@ -1,0 +1,144 @@
+"""Adds the checks for everything that `quorate init` found. Of this host it only inspects directories.
+
+No check expects a role, so all stay correct after a failover, and no group refers to one, so none can cause a failover.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from psycopg.conninfo import make_conninfo
+
+from agent.setup.draft import DEFAULT_PORTS, Draft, below, listed
+from agent.setup.postgres_safety import TLS_FILES
+from agent.setup.reading import LONGEST_NAME, Keys, Remark, Value, host_and_port, name_of
+from agent.setup.sentinel import SENTINEL_PORT
+
+ALIVE: Keys = {"level": "liveness", "every": "1s", "fall": 1}
+DEEP: Keys = {"level": "deep", "every": "15s", "timeout": "5s", "fall": 2}
+STORAGE: Keys = {"type": "storage", "level": "deep", "every": "1m", "timeout": "10s", "fall": 2, "writes": False}
+SLOW_QUERY = "10m"
+"""Long enough that ordinary reports and maintenance raise no alert."""
+LOGIN_KEYS = ("user", "password", "password_file")
+
+Checks = Iterator[tuple[str, Keys]]
+"""Each check with the last word of its name."""
+
+
+def add(draft: Draft, node: str) -> None:
+    """Add the checks. `node` is this host's. A check that the answers define under the same name is kept as it is."""
+    added: dict[str, Keys] = {}
+    for name, group in draft.groups().items():
+        if group["engine"] in DEFAULT_PORTS:
+            for member in below(group, "members"):
+                _put(added, f"{member}-{name}", member, _of_member(draft, name, member, is_local=member == node))
+        if group["engine"] == "sentinel":
+            _add_sentinels(added, draft, name)
+    for name, keys in draft.neighbours.items():
+        if node in draft.nodes():
+            _put(added, f"{node}-{name}", node, _of_neighbour(keys))
+    if "consul" in below(draft.keys, "coordination"):  # the URL, the token and TLS are the coordinator's
+        added["consul"] = {"type": "consul", "level": "readiness", "severity": "warning", "every": "15s"}
+    for name, check in added.items():
+        below(draft.keys, "checks").setdefault(name, check)
+
+
+def _put(added: dict[str, Keys], prefix: str, node: str, checks: Checks) -> None:
+    """Name the checks of one server. A deep check is skipped while the server is down, so that the outage is reported once."""
+    base = prefix = name_of(prefix)[: LONGEST_NAME - len("-999-alive")]
+    number = 1
+    while f"{prefix}-alive" in added or f"{prefix}-disk" in added:
+        number += 1
+        prefix = f"{base}-{number}"
+    for suffix, check in checks:
+        requires: Keys = {"requires": [f"{prefix}-alive"]} if suffix == "deep" else {}
+        added[f"{prefix}-{suffix}"] = {**check, "on": [node], **requires}
+
+
+def _of_member(draft: Draft, name: str, member: str, *, is_local: bool) -> Checks:
+    """One of several members may fail without paging, because the group's own alerts page for a write outage."""
+    group = draft.groups()[name]
+    engine, members = str(group["engine"]), below(group, "members")
+    keys: Keys = {**_section(group, engine), **members[member]}
+    # The node's own address, because the server may listen on no other, as under Patroni.
+    host = keys.get("address") or draft.nodes().get(member, {}).get("address", "127.0.0.1")
+    port = keys.get("port", DEFAULT_PORTS[engine])
+    severity, standbys = ("critical", 0) if len(members) == 1 else ("warning", 1)
+    if engine == "postgres":
+        login = _section(keys, "monitor")
+        dsn = f"host={host} port={port} {_parameters(login, keys)}"
+        password = {key: value for key, value in login.items() if key != "user"}
+        yield from _pair({"type": "postgres", "dsn": dsn, **password}, severity, {"min_standbys": standbys, "slow_after": SLOW_QUERY})
+    else:
+        if engine == "sentinel":
+            if name not in draft.redis_access:
+                draft.remarks.append((name, Remark("checks", "none for the Redis servers; to add them, import sentinel.conf with --from")))
+                return
+            access = draft.redis_access[name]
+            keys = {"monitor": access, **({"tls": keys["tls"]} if "tls" in keys else {}), **access}
+        server: Keys = {"type": "redis", "host": host, "port": port, **_access(_section(keys, "monitor"), keys.get("tls"))}
+        yield from _pair(server, severity, {"min_replicas": standbys})
+    if "data_dir" in keys:
+        yield from _of_storage(Path(str(keys["data_dir"])), is_local=is_local)
+    elif engine == "sentinel":
+        draft.remarks.append((name, Remark("checks", "none for disk space, because Redis is not running here; add storage checks")))
+
+
+def _of_neighbour(keys: Keys) -> Checks:
+    server = {key: value for key, value in keys.items() if key != "data_dir"}
+    if keys["type"] == "tcp":
+        yield "alive", server
+        return
+    yield from _pair(server, str(keys["severity"]), {})
+    if "data_dir" in keys:
+        yield from _of_storage(Path(str(keys["data_dir"])), is_local=True)
+
+
+def _add_sentinels(added: dict[str, Keys], draft: Draft, name: str) -> None:
+    """A dead Sentinel is a warning. One that runs and reports its master as down is critical."""
+    group = draft.groups()[name]
+    section = _section(group, "sentinel")
+    node_at = {keys.get("address"): node for node, keys in reversed(draft.nodes().items())}
+    for number, address in enumerate(listed(section, "sentinels"), 1):
+        host, port = host_and_port(str(address), SENTINEL_PORT, f"groups.{name}.sentinel.sentinels")
+        server: Keys = {"type": "sentinel", "host": host, "port": port, **_access(section, section.get("tls"))}
+        checks = _pair(server, "warning", {"master": section.get("master", "mymaster"), "severity": "critical"})
+        _put(added, f"{name}-sentinel{number}", node_at.get(host) or next(iter(below(group, "members"))), checks)
+
+
+def _pair(server: Keys, severity: str, deep: Keys) -> Checks:
+    yield "alive", {**server, **ALIVE, "severity": severity}
+    yield "deep", {**server, **DEEP, "severity": severity, **deep}
+
+
+def _of_storage(data_dir: Path, *, is_local: bool) -> Checks:
+    """Only this host's mount points are known. WAL is checked through pg_wal, which every member has wherever it leads."""
+    paths = {"disk": data_dir}
+    with contextlib.suppress(OSError):
+        if (data_dir / "pg_wal").stat().st_dev != data_dir.stat().st_dev:
+            paths["wal"] = data_dir / "pg_wal"
+    for suffix, path in paths.items():
+        yield suffix, {**STORAGE, "path": str(path), "mounted": is_local and os.path.ismount(path), "severity": "critical"}
+
+
+def _section(keys: Keys, name: str) -> Keys:
+    found = keys.get(name)
+    return found if isinstance(found, dict) else {}
+
+
+def _access(login: Keys, tls: Value | None) -> Keys:
+    """The credentials and TLS keys of a Redis or Sentinel check. A check accepts a user only with a password."""
+    keys = {key: login[key] for key in LOGIN_KEYS if key in login} if login.keys() & {"password", "password_file"} else {}
+    return keys | ({"tls": True, **tls} if isinstance(tls, dict) else {})
+
+
+def _parameters(login: Keys, keys: Keys) -> str:
+    """The end of a connection string: the user, the database and postgres.tls."""
+    parameters = {"user": str(login.get("user", "quorate")), "dbname": str(keys.get("database", "postgres"))}
+    if isinstance(tls := keys.get("tls"), dict):
+        parameters["sslmode"] = str(tls.get("mode", "verify-full"))
+        parameters |= {theirs: str(tls[ours]) for theirs, ours in TLS_FILES.items() if ours in tls}
+    return make_conninfo("", **parameters)

@@ -1,0 +1,162 @@
+"""Restores the first database of a Postgres group from a backup, after all its data was lost. The other members then copy it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from actions.base import ActionError
+from actions.disk_space import RESERVE_BYTES, require_space
+from actions.postgres import files, install, rejoin
+from actions.postgres.instance import PostgresInstance
+from actions.postgres.lifecycle import standby_settings
+from actions.postgres.pgbackrest import Stanza
+from actions.postgres.restore_source import find_source
+from actions.postgres.stage import Stage, Supervision, Target, staged_bytes
+from agent.configuration.model import Configuration
+from agent.coordination.values import MemberValue, decode
+from agent.decision.lease import lease_key, member_key
+from agent.decision.transaction import Entry
+from agent.engines.postgres.backups import stanza_of
+from agent.setup.first_postgres import ask_coordinator, first_member, why_not_new
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
+from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.mounts import missing_mount
+from agent.toolkit.time_text import format_time
+
+QUIET_S = 2.0
+"""The least time between two lines of progress."""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """The options of the command. Without a target, everything in the archive is restored."""
+
+    target_wall_s: float | None = None
+    repository: int | None = None
+    timeline: int | None = None
+
+
+async def create(configuration: Configuration, group: str, node: str, request: Request, tell: Callable[[str], None]) -> str:
+    """Returns what was restored, and what to do next. Raises QuorateError."""
+    section = configuration.groups[group]
+    if section.engine != "postgres" or node not in section.members:
+        raise UsageError(f"{node} is not a Postgres member of group {group}")
+    if section.backups is None or section.backups.pgbackrest is None:
+        raise UsageError(f"{group} has no backups. Set groups.{group}.backups.pgbackrest as it was on the lost hosts")
+    if node != (first := first_member(section, node)):
+        raise UsageError(f"run this on {first}; {node} then copies the data from it")
+    if request.target_wall_s is not None and request.target_wall_s > SystemClock().wall_s():
+        raise UsageError(f"--to: {format_time(request.target_wall_s)} is in the future; leave it out to restore everything")
+    stanza, has_lease = stanza_of(configuration, group, node), False
+
+    def why_not(entries: Mapping[str, Entry]) -> str:
+        nonlocal has_lease
+        has_lease = lease_key(group) in entries
+        others = [name for name in section.members if name != node]
+        return _who_has_data(entries, group, section.members) if has_lease else why_not_new(entries, group, others)
+
+    async def require_no_data() -> None:
+        await asyncio.to_thread(_require_empty, stanza.instance)
+        if why := await ask_coordinator(configuration, group, why_not, tell):
+            raise ActionError(f"{why}. To restore a running group, use `quorate restore`")
+
+    try:
+        await asyncio.to_thread(_require_empty, stanza.instance)
+        with alone(stanza.instance.data_dir.parent):
+            restored = await _restore(stanza, request, require_no_data, tell)
+    except (ActionError, OSError) as error:
+        raise QuorateError(f"cannot restore {group} into {stanza.instance.data_dir}: {error}") from None
+    return f"{restored}\n{next_step(group, node, has_lease=has_lease)}"
+
+
+def next_step(group: str, node: str, *, has_lease: bool) -> str:
+    if has_lease:
+        return f"The coordinator still knows the lost group. To form it again: quorate recover {group} --to {node} --restored"
+    return f"The group forms when all its agents are running. To watch it: quorate status {group}"
+
+
+@contextlib.contextmanager
+def alone(directory: Path) -> Iterator[None]:
+    """A second command would delete the first one's staged copy."""
+    handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        try:
+            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise ActionError(f"another restore is running in {directory}. Wait until it has finished") from None
+        yield
+    finally:
+        os.close(handle)
+
+
+def _who_has_data(entries: Mapping[str, Entry], group: str, members: Collection[str]) -> str:
+    """For a group that the coordinator still knows. Raises CoordinationError while a member has not reported."""
+    for name in members:
+        entry = entries.get(member_key(group, name))
+        heartbeat = None if entry is None else decode(MemberValue, entry.value)
+        if heartbeat is None or heartbeat.recollection is None:
+            raise CoordinationError(f"the agent on {name} has not reported yet whether it has data")
+        if not heartbeat.recollection.is_empty:
+            return f"{name} has data, according to the last report of its agent"
+    return ""
+
+
+def _require_empty(instance: PostgresInstance) -> None:
+    data_dir = instance.data_dir
+    if mount := missing_mount(data_dir):
+        raise ActionError(f"{mount} is in /etc/fstab but is not mounted. Mount it")
+    if not os.access(data_dir.parent, os.W_OK):
+        raise ActionError(f"{data_dir.parent} does not exist or is not writable. Create it, and run this as the Postgres system user")
+    if data_dir.exists() and {entry.name for entry in data_dir.iterdir()} - {"lost+found", rejoin.INNER_STAGING}:
+        raise ActionError("the directory is not empty. Move its files elsewhere or, to restore a running group, use `quorate restore`")
+
+
+async def _restore(stanza: Stanza, request: Request, require_no_data: Callable[[], Awaitable[None]], tell: Callable[[str], None]) -> str:
+    instance, data_dir = stanza.instance, stanza.instance.data_dir
+    await require_no_data()
+    source = await find_source(
+        stanza, repository=request.repository, timeline=request.timeline, target_wall_s=request.target_wall_s, on_skip=tell
+    )
+    if await asyncio.to_thread(data_dir.is_mount):
+        await asyncio.to_thread(require_space, data_dir, staged_bytes(source.backup.size_bytes) + RESERVE_BYTES, "the restored data")
+    stage = Stage(stanza, data_dir.with_name(f"{data_dir.name}.quorate-restore"), Supervision(progress_lines(tell)))
+    try:
+        replayed = await stage.restore(source, Target(request.target_wall_s), maps_tablespaces=False)
+        await stage.finish(source.highest_timeline)
+        await require_no_data()  # again, because a restore takes long
+        await asyncio.to_thread(_install, instance, stage.instance.data_dir)
+    finally:
+        await stage.discard()
+    commit = replayed.last_commit_wall_s
+    last = "nothing was committed after it" if commit is None else f"the last commit is of {format_time(commit)}"
+    return f"restored backup {source.backup.label} from repository {source.repository} into {data_dir}; {last}"
+
+
+def _install(instance: PostgresInstance, staged: Path) -> None:
+    """The member keeps the backup's own configuration files."""
+    files.write_role_settings(staged, {**standby_settings(instance, None), "synchronous_standby_names": ""})
+    files.write_durably(install.hand_over(instance, staged) / rejoin.COMPLETE, b"")
+    if instance.data_dir.stat().st_mode & 0o027:  # Postgres refuses a directory that others can use
+        instance.data_dir.chmod(0o700)
+    install.swap(instance)
+
+
+def progress_lines(tell: Callable[[str], None]) -> Callable[[str, float | None], None]:
+    clock = SystemClock()
+    last_line, last_told = "", clock.now()
+
+    def progress(text: str, fraction: float | None) -> None:
+        nonlocal last_line, last_told
+        line = f"{text}, {fraction:.0%}" if fraction else text
+        if line != last_line and (not last_line or observer_elapsed_s(last_told, clock.now()) >= QUIET_S):
+            last_line, last_told = line, clock.now()
+            tell(line)
+
+    return progress

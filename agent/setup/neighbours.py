@@ -1,0 +1,78 @@
+"""Finds the servers on this host that belong to no group, so that they get checks too. Read-only."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from actions.instance_process import all_pids
+from agent.configuration.loader import read_text
+from agent.setup import here, redis_here
+from agent.setup.draft import Draft, below
+from agent.setup.reading import SECRETS_FOLDER, Keys, Remark, with_port
+from agent.toolkit.errors import ConfigurationError
+
+SOURCE = "this host"
+POOLER_PORT = 6432
+
+
+def add_redis_directories(draft: Draft, node: str) -> None:
+    """Sentinel does not know where Redis keeps its data, so take that from the local member and assume it for the others."""
+    for name, access in draft.redis_access.items():
+        port = below(draft.groups()[name], "members").get(node, {}).get("port")
+        for server in () if port is None else redis_here.running_redis():
+            if server.port == port and server.data_dir is not None:
+                access["data_dir"] = str(server.data_dir)
+
+
+def add(draft: Draft, node: str, port: int) -> None:
+    """Add the servers beside the one on `port`, from which the groups were made."""
+    covered = {port, *(below(group, "members").get(node, {}).get("port") for group in draft.groups().values())}
+    for postgres in here.running_postgres():
+        if postgres.port not in covered:
+            draft.remarks.append((SOURCE, Remark(f"Postgres on port {postgres.port}", "not monitored, because it has no role for quorate")))
+    for server in redis_here.running_redis():
+        if server.port not in covered:
+            try:
+                draft.neighbours[f"{'sentinel' if server.is_sentinel else 'redis'}-{server.port}"] = _of_redis(draft, server)
+            except here.NotHere as error:
+                draft.remarks.append((SOURCE, Remark(f"port {server.port}", f"not monitored: {error}", is_warning=True)))
+    for host, pooler_port in running_poolers():  # the pooler has its own users, so only the port can be checked
+        draft.neighbours[f"pgbouncer-{pooler_port}"] = {"type": "tcp", "address": with_port(host, pooler_port), "severity": "critical"}
+
+
+def _of_redis(draft: Draft, server: redis_here.RunningRedis) -> Keys:
+    """The keys of its checks. Raises NotHere."""
+    keys: Keys = {"type": "sentinel" if server.is_sentinel else "redis", "host": server.host, "port": server.port}
+    try:
+        facts = redis_here.ask(server, None)
+    except here.NotHere:
+        if not (password := os.environ.get(redis_here.PASSWORD_VARIABLE)):
+            raise
+        facts = redis_here.ask(server, password)
+        draft.secrets["redis.password"] = password
+        keys["password_file"] = f"{SECRETS_FOLDER}/redis.password"
+    if server.is_sentinel:
+        return keys | {"severity": "warning", "master": facts.get("master0", {}).get("name", "mymaster")}
+    return keys | {"severity": "critical" if facts["role"] == "master" else "warning", "data_dir": facts["dir"]}
+
+
+def running_poolers() -> Iterator[tuple[str, int]]:
+    """The address and port of each PgBouncer that listens on TCP."""
+    for pid in all_pids():
+        process = here.PROC / str(pid)
+        with contextlib.suppress(OSError, ConfigurationError):
+            if (process / "comm").read_bytes() == b"pgbouncer\n":
+                words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
+                for file in (word for word in words if word.endswith(".ini")):
+                    yield from _listener(read_text(Path(process, "cwd", file)))
+
+
+def _listener(text: str) -> Iterator[tuple[str, int]]:
+    settings: dict[str, str] = dict(re.findall(r"^[ \t]*(listen_addr|listen_port)[ \t]*=[ \t]*([^\s,;]+)", text, re.MULTILINE))
+    host, port = settings.get("listen_addr", ""), settings.get("listen_port", str(POOLER_PORT))
+    if host and re.fullmatch("[0-9]{1,5}", port):
+        yield redis_here.EVERYWHERE.get(host, host), int(port)

@@ -1,0 +1,129 @@
+"""Worlds with sites: their plans, and the faults that strike a whole site.
+
+Sites east and west have the members. Either a witness in a third site shares one Consul with them, or each has its own Consul.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+from typing import TYPE_CHECKING
+
+from agent.decision.group import Candidacy, GroupSpec, Sites, SyncStandby
+from agent.decision.order import SILENCE_S
+from agent.simulation import disasters, faults
+from agent.simulation.plan import CALM_S, CONSUL_NAMES, NAMES, FaultEvent, Plan
+
+if TYPE_CHECKING:
+    from agent.simulation.host import Host
+    from agent.simulation.world import World
+
+EAST, WEST, THIRD = "east", "west", "third"
+WESTERN = {"h4": Candidacy(70), "h5": Candidacy(60)}
+WESTERN_CONSUL = "c4"
+ONE_CONSUL, TWO_CONSULS = (7,), (8, 9)
+"""The last digits of the seeds that have sites."""
+SITE_FAULT_SHARE = 0.25
+LOST_SITE_SHARE = 0.5
+
+
+def in_three_sites(plan: Plan, sync_standby: SyncStandby, failover_delay_s: float) -> Plan:
+    of = {"h1": EAST, "h2": EAST, "h3": THIRD, "h4": WEST, "h5": WEST}
+    members = {name: plan.spec.members[name] for name in NAMES[:2]} | WESTERN
+    spec = replace(plan.spec, members=members, witnesses=("h3",), sites=Sites(of, sync_standby, failover_delay_s))
+    servers = CONSUL_NAMES if plan.consul_apart else ("h1", "h3", "h4")
+    return _placed(plan, spec, {**dict(zip(CONSUL_NAMES, (EAST, THIRD, WEST), strict=True)), **of}, (servers,))
+
+
+def in_two_sites(plan: Plan, western_members: int) -> Plan:
+    western = dict(list(WESTERN.items())[:western_members])
+    of = dict.fromkeys(plan.spec.nodes, EAST) | dict.fromkeys(western, WEST)
+    spec = replace(plan.spec, members={**plan.spec.members, **western}, sites=Sites(of)).with_active_site(EAST)
+    clusters = (CONSUL_NAMES, (WESTERN_CONSUL,)) if plan.consul_apart else (NAMES, ("h4",))
+    return _placed(plan, spec, {**dict.fromkeys((*NAMES, *CONSUL_NAMES), EAST), WESTERN_CONSUL: WEST, **of}, clusters)
+
+
+def _placed(plan: Plan, spec: GroupSpec, site_of: dict[str, str], clusters: tuple[tuple[str, ...], ...]) -> Plan:
+    """The additional hosts have the clock rates of the first ones."""
+    rates = {**dict(zip((*WESTERN, WESTERN_CONSUL), plan.rates.values(), strict=False)), **plan.rates}
+    runs_before = plan.runs_before if plan.runs_before in spec.members else None
+    return replace(plan, spec=spec, site_of=site_of, clusters=clusters, rates=rates, runs_before=runs_before)
+
+
+# ------------------------------------------------------------------ faults
+
+
+def hosts_in(world: World, site: str) -> list[Host]:
+    return [host for host in world.hosts.values() if host.site == site]
+
+
+def links_of(world: World, site: str) -> list[tuple[str, str]]:
+    """All links that leave or enter the site."""
+    pairs = [(host.name, other.name) for host in hosts_in(world, site) for other in world.hosts.values() if other.site != site]
+    return [*pairs, *((other, name) for name, other in pairs)]
+
+
+def site_off(world: World, host: Host, fault: FaultEvent) -> None:
+    for each in hosts_in(world, host.site):
+        faults.power_off(world, each, fault)
+
+
+def site_cut(world: World, host: Host, fault: FaultEvent) -> None:
+    faults.cut(world, links_of(world, host.site), fault)
+
+
+def site_stalls(world: World, host: Host, fault: FaultEvent) -> None:
+    """Its agents and its Consul are well, but no service there stays up."""
+    for each in hosts_in(world, host.site):
+        each.kill_service("its storage stalled")
+        faults.data_disk_full(world, each, fault)
+
+
+def stop_standby_consul(world: World, _: Host, fault: FaultEvent) -> None:
+    for consul in world.consuls.values():
+        if consul is not world.consul:
+            consul.down.update(consul.servers)
+            world.after(fault.length_s, consul.down.clear)
+    world.changed()
+    world.after(fault.length_s, world.changed)
+
+
+def move_site(world: World, host: Host, fault: FaultEvent) -> None:
+    """An operator runs `switchover --site` on this host, and may cancel it."""
+    world.operator.move(host, cancel_after_s=4 * fault.pick if fault.pick < disasters.CANCEL_SHARE else None)
+
+
+def lose_site(world: World, host: Host, fault: FaultEvent) -> None:
+    """It is cut off until the faults end. Its hosts lose power or its storage stalls, and they come back after `length_s`."""
+    world.needs_person = True
+    world.network.lasting_cuts.update(links_of(world, host.site))
+    (site_off if fault.pick < 0.6 else site_stalls)(world, host, fault)
+    world.changed()
+
+
+OF_ONE_CONSUL = (site_off, site_cut, site_stalls)
+OF_TWO_CONSULS = (*OF_ONE_CONSUL, stop_standby_consul, move_site, move_site, move_site)
+TABLE: dict[str, faults.Strike] = {strike.__name__: strike for strike in (*OF_TWO_CONSULS, lose_site)}
+
+
+def with_sites(plan: Plan) -> Plan:
+    """The plan in three sites or in two, for some seeds. Faults of a site replace some of the others, and a site may be lost."""
+    rng, digit = Random(f"sites {plan.seed}"), plan.seed % 10  # noqa: S311 - a simulation is seeded, not secret
+    if digit in ONE_CONSUL:
+        plan = in_three_sites(plan, rng.choice(tuple(SyncStandby)), rng.choice((5.0, 15.0)))
+    elif digit in TWO_CONSULS:
+        plan = in_two_sites(plan, rng.choice((1, 2)))
+    else:
+        return plan
+    strikes: tuple[faults.Strike, ...] = OF_TWO_CONSULS if digit in TWO_CONSULS else OF_ONE_CONSUL
+    events = [
+        replace(fault, kind=rng.choice(strikes).__name__) if fault.kind in faults.TABLE and rng.random() < SITE_FAULT_SHARE else fault
+        for fault in plan.faults
+    ]
+    if any(fault.kind in disasters.TABLE for fault in events) or rng.random() >= LOST_SITE_SHARE:
+        return replace(plan, faults=tuple(events))
+    at_s, faults_s = CALM_S + rng.uniform(8.0, 25.0), plan.faults_s + SILENCE_S
+    events = [replace(fault, at_s=fault.at_s + SILENCE_S - 10) if fault.at_s > at_s else fault for fault in events]
+    events.append(FaultEvent(at_s, lose_site.__name__, "leader", rng.uniform(30.0, 100.0), rng.random()))
+    events += [FaultEvent(at_s, disasters.call_operator.__name__, "other", CALM_S + faults_s - at_s, 0.0)] * rng.choice((1, 2))
+    return replace(plan, faults=tuple(sorted(events, key=lambda fault: fault.at_s)), faults_s=faults_s)

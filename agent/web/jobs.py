@@ -1,0 +1,102 @@
+"""/api/v1/jobs: list, read, plan, start, abort and confirm jobs."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from aiohttp import web
+from pydantic import BaseModel, ConfigDict, Field
+
+from agent.configuration.section import Name
+from agent.reporting.job_status import JobRequest, JobStatus
+from agent.web.api import ASK_S, MAX_WHO, MAX_WHY, OperatorRequest, answer, json_body, one_line, who_asks
+from agent.web.source import StatusSource
+
+START_S = 7.5
+"""Less than the command line waits for an answer."""
+DEFAULT_LIMIT = 20
+MAX_LIMIT = 500
+
+
+class PlanBody(BaseModel):
+    """The kind of job validates `parameters`."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    subject: Name
+    kind: Name
+    parameters: dict[str, Any] = Field(default={}, max_length=32)
+
+
+class StartBody(PlanBody):
+    """A repeated request with the same `identity` returns the same job."""
+
+    identity: str = Field(pattern=r"^[0-9a-f]{8,32}$")
+    confirmed: bool = False
+    who: str = Field(default="", max_length=MAX_WHO)
+    why: str = Field(default="", max_length=MAX_WHY)
+
+
+class AbortBody(OperatorRequest):
+    """`force` also stops a job that is past its point of no return."""
+
+    force: bool = False
+
+
+async def listing(source: StatusSource, request: web.Request) -> web.Response:
+    limit = request.query.get("limit", str(DEFAULT_LIMIT))
+    if not (limit.isascii() and limit.isdecimal() and len(limit) < 5 and int(limit) <= MAX_LIMIT):
+        raise web.HTTPBadRequest(text=f"limit: expected a number from 0 to {MAX_LIMIT}")
+    subject = request.query.get("subject", "")
+    if subject:
+        _refuse_unknown(source, subject)
+    async with asyncio.timeout(ASK_S):
+        return answer(await (await source.jobs()).listing(subject, request.query.get("kind", ""), int(limit)))
+
+
+async def read(source: StatusSource, request: web.Request) -> web.Response:
+    async with asyncio.timeout(ASK_S):
+        return _found(await (await source.jobs()).find(request.match_info["identity"]))
+
+
+async def plan(source: StatusSource, request: web.Request) -> web.Response:
+    """Changes nothing. A refusal is part of the plan, so the status is 200."""
+    body = await json_body(PlanBody, request)
+    _refuse_unknown(source, body.subject)
+    async with asyncio.timeout(START_S):
+        return answer(await (await source.jobs()).plan(body.subject, body.kind, body.parameters))
+
+
+async def start(source: StatusSource, request: web.Request) -> web.Response:
+    body = await json_body(StartBody, request)
+    _refuse_unknown(source, body.subject)
+    asked = JobRequest(
+        body.identity, body.subject, body.kind, body.parameters, who_asks(request, body.who), one_line(body.why), body.confirmed
+    )
+    async with asyncio.timeout(START_S):
+        return answer(await (await source.jobs()).start(asked), 202)
+
+
+async def abort(source: StatusSource, request: web.Request) -> web.Response:
+    body = await json_body(AbortBody, request)
+    identity, who = request.match_info["identity"], who_asks(request, body.who)
+    async with asyncio.timeout(ASK_S):
+        return _found(await (await source.jobs()).abort(identity, who, one_line(body.why), is_forced=body.force))
+
+
+async def confirm(source: StatusSource, request: web.Request) -> web.Response:
+    who = who_asks(request, (await json_body(OperatorRequest, request)).who)
+    async with asyncio.timeout(ASK_S):
+        return _found(await (await source.jobs()).confirm(request.match_info["identity"], who))
+
+
+def _refuse_unknown(source: StatusSource, subject: str) -> None:
+    if not source.has_group(subject):
+        raise web.HTTPNotFound(text="unknown group")
+
+
+def _found(job: JobStatus | None) -> web.Response:
+    if job is None:
+        raise web.HTTPNotFound(text="unknown job, or its report has been deleted")
+    return answer(job)

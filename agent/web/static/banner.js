@@ -1,0 +1,79 @@
+// The incident banner, the tab's title and its icon. The agent decides the level of each verdict; this module only merges them.
+
+import { element, show, symbol, todo, within } from "./parts.js";
+import { counted } from "./format.js";
+import { failoversOf, pauseOf } from "./changes.js";
+import { asked } from "./remediations.js";
+
+const LEVELS = ["bad", "unknown", "fair", "good"];
+const SYMBOLS = { good: "✔", fair: "!", bad: "✖", unknown: "?" };
+const FURTHER = 3; // problems listed below the first
+const NO_STEP = { words: "", command: "" };
+
+export const verdictOf = (group) => group.verdict ?? { level: "unknown", sentence: group.name, why: group.sentence, step: NO_STEP };
+
+// The most urgent first, in the order of `quorate status --check`.
+export function verdictsOf(status) {
+  const all = [...status.groups.map((group) => ({ ...verdictOf(group), group })), ...status.check_verdicts];
+  if (!all.length) return [{ level: "good", sentence: `${status.node} has no groups and no checks`, why: "", step: NO_STEP }];
+  return all.sort((one, other) => LEVELS.indexOf(one.level) - LEVELS.indexOf(other.level));
+}
+
+export function advice({ step, alternative }) {
+  const action = ({ words, command, note }) => todo(words, command, note ? element("p", `${note}.`) : null);
+  return [step, alternative].filter((one) => one?.words).map(action);
+}
+
+// A failing check of `severity: info` has the level good, and an action.
+const isProblem = (verdict) => verdict.level !== "good" || Boolean(verdict.step.words);
+const symbolOf = (verdict) => symbol(verdict.level === "good" && isProblem(verdict) ? "info" : verdict.level);
+const place = (id) => document.getElementById(id);
+
+// `asks`: the remediation runs that wait for approval.
+export function showBanner(verdicts, status, pastOf, asks) {
+  const [first, ...rest] = verdicts;
+  const { level, sentence, why, step, alternative, group } = first;
+  const pause = group?.paused ? pauseOf(pastOf(group), status.wall_s) : "";
+  const healthy = isProblem(first) ? [] : rest.filter((one) => !isProblem(one));
+  const lines = [why, pause, healthy.flatMap((one) => [one.sentence, one.why]).filter(Boolean).join(" · ")].filter(Boolean);
+  show(place("verdict"), [level, sentence, lines], () => [
+    within("h1", null, symbolOf(first), element("span", sentence)), ...lines.map((line) => element("p", line, "why")),
+  ]);
+  show(place("advice"), [step, alternative, asks.map((run) => run.identity)], () => [...advice(first), ...asks.map(asked)]);
+  showFurther(rest.filter(isProblem));
+  showFailovers(status.groups.map((one) => failoversOf(one, pastOf(one), status.wall_s)).filter(Boolean));
+  announce(verdicts.slice(0, FURTHER + 1));
+}
+
+function showFurther(problems) {
+  const listed = problems.slice(0, FURTHER);
+  const more = problems.length - listed.length;
+  const text = (one) => within("span", null, element("strong", one.sentence), " ", element("span", one.why, "small"));
+  const line = (one) => within("li", null, symbolOf(one), text(one));
+  show(place("verdicts"), [listed.map((one) => [one.level, one.sentence, one.why]), more], () => listed.length ? [
+    within("ul", null, ...listed.map(line), more ? element("li", `and ${counted(more, "more problem")}`, "small") : null),
+  ] : []);
+}
+
+function showFailovers(notices) {
+  show(place("failovers"), notices, () => notices.map(({ headline, last, cause }) => (
+    within("p", null, symbol("fair"), within("span", null, element("strong", headline), element("span", `${last}: ${cause}.`, "account")))
+  )));
+}
+
+// The banner's colour, and the tab's title and icon.
+export function showLevel([{ level, sentence }, ...rest]) {
+  const further = rest.filter(isProblem).length;
+  place("banner").dataset.level = level;
+  document.title = `${SYMBOLS[level]} ${sentence}${further ? ` (+${further})` : ""}`;
+  const href = `/static/${level}.svg`;
+  if (place("icon").getAttribute("href") !== href) place("icon").setAttribute("href", href);
+}
+
+// A screen reader announces each change once, and not the seconds that pass.
+function announce(verdicts) {
+  const key = JSON.stringify(verdicts.map(({ group, level, step }) => [group?.name, level, step, group?.writes?.node]));
+  if (place("said").dataset.key === key) return;
+  place("said").dataset.key = key;
+  place("said").textContent = verdicts.flatMap(({ sentence, why, step }) => [sentence, why, step.words]).filter(Boolean).join(". ");
+}

@@ -1,0 +1,75 @@
+// Small charts: a line, the bar of the last 24 hours, and a gauge.
+
+import { element, within } from "./parts.js";
+import { absolute } from "./format.js";
+
+const SVG = document.getElementById("logo").namespaceURI;
+const HEIGHT = 24;
+const WIDTH = 100;
+
+// By the letter of a period. The worse the state, the taller its bar, so that colour is not the only sign.
+const PERIODS = {
+  "h": { word: "healthy", level: "good", height: 12 },
+  "d": { word: "degraded", level: "fair", height: 18 },
+  "u": { word: "unhealthy", level: "bad", height: 24 },
+  "?": { word: "unknown", level: "unknown", height: 7 },
+  "-": { word: "no data", level: "none", height: 2 },
+};
+
+function shape(tag, attributes, ...children) {
+  const made = document.createElementNS(SVG, tag);
+  for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);
+  made.append(...children);
+  return made;
+}
+
+function chart(className, width, label, ...paths) {
+  const attributes = { class: className, viewBox: `0 0 ${width} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": label };
+  return shape("svg", attributes, ...paths);
+}
+
+// The scale starts at zero. A null leaves a gap.
+export function lineChart(values, label) {
+  const highest = Math.max(...values, 1e-6);
+  const step = WIDTH / Math.max(1, values.length - 1);
+  const stretches = [[]];
+  values.forEach((value, number) => {
+    if (value === null) stretches.push([]);
+    else stretches.at(-1).push([step * number, HEIGHT * (1 - (0.92 * value) / highest)]);
+  });
+  const drawn = stretches.filter((points) => points.length);
+  const through = (points) => points.map(([x, y]) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L");
+  const area = drawn.map((points) => `M${points[0][0]} ${HEIGHT}L${through(points)}V${HEIGHT}z`).join("");
+  const line = drawn.map((points) => `M${through(points)}h0`).join("");
+  return chart("line", WIDTH, label, shape("path", { d: area, class: "area" }), shape("path", { d: line }));
+}
+
+function bars(states, label) {
+  const letters = [...states];
+  const paths = Object.entries(PERIODS).filter(([letter]) => letters.includes(letter)).map(([letter, { level, height }]) => {
+    const d = letters.map((one, number) => (one === letter ? `M${4 * number} ${HEIGHT}v-${height}h3v${height}z` : "")).join("");
+    return shape("path", { d, class: level });
+  });
+  return chart("day", 4 * letters.length - 1, label, ...paths);
+}
+
+// `last_s`: the start of the last period.
+export function dayBar(states, last_s, period_s) {
+  const counts = Object.entries(PERIODS).map(([letter, { word }]) => [states.split(letter).length - 1, word]);
+  const label = `periods of ${period_s / 60} minutes: ${counts.filter(([count]) => count).map((pair) => pair.join(" ")).join(", ")}`;
+  const made = within("span", null, bars(states, label));
+  made.addEventListener("pointermove", (event) => {
+    const box = made.getBoundingClientRect();
+    const number = Math.max(0, Math.min(states.length - 1, Math.floor((states.length * (event.clientX - box.left)) / box.width)));
+    made.title = `From ${absolute(last_s - (states.length - 1 - number) * period_s)}: ${PERIODS[states[number]]?.word}`;
+  });
+  return made;
+}
+
+export const dayLegend = () => Object.entries(PERIODS).map(([letter, { word }]) => within("span", null, bars(letter, "bar for"), word));
+
+export function gauge(ratio) {
+  const filled = element("span");
+  filled.style.width = `${100 * Math.min(1, Math.max(0, ratio))}%`;
+  return within("span", "gauge", filled);
+}

@@ -1,0 +1,61 @@
+// One check on one node: its status, key measurements, recent latencies and last 24 hours. It expands to the details.
+
+import { element, show, STATUS_LEVELS, symbol, titled, within } from "./parts.js";
+import { absolute, duration, percent } from "./format.js";
+import { choose, chosen, since, when } from "./view.js";
+import { dayBar, lineChart } from "./charts.js";
+import { showReport } from "./check_report.js";
+import { inBrief, valuesOf } from "./measurements.js";
+
+function emptyRow({ check, node, key }) {
+  const cells = ["name", "result", "latency", "availability"].map((name) => element("span", null, name));
+  const made = within("details", "check", within("summary", null, ...cells), element("div", null, "report"));
+  made.dataset.key = key;
+  made.addEventListener("toggle", () => {
+    const linked = chosen("check") === check.name ? "" : chosen("check");
+    choose(node.other === null ? { check: made.open ? check.name : linked } : {});
+  });
+  return made;
+}
+
+// Updates the row's element, or creates it if `known` is undefined. Each cell is redrawn only if it has changed.
+export function showRow(known, row, wall_s) {
+  const made = known ?? emptyRow(row);
+  const [name, result, latency, availability] = made.firstChild.children;
+  const { check, node, status } = row;
+  const level = STATUS_LEVELS[status] ?? "stale";
+  made.dataset.status = status;
+  show(name, [level, check.kind], () => [
+    symbol(level), element("strong", check.name), element("span", [check.kind, node.node].filter(Boolean).join(" · "), "small"),
+  ]);
+  showResult(result, row, level, wall_s);
+  show(latency, [row.latencies_s, check.latency_s], () => row.latencies_s.length ? [
+    lineChart(row.latencies_s, `latency of the last ${row.latencies_s.length} runs, at most ${duration(Math.max(...row.latencies_s))}`),
+    element("b", duration(check.latency_s ?? row.latencies_s.at(-1))),
+  ] : []);
+  const last_s = Math.floor(node.wall_s / row.period_s) * row.period_s;
+  const share = row.availability_ratio === null ? "–" : percent(row.availability_ratio, 2);
+  show(availability, [row.states, share, last_s], () => row.states ? [
+    dayBar(row.states, last_s, row.period_s), titled(element("b", share), "Availability: the share of runs that were healthy or degraded"),
+  ] : []);
+  if (made.open) showReport(made.lastChild, row, wall_s);
+  return made;
+}
+
+// A stale row has no measurements, because they would look current.
+function showResult(place, { check, node, status }, level, wall_s) {
+  const isStale = status === "stale";
+  const values = isStale ? [] : valuesOf(check.measurements, node.measurements, wall_s);
+  const lasts = check.since_wall_s === null ? "" : ` ${since(check.since_wall_s, wall_s)}`;
+  const state = isStale ? `stale, updated ${when(node.wall_s, wall_s)}` : status + (status === "healthy" ? "" : lasts);
+  const message = isStale ? `last result: ${check.status}` : check.sentence;
+  const causes = isStale ? [] : check.causes;
+  show(place, [state, message, causes, values], () => [
+    within(
+      "span", "message",
+      titled(element("b", state, level), check.since_wall_s === null || isStale ? "" : `since ${absolute(check.since_wall_s)}`), " ",
+      element("span", message), ...causes.flatMap((cause) => [" ", element("span", cause, "cause")]),
+    ),
+    values.length ? within("span", "values", ...inBrief(values)) : null,
+  ]);
+}

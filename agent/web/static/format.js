@@ -1,0 +1,36 @@
+// Turns numbers and times into text with units.
+
+export function lasting(seconds) {
+  if (seconds < 120) return `${seconds.toFixed(0)} s`;
+  if (seconds < 7200) return `${(seconds / 60).toFixed(0)} min`;
+  return seconds < 172800 ? `${(seconds / 3600).toFixed(0)} h` : `${(seconds / 86400).toFixed(0)} days`;
+}
+
+// Like `lasting`, but precise enough for a latency.
+export function duration(seconds) {
+  if (seconds < 0) return `-${duration(-seconds)}`;
+  if (seconds === 0 || seconds >= 10) return lasting(seconds);
+  return seconds >= 0.9995 ? `${seconds.toFixed(2)} s` : `${(seconds * 1000).toFixed(seconds < 0.00995 ? 1 : 0)} ms`;
+}
+
+const SIZES = [["TiB", 2 ** 40], ["GiB", 2 ** 30], ["MiB", 2 ** 20], ["KiB", 2 ** 10]];
+
+export function size(bytes) {
+  const [unit, factor] = SIZES.find(([, least]) => Math.abs(bytes) >= least) ?? [];
+  return unit ? `${(bytes / factor).toFixed(1)} ${unit}` : `${Math.round(bytes)} B`;
+}
+
+// Rounds down, so that only a whole is 100%.
+export const percent = (ratio, digits = 0) => `${Math.floor(ratio * 100 * 10 ** digits + 1e-9) / 10 ** digits}%`;
+
+export const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+
+const padded = (number) => String(number).padStart(2, "0");
+
+// In the browser's time zone, as ISO 8601 orders it.
+export function absolute(wall_s) {
+  const date = new Date(wall_s * 1000);
+  if (Number.isNaN(date.getTime())) return String(wall_s);
+  const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(padded).join("-");
+  return `${day} ${[date.getHours(), date.getMinutes(), date.getSeconds()].map(padded).join(":")}`;
+}

@@ -1,0 +1,90 @@
+// Fetches the checks of all nodes, and turns them into one list with the problems first.
+
+import { get, problemOf } from "./source.js";
+
+const EVERY_MS = 4500; // the agent signals every 5 s
+const SOON_MS = 1000;
+const RETRIES = 5; // other nodes publish their checks only after the first request, and a change only after a delay
+export const STATUSES = ["unhealthy", "degraded", "unknown", "stale", "healthy"];
+const byName = new Intl.Collator("en", { numeric: true }).compare;
+const state = { overview: null, problem: "", at: 0, key: null, retries: 0, isBusy: false, timer: null };
+
+// The first request does not wait for the status document.
+let early = document.hidden ? null : get("/api/v1/overview").catch(() => null);
+setTimeout(() => (early = null), EVERY_MS);
+
+// The checks that are not healthy, by node, as text that can be compared.
+function failingKey(nodes) {
+  const failing = (checks) => checks.filter((check) => check.status !== "healthy");
+  return nodes.flatMap(([node, checks]) => failing(checks).map((check) => `${node}/${check.name} ${check.status}`)).sort().join();
+}
+
+// Fetches the overview if a status has changed or it is due, at most once a second, and then calls `done`.
+export function refreshOverview(status, done) {
+  const key = failingKey([[status.node, status.checks], ...status.others.map((node) => [node.name, node.checks])]);
+  if (key !== state.key || Date.now() - state.at > 4 * EVERY_MS) state.retries = RETRIES;
+  else if (Date.now() - state.at < EVERY_MS) return;
+  state.key = key;
+  schedule(done);
+}
+
+function isUpToDate({ nodes }) {
+  const key = failingKey(nodes.map((node) => [node.node, node.checks.map((each) => each.check)]));
+  return key === state.key && nodes.every((node) => node.is_current);
+}
+
+function schedule(done) {
+  clearTimeout(state.timer);
+  const wait_ms = state.isBusy ? SOON_MS : Math.min(SOON_MS, Math.max(0, state.at + SOON_MS - Date.now()));
+  state.timer = setTimeout(() => (state.isBusy ? schedule(done) : load(done)), wait_ms);
+}
+
+async function load(done) {
+  if (document.hidden) {
+    state.key = null;
+    return;
+  }
+  Object.assign(state, { isBusy: true, at: Date.now() });
+  try {
+    Object.assign(state, { overview: (await early) ?? (await get("/api/v1/overview")), problem: "" });
+  } catch (error) {
+    state.problem = problemOf(error);
+  }
+  early = null;
+  state.isBusy = false;
+  state.retries -= 1;
+  if (state.retries > 0 && (state.overview === null || !isUpToDate(state.overview))) schedule(done);
+  done();
+}
+
+// `rows`: one for each check on each node. `nodes`: each node's part, with `is_current` false if its rows are stale.
+export function overviewOf(status, isOffline) {
+  const { overview } = state;
+  const others = new Map(status.others.map((node) => [node.name, node]));
+  const known = (overview?.nodes ?? []).filter((node) => node.node === status.node || others.has(node.node));
+  const nodes = known.map((node) => {
+    const other = others.get(node.node) ?? null;
+    const isSilent = other !== null && other.silent_s !== null;
+    return { ...node, other, isSilent, is_current: node.is_current && !isSilent && !isOffline && !state.problem };
+  });
+  const rows = nodes.flatMap((node) => rowsOf(node, status, overview.period_s));
+  rows.sort((one, other) => one.rank - other.rank || byName(one.check.name, other.check.name) || byName(one.node.node, other.node.node));
+  return { rows, nodes, problem: state.problem || (overview?.problem ?? ""), isLoaded: overview !== null };
+}
+
+// The status document names another node's failing checks sooner than the overview, and also if that node publishes none.
+function rowsOf(node, status, period_s) {
+  const failing = new Map((node.other === null || node.isSilent ? [] : node.other.checks).map((check) => [check.name, check]));
+  const listed = new Set(node.checks.map((each) => each.check.name));
+  const absent = [...failing.keys()].filter((name) => !listed.has(name)).map((name) => (
+    { check: { name, kind: "", latency_s: null }, latencies_s: [], availability_ratio: null, states: "" }
+  ));
+  return [...node.checks, ...absent].map((each) => {
+    const report = failing.get(each.check.name);
+    const isNewer = report !== undefined && (!node.is_current || report.status !== each.check.status);
+    const check = isNewer ? { ...each.check, ...report, since_wall_s: status.wall_s - report.for_s, measurements: [] } : each.check;
+    const shown = node.is_current || isNewer ? check.status : "stale";
+    const rank = shown === "stale" && !node.isSilent ? STATUSES.length : STATUSES.indexOf(shown); // a node that reports will publish soon
+    return { ...each, check, node, period_s, status: shown, rank, key: `${node.node}/${check.name}` };
+  });
+}

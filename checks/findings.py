@@ -1,0 +1,140 @@
+"""The causes that built-in checks report, and the only way in which they build a result that is not healthy. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import StrEnum, auto
+from typing import NamedTuple
+
+from checks.base import Facts, Result, Status
+
+_WORST_FIRST = (Status.UNHEALTHY, Status.UNKNOWN, Status.DEGRADED, Status.HEALTHY)
+
+
+class Cause(StrEnum):
+    """Why a check is not healthy. The values are stable, and alerts print them with spaces for underscores."""
+
+    # The probe failed.
+    AUTHENTICATION_FAILED = auto()
+    CONNECTION_CLOSED = auto()
+    CONNECTION_REFUSED = auto()
+    DATABASE_NOT_FOUND = auto()
+    ENDPOINT_NOT_FOUND = auto()
+    HOST_UNREACHABLE = auto()
+    INTERNAL_ERROR = auto()
+    INVALID_RESPONSE = auto()
+    NAME_NOT_RESOLVED = auto()
+    NO_ROUTE = auto()
+    PERMISSION_DENIED = auto()
+    PROBE_FAILED = auto()
+    SERVER_ERROR = auto()
+    TIMEOUT = auto()
+    TLS_ERROR = auto()
+    # The state of a service.
+    BACKEND_DOWN = auto()
+    COMMAND_REPORTS_PROBLEM = auto()
+    CONFIGURATION_ERROR = auto()
+    CONFIGURATION_NOT_LOADED = auto()
+    HEALTH_CHECK_FAILED = auto()
+    NOT_FOUND = auto()
+    NOT_RUNNING = auto()
+    PAUSED = auto()
+    RESTARTED = auto()
+    SHUTTING_DOWN = auto()
+    STARTING_UP = auto()
+    WRONG_IMAGE = auto()
+    # Responses.
+    NAME_SERVER_FAILING = auto()
+    SLOW_QUERY = auto()
+    SLOW_RESPONSE = auto()
+    UNEXPECTED_ADDRESS = auto()
+    UNEXPECTED_CONTENT = auto()
+    UNEXPECTED_STATUS = auto()
+    # Certificates.
+    CERTIFICATE_EXPIRED = auto()
+    CERTIFICATE_EXPIRES_SOON = auto()
+    CERTIFICATE_INVALID = auto()
+    # Resources.
+    CONNECTIONS_ALMOST_EXHAUSTED = auto()
+    CONNECTIONS_EXHAUSTED = auto()
+    DISK_ALMOST_FULL = auto()
+    DISK_FULL = auto()
+    FILE_SYSTEM_ERROR = auto()
+    INODES_ALMOST_EXHAUSTED = auto()
+    INODES_EXHAUSTED = auto()
+    MEMORY_ALMOST_FULL = auto()
+    NOT_MOUNTED = auto()
+    OUT_OF_MEMORY = auto()
+    TRANSACTION_IDS_ALMOST_EXHAUSTED = auto()
+    # Replication and persistence.
+    ARCHIVING_FAILED = auto()
+    ARCHIVING_LATE = auto()
+    PERSISTENCE_FAILED = auto()
+    PRIMARY_DOWN = auto()
+    READ_ONLY = auto()
+    REPLAY_PAUSED = auto()
+    REPLICATION_BROKEN = auto()
+    REPLICATION_LAG = auto()
+    SLOT_LOST_WAL = auto()
+    SLOT_RETAINS_WAL = auto()
+    TOO_FEW_STANDBYS = auto()
+    WRONG_ROLE = auto()
+    # Clusters.
+    CLUSTER_API_DOWN = auto()
+    CREDENTIALS_EXPIRE_SOON = auto()
+    FAILOVER_IMPOSSIBLE = auto()
+    NO_LEADER = auto()
+    NO_READY_NODES = auto()
+    NODE_PREEMPTED = auto()
+    NODE_UNDER_PRESSURE = auto()
+    PODS_NOT_SCHEDULED = auto()
+    PROVIDER_PROBLEM = auto()
+    QUORUM_AT_RISK = auto()
+    SERVER_UNHEALTHY = auto()
+    TOO_FEW_NODES = auto()
+    WRONG_NUMBER_OF_SERVERS = auto()
+
+
+class Finding(NamedTuple):
+    """One thing that a run found. Build it with the functions below, which require a cause for every status but healthy."""
+
+    status: Status
+    sentence: str
+    cause: Cause | None
+
+    def result(self, facts: Facts | None = None) -> Result:
+        """The result of a run that found nothing else."""
+        return conclude((self,), self.sentence, facts)
+
+
+def healthy(sentence: str) -> Finding:
+    return Finding(Status.HEALTHY, sentence, None)
+
+
+def degraded(cause: Cause, sentence: str) -> Finding:
+    return Finding(Status.DEGRADED, sentence, cause)
+
+
+def unhealthy(cause: Cause, sentence: str) -> Finding:
+    return Finding(Status.UNHEALTHY, sentence, cause)
+
+
+def unknown(cause: Cause, sentence: str) -> Finding:
+    return Finding(Status.UNKNOWN, sentence, cause)
+
+
+def worst_first(findings: Iterable[Finding]) -> list[Finding]:
+    """Findings of the same status keep their order."""
+    return sorted(findings, key=lambda finding: _WORST_FIRST.index(finding.status))
+
+
+def conclude(findings: Iterable[Finding], sentence: str, facts: Facts | None = None) -> Result:
+    """A result with the worst status of the findings and all their causes. Without findings it is healthy."""
+    ordered = worst_first(findings)
+    causes = tuple(dict.fromkeys(finding.cause.value for finding in ordered if finding.cause is not None))
+    return Result(ordered[0].status if ordered else Status.HEALTHY, sentence, facts=facts, causes=causes)
+
+
+def joined(findings: Iterable[Finding]) -> str:
+    """The messages of the findings as one line."""
+    return "; ".join(finding.sentence for finding in findings)

@@ -1,0 +1,117 @@
+"""Reads the declared measurements of a check type from the facts of one run, as a bounded number of plain values. Pure."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cache
+from itertools import islice
+from typing import Any
+
+from checks.base import IDENTIFIER, AnyCheck, Facts, Measurement, Result, Status, Unit
+
+MAX_SAMPLES = 300
+"""Of one check."""
+MAX_SERIES = 50
+"""Of one measurement of one check."""
+MAX_LABEL = 100
+MAX_HELP = 300
+MAX_CAUSES = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Description:
+    """A measurement as the API describes it. `metric` is its name in /metrics."""
+
+    metric: str
+    title: str
+    unit: Unit
+    help: str
+    is_counter: bool = False
+    is_key: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    """One value of a measurement."""
+
+    metric: str
+    value: float
+    labels: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Measured:
+    """The samples of one run, and the descriptions of their metrics. `omitted` is the number of samples beyond the limits."""
+
+    descriptions: tuple[Description, ...] = ()
+    samples: tuple[Sample, ...] = ()
+    omitted: int = 0
+
+
+def _headroom(facts: Facts) -> Mapping[str, float | None] | None:
+    shares = getattr(facts, "headroom", None)
+    if not isinstance(shares, Mapping):
+        return None
+    return {resource: min(max(share, 0.0), 1.0) for resource, share in shares.items() if isinstance(share, int | float)}
+
+
+NOTHING_MEASURED = Measured()
+HEADROOM = Measurement(
+    "headroom", Unit.RATIO, "Free share of a resource that can run out.", _headroom, labels=("resource",), is_key=True, title="free"
+)
+"""Applies to every check type, so its metric is not named after one."""
+
+
+def describe(kind: str, measurement: Measurement[Any]) -> Description:
+    """The description of a measurement of the check type `kind`."""
+    prefix = "" if measurement is HEADROOM else re.sub(r"[^a-z0-9]+", "_", kind.lower())
+    words = ("quorate", prefix, measurement.name, measurement.unit.value, "total" if measurement.is_counter else "")
+    title = _text(measurement.title or measurement.name.replace("_", " "), MAX_LABEL)
+    summary = _text(" ".join(measurement.help.split()), MAX_HELP)
+    return Description("_".join(filter(None, words)), title, measurement.unit, summary, measurement.is_counter, measurement.is_key)
+
+
+@cache
+def _declared(kind: type[AnyCheck]) -> tuple[tuple[Description, Measurement[Any]], ...]:
+    """A plugin may use the attribute `measurements` for something else."""
+    own: Sequence[object] = kind.measurements if isinstance(kind.measurements, tuple | list) else ()
+    described = ((describe(kind.kind, each), each) for each in (HEADROOM, *own) if isinstance(each, Measurement))
+    return tuple({description.metric: (description, each) for description, each in described}.values())
+
+
+def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
+    """The measurements in `facts`. Raises whatever the `read` of a measurement raises."""
+    if facts is None:
+        return NOTHING_MEASURED
+    descriptions: list[Description] = []
+    samples: list[Sample] = []
+    omitted = 0
+    for description, measurement in _declared(kind):
+        values = dict(_values(measurement, facts))
+        kept = tuple(islice(values.items(), min(MAX_SERIES, MAX_SAMPLES - len(samples))))
+        omitted += len(values) - len(kept)
+        descriptions += [description] if kept else []
+        samples += (Sample(description.metric, value, dict(zip(measurement.labels, labels, strict=True))) for labels, value in kept)
+    return Measured(tuple(descriptions), tuple(samples), omitted)
+
+
+def _values(measurement: Measurement[Any], facts: Facts) -> Iterator[tuple[tuple[str, ...], float]]:
+    read = measurement.read(facts)
+    for key, value in read.items() if isinstance(read, Mapping) else (((), read),):
+        if value is not None and math.isfinite(value):
+            yield tuple(_text(label, MAX_LABEL) for label in (key if isinstance(key, tuple) else (key,))), float(value)
+
+
+def _text(value: object, limit: int) -> str:
+    return str(value)[:limit].encode("utf-8", "replace").decode()
+
+
+def causes_of(result: Result) -> tuple[str, ...]:
+    """The causes of a result that can be label values. A healthy result has none."""
+    if result.status is Status.HEALTHY:
+        return ()
+    causes = result.causes if isinstance(result.causes, tuple | list) else (result.causes,)
+    return tuple(dict.fromkeys(str(cause) for cause in causes if IDENTIFIER.fullmatch(str(cause))))[:MAX_CAUSES]

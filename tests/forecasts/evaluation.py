@@ -1,0 +1,79 @@
+"""Evaluates the shipped alert expressions in a real Prometheus, over generated series."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import yaml
+
+from tests.forecasts.series import BEGIN, END, STEP_S, Mask, Values
+from tests.servers.prometheus import Prometheus
+
+RULES = Path(__file__).parents[2] / "alerts" / "quorate.rules.yml"
+START_S = 1_700_006_400
+LATENCY = "quorate:check_duration:mean5m"
+_RECORDED = re.compile(r"(quorate:runs_out_within:seconds|quorate:check_duration:floor30m)(?:\{within(!?=)\"(\w+)\"\})?(?:\[(\w+)\])?")
+
+
+def groups() -> dict[str, dict[str, Any]]:
+    return {group["name"]: group for group in yaml.safe_load(RULES.read_text(encoding="utf-8"))["groups"]}
+
+
+def shipped(alert: str) -> str:
+    """The alert as one expression. Prometheus runs no recording rules on imported samples, so they become subqueries."""
+    rules = groups()["quorate-forecasts"]["rules"]
+
+    def inline(match: re.Match[str]) -> str:
+        name, operator, wanted, window = match.groups()
+        parts = []
+        for rule in (rule for rule in rules if rule.get("record") == name):
+            within = rule.get("labels", {}).get("within", "")
+            if operator is None or (within == wanted) == (operator == "="):
+                parts.append(f'label_replace({rule["expr"]}, "within", "{within}", "", "")')
+        # A subquery has a sample at each end of its range in Prometheus 2. The same range of recorded samples has one fewer.
+        return f"({' or '.join(parts)})" + (f"[{_seconds(window) - 1}s:{STEP_S}s]" if window else "")
+
+    return " or ".join(f"({_RECORDED.sub(inline, rule['expr'])})" for rule in rules if rule.get("alert") == alert)
+
+
+def _seconds(duration: str) -> int:
+    return int(duration[:-1]) * {"m": 60, "h": 3600}[duration[-1]]
+
+
+def _samples(metric: str, rows: Values) -> Iterator[str]:
+    """They precede the evaluations by a second, so that none is on the edge of a range, which Prometheus 2 and 3 treat differently."""
+    for number, row in enumerate(rows):
+        series = f'{metric}{{check="c",row="{number}"}}'
+        yield from (f"{series} {value} {START_S + STEP_S * at - 1}\n" for at, value in enumerate(row[:END].tolist()))
+
+
+@contextmanager
+def serving(binary: Path, promtool: Path, free: Values, latency: Values) -> Iterator[Prometheus]:
+    """A Prometheus with these series, which belong to one critical check."""
+
+    def lines() -> Iterator[str]:
+        yield from _samples("quorate_headroom_ratio", free)
+        yield from _samples(LATENCY, latency)
+        for state, severity in (("unhealthy", "critical"), ("degraded", "warning")):
+            series = f'quorate:check_severity:info{{check="c",state="{state}",severity="{severity}"}}'
+            yield from (f"{series} 1 {START_S + STEP_S * at}\n" for at in range(END))
+
+    with Prometheus(binary) as prometheus:
+        prometheus.start_with_samples(promtool, lines())
+        yield prometheus
+
+
+def firing(prometheus: Prometheus, expression: str, rows: int) -> dict[str, Mask]:
+    """Where in the scored days the expression has a result, by the label `within`. The key "" is for any result."""
+    found = {"": np.zeros((rows, END), bool)}
+    period = {"start": START_S + STEP_S * BEGIN, "end": START_S + STEP_S * (END - 1), "step": STEP_S}
+    for series in prometheus.get("query_range", query=expression, **period)["result"]:
+        at = [(time_s - START_S) // STEP_S for time_s, _ in series["values"]]
+        for key in ("", series["metric"].get("within", "")):
+            found.setdefault(key, np.zeros((rows, END), bool))[int(series["metric"]["row"]), at] = True
+    return found

@@ -1,0 +1,72 @@
+"""Scores the alerts of a rule against what happened in each series."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+import numpy as np
+
+from tests.forecasts.series import BEGIN, DAY, END, HOUR, Mask, Values
+
+SAME_WARNING = 6 * HOUR
+"""Stretches of firing that are at most this far apart count as one warning."""
+TRUE_WITHIN = 72 * HOUR
+USEFUL_LEAD = HOUR
+
+
+@dataclass
+class Score:
+    """Totals over any number of series. `leads_h` has an entry for each event that was found."""
+
+    true: int = 0
+    false: int = 0
+    events: int = 0
+    healthy: int = 0
+    false_on_healthy: int = 0
+    leads_h: list[float] = field(default_factory=list)
+
+    @property
+    def precision(self) -> float:
+        return self.true / max(1, self.true + self.false)
+
+    @property
+    def recall(self) -> float:
+        return len(self.leads_h) / max(1, self.events)
+
+    @property
+    def false_per_healthy_month(self) -> float:
+        return self.false_on_healthy / max(1, self.healthy) * 30 * DAY / (END - BEGIN)
+
+    def add_exhaustions(self, free: Values, firing: Mask) -> None:
+        """A warning is true if the resource runs out within 72 h. An exhaustion is found if a true warning came at least 1 h before."""
+        for row, fires in zip(free, firing, strict=True):
+            out = next(iter(np.flatnonzero(row <= 0).tolist()), None)
+            if out is not None and out <= BEGIN:
+                continue
+            warnings = _warnings(fires[:out])
+            leads = [out - start for start in warnings if out is not None and out - start <= TRUE_WITHIN]
+            self._count(len(warnings), len(leads), is_healthy=out is None)
+            if out is not None and out <= END:
+                self.events += 1
+                self.leads_h += [lead / HOUR for lead in leads[:1] if lead >= USEFUL_LEAD]
+
+    def add_slowdowns(self, slowed: Mask, firing: Mask) -> None:
+        """A warning is true if it begins during the slowdown. Its lead is negative."""
+        for row, fires in zip(slowed, firing, strict=True):
+            warnings = _warnings(fires)
+            leads = [int(row.argmax()) - start for start in warnings if row[start]]
+            self._count(len(warnings), len(leads), is_healthy=not row.any())
+            self.events += bool(row.any())
+            self.leads_h += [lead / HOUR for lead in leads[:1]]
+
+    def _count(self, warnings: int, true: int, *, is_healthy: bool) -> None:
+        self.true += true
+        self.false += warnings - true
+        self.healthy += is_healthy
+        self.false_on_healthy += warnings if is_healthy else 0
+
+
+def _warnings(fires: Mask) -> list[int]:
+    """The sample at which each warning in the scored days begins."""
+    at = BEGIN + np.flatnonzero(fires[BEGIN:END])
+    return at[np.diff(at, prepend=0) > SAME_WARNING].tolist()

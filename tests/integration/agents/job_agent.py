@@ -1,0 +1,102 @@
+"""`quorate agent` with a kind of job for tests: `python -m tests.integration.agents.job_agent agent ...`.
+
+The job appends its effects to the file `effects` in $JOB_DIRECTORY. The agent kills itself at a point if it can delete the file
+`die-POINT` there. $JOB_CLOCK is "ORIGIN RATE OFFSET": the wall clock runs RATE times as fast from ORIGIN on, and is OFFSET seconds ahead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import sys
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from actions.program import Tail, run_to_end
+from agent.cli.main import run
+from agent.configuration.section import Section
+from agent.jobs import execution, kinds, runner, scheduler
+from agent.jobs.contract import JobFailed, Kind, Plan
+from agent.jobs.record import Place, Step
+from agent.toolkit.clock import SystemClock
+
+DIRECTORY = Path(os.environ["JOB_DIRECTORY"])
+WAITS = 'sleep 600 & echo $$ $! > "$0/pids"; while [ ! -e "$0/go" ]; do sleep 0.1; done; kill $!'
+
+
+class Parameters(Section):
+    steps: tuple[str, ...] = ("repeatable",)
+    place: str = Place.ANY
+    limit_s: float = 120
+    turn: str = ""
+
+
+@dataclass(frozen=True)
+class Results:
+    done: tuple[str, ...] = ()
+
+
+def reach(point):
+    with contextlib.suppress(FileNotFoundError):
+        (DIRECTORY / f"die-{point}").unlink()
+        os.kill(os.getpid(), signal.SIGKILL)
+
+
+class Trial(Kind):
+    parameters_type = Parameters
+    results_type = Results
+
+    async def plan(self, **_):
+        given = self.parameters
+        steps = (Step(name, name, given.place, given.limit_s, once=name == "once", no_return=name == "final") for name in given.steps)
+        return Plan(tuple(steps), Results(), undo=(Step("undo", "undo", Place.ANY, 60),), turn=given.turn)
+
+    async def effect(self, context):
+        name = context.job.current.name
+        reach(f"before-{name}")
+        await context.ensure_owner()
+        with (DIRECTORY / "effects").open("a") as effects:
+            effects.write(f"{name} {self.host.node}\n")
+        reach(f"after-{name}")
+        context.record(Results((*context.results.done, name)))
+
+    repeatable = once = undo = effect
+
+    async def program(self, context):
+        ((await context.scratch(DIRECTORY / self.host.node)) / "data").mkdir(parents=True, exist_ok=True)
+        await run_to_end(("/bin/sh", "-c", WAITS, str(DIRECTORY)), os.environ, 600, Tail(100))
+        await self.effect(context)
+
+    final = program
+
+    async def question(self, context):
+        await context.confirmation("Discard the data?")
+
+    async def failure(self, _context):
+        raise JobFailed("it broke")
+
+    async def bug(self, _context):
+        await asyncio.sleep(1 / 0)
+
+
+def write_or_die(write):
+    async def dying(self, change):
+        if self.job.results.get("done"):
+            reach(f"unrecorded-{self.job.results['done'][-1]}")
+        return await write(self, change)
+
+    return dying
+
+
+if __name__ == "__main__":
+    sys.modules["job_agent"] = sys.modules[__name__]
+    kinds.KINDS.update({("trial", "postgres"): "job_agent:Trial", ("switchover-drill", "postgres"): "job_agent:Trial"})
+    execution.Execution._write_until_known = write_or_die(execution.Execution._write_until_known)
+    if "JOB_CLOCK" in os.environ:
+        origin_s, rate, offset_s = map(float, os.environ["JOB_CLOCK"].split())
+        SystemClock.wall_s = lambda _: origin_s + (time.time() - origin_s) * rate + offset_s
+        runner.REFRESH_S = scheduler.RETRY_S = 0.2
+    sys.exit(run(sys.argv[1:]))

@@ -1,0 +1,261 @@
+"""Backups under faults and bad input, with real agents, Postgres, pgBackRest and S3."""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import json
+import signal
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import pytest
+import trustme
+
+from agent.demo.cluster import MEMBERS
+from agent.demo.throwaway_postgres import _as_os_user, free_port, own
+from agent.reporting.backup_status import BackupStatus
+from tests.polling import eventually_async
+from tests.servers.backed_up_group import BackedUpGroup, backed_up_group
+from tests.servers.pgbackrest import Repositories
+from tests.servers.seaweedfs import SeaweedFS
+
+pytestmark = pytest.mark.timeout(900)
+
+
+async def json_of(main: BackedUpGroup, *words: str, code: int = 0) -> Any:
+    output = await main.run(*words, "--output", "json", code=code)
+    return json.JSONDecoder().raw_decode(output, output.index("{\n"))[0]
+
+
+async def reports(main: BackedUpGroup) -> list[dict[str, Any]]:
+    """Oldest first."""
+    url = f"http://{main.group.cluster.api[main.group.leader]}/api/v1/jobs?subject=main"
+    async with aiohttp.ClientSession() as session, session.get(url) as response:
+        return list(reversed((await response.json())["reports"]))
+
+
+def is_healthy(status: BackupStatus) -> bool:
+    return status.status == "healthy"
+
+
+async def lose_wal(main: BackedUpGroup, leader: str, first_row: int, keeper: str | None) -> tuple[str, str]:
+    """Fail over with an unarchived segment that only `keeper` has. Returns the new leader and the segment."""
+    await main.stop_archiver(leader)
+    lost = await main.write(leader, first_row)
+    await main.write(leader, first_row + 1)
+    main.server(leader).psql("CHECKPOINT")
+    lsn = main.server(leader).psql("SELECT pg_current_wal_lsn()")
+    for name in set(MEMBERS) - {leader}:
+        has_replayed = f"SELECT pg_last_wal_replay_lsn() >= '{lsn}'"
+        await eventually_async(lambda name=name, query=has_replayed: main.server(name).psql(query) == "t", what=f"{name} has caught up")
+    for name in set(MEMBERS) - {keeper}:
+        (main.server(name).data_dir / "pg_wal" / lost).unlink()
+    main.group.leader = leader
+    main.group.cluster.kill_service(leader)
+    return await main.group.new_leader(), lost
+
+
+async def test_wal_comes_from_any_member_and_a_remaining_hole_causes_a_backup(postgres_bin: Path) -> None:
+    with Repositories() as repositories:
+        async with backed_up_group(postgres_bin, repositories) as main:
+            await main.run("backup", "run", "main")
+            status = await main.group.status(main.group.leader)
+            assert status is not None
+            (keeper,) = set(main.group.others) - set(status.sync_set or ())
+            second, lost = await lose_wal(main, main.group.leader, 1, keeper)
+            assert second != keeper
+            last = await main.write(second, 3)
+            await eventually_async(lambda: repositories.archived(lost) and repositories.archived(last), what="the hole is repaired")
+            await main.check(keeper, lambda status: is_healthy(status) and status.repositories[0].newest_timeline == int(last[:8], 16))
+            assert await asyncio.to_thread(main.restored_rows) == "1,2,3"
+            assert len(await reports(main)) == 1
+
+            await main.group.whole()
+            third, _ = await lose_wal(main, second, 4, None)
+            checked = await main.check(second, lambda status: is_healthy(status) and len(status.repositories[0].backups) == 2)
+            (repository,) = checked.repositories
+            (hole,), (before, after) = repository.holes, repository.restorable
+            assert (hole.from_wall_s, hole.to_wall_s) == (before.to_wall_s, after.from_wall_s)
+            assert [(job["who"], job["outcome"]) for job in await reports(main)][1:] == [("the backup check", "succeeded")]
+            assert await asyncio.to_thread(main.restored_rows) == "1,2,3,4,5"
+
+            for name in MEMBERS:  # as after the loss of everything
+                await main.group.cluster.supervisor.stop(f"agent {name}", signal.SIGKILL)
+                main.server(name).kill()
+            (listed,) = (await json_of(main, "backup", "list", "main", "--node", third))["repositories"]
+            assert (len(listed["backups"]), listed["holes"]) == (2, [{"from_wall_s": hole.from_wall_s, "to_wall_s": hole.to_wall_s}])
+
+
+async def test_each_scheduled_time_has_one_backup_per_repository_across_a_failover(postgres_bin: Path) -> None:
+    with SeaweedFS() as s3, Repositories(count=2) as repositories:
+        repositories.options |= s3.repository_options(2)
+        async with backed_up_group(postgres_bin, repositories, {"schedules": [{"schedule": "* * * * *"}]}) as main:
+
+            async def succeeded() -> list[dict[str, Any]]:
+                return [job for job in await reports(main) if job["outcome"] == "succeeded"]
+
+            async def has(count: int) -> bool:
+                return len(await succeeded()) >= count
+
+            await eventually_async(lambda: has(1), 300, "the first backup has ended")
+            before = len(await reports(main))  # a time may have come before the stanza existed
+            old = main.group.leader
+            is_backing_up = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgBackRest [backup]'"
+            await main.stop_archiver(old)  # the next backup cannot end here
+            await eventually_async(lambda: main.server(old).psql(is_backing_up) != "0", 300, "the second backup has begun")
+            main.group.cluster.kill_service(old)
+            new = await main.group.new_leader()
+            await eventually_async(lambda: has(3), 400, "the third backup has ended")
+
+            jobs = (await succeeded())[:3]
+            assert [job for job in (await reports(main))[before:] if job["outcome"] == "failed"] == []
+            assert len({job["started_wall_s"] // 60 for job in jobs}) == 3
+            assert [[each["repo"] for each in job["results"]["backups"]] for job in jobs] == [[1, 2]] * 3
+            assert [event["node"] for event in (await json_of(main, "job", "show", jobs[1]["identity"]))["events"]][-1] == new
+            for place, repository in enumerate((await json_of(main, "backup", "list", "main", "--node", new))["repositories"]):
+                labels = [each["label"] for each in repository["backups"]]
+                assert (len(labels), repository["holes"]) == (2, [])
+                assert jobs[2]["results"]["backups"][place]["label"] in labels
+
+
+async def test_a_frozen_repository_holds_up_neither_a_failover_nor_the_other_repository(postgres_bin: Path) -> None:
+    with SeaweedFS() as s3, Repositories(count=2) as repositories:
+        repositories.options |= s3.repository_options(2) | {"io-timeout": "3600"}
+        async with backed_up_group(postgres_bin, repositories, objectives={"restore": {"rpo": "60s"}}) as main:
+            await main.run("backup", "run", "main")
+            old = main.group.leader
+            await main.check(old, is_healthy)
+            s3.send_signal(signal.SIGSTOP)
+            await main.run("backup", "run", "main", "--repo", "2", "--detach")
+            await main.write(old, 1)
+            main.group.cluster.kill_service(old)
+            new = await main.group.new_leader()
+            await main.write(new, 2)
+            await main.group.whole()
+            assert main.group.sampler.overlap_s() <= 0
+            (first,) = (await json_of(main, "backup", "list", "main", "--repo", "1", "--node", new))["repositories"]
+            assert len(first["backups"]) == 1
+            await main.check(old, lambda status: status.status == "unhealthy" and (status.archive_lag_s or 0) > 60)
+            await main.run("status", "main", "--check", code=2)
+
+            s3.send_signal(signal.SIGCONT)
+            await main.check(old, lambda status: is_healthy(status) and len(status.repositories[1].backups) == 2)
+            assert await asyncio.to_thread(main.restored_rows, 2) == "1,2"
+
+
+async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the_other(postgres_bin: Path) -> None:
+    with Repositories(count=2) as repositories:
+        repositories.options |= {"repo1-cipher-type": "aes-256-cbc", "repo1-cipher-pass": "right", "repo2-bundle": "y"}
+        async with backed_up_group(postgres_bin, repositories) as main:
+            leader, standby = main.group.leader, main.group.others[0]
+            await main.check(standby, lambda status: status.status == "unhealthy" and len(status.repositories) == 2)
+            assert (await json_of(main, "backup", "run", "main", "--repo", "3", code=1))["outcome"] == "refused"
+            await main.run("backup", "run", "other", code=64)
+            await main.run("backup", "list", "main", "--repo", "3", "--node", standby, code=64)
+
+            # Only `backup` gets the wrong key, so that archiving continues.
+            right = main.config(leader).read_text()
+            main.config(leader).write_text(f"{right}[global:backup]\nrepo1-cipher-pass=wrong\n[global:info]\nrepo1-cipher-pass=wrong\n")
+            with (repositories.directory / f"{leader}.lock" / "main-backup.lock").open("w") as lock:
+                own(Path(lock.name))
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                started = await json_of(main, "backup", "run", "main", "--detach")
+
+                async def is_waiting() -> bool:
+                    return "another pgBackRest command" in (await json_of(main, "job", "show", started["identity"]))["sentence"]
+
+                await eventually_async(is_waiting, what="the job waits for the lock")
+            job = await json_of(main, "job", "show", started["identity"], "--follow", code=1)
+            assert ([each["repo"] for each in job["results"]["backups"]], job["outcome"]) == ([2], "failed")
+            assert job["sentence"].startswith("repository 1: the encryption key is wrong")
+            listed = (await json_of(main, "backup", "list", "main", "--node", leader, code=1))["repositories"]
+            assert [(bool(each["problem"]), len(each["backups"])) for each in listed] == [(True, 0), (False, 1)]
+            main.config(leader).write_text(right)
+
+            server = main.server(leader)
+            server.psql("CREATE TABLE damaged AS SELECT generate_series(1, 100)")
+            server.psql("CHECKPOINT")
+            with (server.data_dir / server.psql("SELECT pg_relation_filepath('damaged')")).open("r+b") as table:
+                table.seek(8000)
+                table.write(b"damage")
+            job = await json_of(main, "backup", "run", "main")
+            assert [each["has_damaged_pages"] for each in job["results"]["backups"]] == [True, True]
+            await main.check(standby, lambda status: status.status == "degraded" and "checksums" in status.sentence)
+
+            other = main.group.others[1]
+            main.config(other).write_text(main.config(other).read_text().replace("/repo2\n", "/not-shared\n"))
+            await main.run("backup", "setup", "main", "--node", other, code=1)
+            server = main.server(standby)
+            main.config(standby).write_text(main.config(standby).read_text().replace(f"pg1-port={server.port}", ""))
+            server.psql("ALTER SYSTEM SET archive_timeout = 0")
+            server.psql("SELECT pg_reload_conf()")
+            output = await main.run("backup", "setup", "main", "--node", standby, code=1)
+            lines = [line.strip() for line in output.splitlines() if line.startswith(" ")]
+            assert lines == ["[main]", f"pg1-port={server.port}", "archive_timeout = 60"]
+            await main.check(
+                leader, lambda status: f"{standby}: " in status.sentence and f"{other}: cannot use repository 2" in status.sentence
+            )
+
+
+async def test_a_promotion_goes_above_a_foreign_timeline_and_fills_the_skipped_numbers(postgres_bin: Path) -> None:
+    with Repositories() as repositories:
+        async with backed_up_group(postgres_bin, repositories) as main:
+            old = main.group.leader
+            foreign = repositories.directory / "00000004.history"  # the group is on timeline 2
+            foreign.write_text("1\t0/2000000\ta test restore\n")
+            await asyncio.to_thread(repositories.run, main.config(old), "archive-push", str(foreign))
+            await main.run("backup", "run", "main")
+            for name in MEMBERS:
+                await main.check(name, lambda status: status.status == "degraded" and status.repositories[0].newest_timeline == 4)
+            await main.write(old, 1)
+            await main.run("switchover", "main", "--yes")
+            new = await main.group.whole()
+            last = await main.write(new, 2)
+            assert last.startswith("00000005")
+            await eventually_async(lambda: repositories.archived(last) and repositories.archived("00000003.history"), what="it is archived")
+            await main.check(old, is_healthy)
+            assert await asyncio.to_thread(main.restored_rows) == "1,2"
+
+
+async def test_a_backup_reads_a_standby_and_falls_back_to_the_primary(postgres_bin: Path) -> None:
+    with Repositories() as repositories, ExitStack() as stack:
+        async with backed_up_group(postgres_bin, repositories) as main:
+            leader, standby, directory, port = main.group.leader, main.group.others[0], repositories.directory, free_port()
+            authority = trustme.CA()
+            issued = authority.issue_cert("localhost", common_name="member")
+            for name, pem in (("ca", authority.cert_pem), ("cert", issued.cert_chain_pems[0]), ("key", issued.private_key_pem)):
+                (directory / name).write_bytes(pem.bytes())
+                (directory / name).chmod(0o600)
+                own(directory / name)
+            files = {f"{name}-file": directory / name for name in ("ca", "cert", "key")}
+            server = main.server(standby)
+            remote = {"host": "localhost", "host-type": "tls", "host-port": port, "host-config": main.config(standby), "user": "postgres"}
+            remote |= {"path": server.data_dir, "port": server.port, "socket-path": server.socket_dir}
+            remote |= {f"host-{name}": path for name, path in files.items()}
+            with main.config(leader).open("a") as config:
+                config.writelines(f"pg2-{key}={value}\n" for key, value in remote.items())
+            serving = {"address": "127.0.0.1", "port": port, "auth": "member=main", **files}
+            command = [str(repositories.program), f"--config={main.config(standby)}", "server"]
+            command += [f"--tls-server-{key}={value}" for key, value in serving.items()]
+            process = stack.enter_context(subprocess.Popen(command, **_as_os_user()))  # noqa: ASYNC220 (it does not wait)
+            stack.callback(process.kill)
+
+            config_file = main.group.cluster.config_file
+            config_file.write_text(config_file.read_text().replace("schedules: []", "schedules: []\n      read_from: standby"))
+            main.group.signal_agent(leader, signal.SIGHUP)
+            await eventually_async(lambda: "configuration.reloaded" in main.group.logs(), what="the leader has reloaded")
+
+            async def back_up() -> tuple[bool, bool]:
+                job = await json_of(main, "backup", "run", "main")
+                manifest = repositories.path() / "backup/main" / job["results"]["backups"][0]["label"] / "backup.manifest"
+                return "option-backup-standby=true" in manifest.read_text(), any("instead" in each["sentence"] for each in job["events"])
+
+            assert await back_up() == (True, False)
+            process.kill()
+            with main.config(leader).open("a") as config:
+                config.write("[global:backup]\nio-timeout=10\n")  # how long pgBackRest tries to connect
+            assert await back_up() == (False, True)

@@ -1,0 +1,32 @@
+"""Back up and restore a Redis group as a user does, with real agents, Redis and restic."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from agent.toolkit.time_text import format_time
+from tests.plugins.left_out import require_part
+from tests.servers.redis_group import NAMES, running_redis_group
+from tests.servers.restic import CONFIRMED, ResticRepositories, document, everybody_has, quorate, replicate
+
+pytestmark = pytest.mark.slow
+
+
+async def test_a_snapshot_is_restored(tmp_path: Path) -> None:
+    """The members have no persistence, so the replaced data exists only in their memory."""
+    repositories = ResticRepositories(tmp_path)
+    async with running_redis_group(require_part("Redis"), tmp_path, keys=repositories.keys(keep="30d")) as group:
+        await quorate(group, "backup", "setup", "cache", "--node", "r1")
+        await replicate(group, "wanted")
+        backup = (await document(group, "backup", "run", "cache"))["results"]
+        assert backup["node"] in set(NAMES) - set(group.masters())
+        await replicate(group, "regretted")
+
+        snapshot = backup["backups"][0]["snapshot"]
+        job = await document(group, "restore", "cache", "--to", format_time(snapshot["wall_s"]), *CONFIRMED)
+        assert job["results"]["snapshot"]["identity"].startswith(snapshot["identity"])
+        await everybody_has(group, "wanted")
+        kept = dict(each.split(":") for each in job["results"]["kept"])
+        assert {name: b"regretted" in Path(path, "dump.rdb").read_bytes() for name, path in kept.items()} == dict.fromkeys(NAMES, True)

@@ -1,0 +1,226 @@
+"""Staging, installing and cloning from a backup, with real pgBackRest and Postgres."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import tempfile
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+
+from actions.base import ActionError
+from actions.disk_space import OutOfSpace
+from actions.postgres import files, install, replaced_data
+from actions.postgres.archive_history import History
+from actions.postgres.clone import Clone
+from actions.postgres.lifecycle import Start, Stop
+from actions.postgres.pgbackrest import Stanza
+from actions.postgres.promotion import Promote
+from actions.postgres.restore_source import find_source
+from actions.postgres.stage import Stage, Supervision, Target
+from tests.polling import eventually
+from tests.servers.pgbackrest import Repositories
+from tests.servers.postgres import PostgresServer, copy_new_cluster, own, processes_in
+from tests.servers.postgres_member import Crash, Member, member
+
+
+@dataclass
+class Scene:
+    repositories: Repositories
+    node: Member
+    stanza: Stanza
+    stage: Stage
+
+    def sql(self, statement: str) -> str:
+        return self.node.server.psql(statement)
+
+    def now(self) -> float:
+        return float(self.sql("SELECT extract(epoch FROM clock_timestamp())"))
+
+    async def back_up(self) -> None:
+        await self.stanza.back_up(1, "full", from_standby=False, on_progress=lambda _: None)
+
+    async def insert(self, number: int) -> None:
+        """A row in a WAL segment of its own, which is archived."""
+        self.sql(f"INSERT INTO t VALUES ({number})")  # noqa: S608
+        await self.stanza.check()
+
+    @property
+    def history(self) -> History:
+        timeline = files.newest_timeline(self.node.server.data_dir)
+        return History(timeline, files.read_history(self.node.server.data_dir, timeline))
+
+    async def staged(self, statement: str = "SELECT array_agg(n ORDER BY n) FROM t") -> object:
+        session = self.stage.session()
+        try:
+            return (await session.rows(statement))[0][0]
+        finally:
+            await session.drop()
+
+
+@pytest.fixture
+async def scene() -> AsyncIterator[Scene]:
+    with Repositories() as repositories, PostgresServer(settings={"track_commit_timestamp": "on"}) as server:
+        repositories.options |= {"delta": "y", "link-all": "y", "db-include": "none"}  # none of them may apply to a stage
+        repositories.options["job-retry"] = "0"
+        config = repositories.configure(server)
+        copy_new_cluster(server)
+        server.write_config()
+        server.start()
+        server.psql("CREATE TABLE t (n int)")
+        async with member(server, "n1") as node:
+            stanza = Stanza(node.instance, "main", config)
+            await stanza.create()
+            stage = Stage(stanza, server.directory / "stage")
+            try:
+                yield Scene(repositories, node, stanza, stage)
+            finally:
+                await stage.discard()
+
+
+@pytest.fixture
+def elsewhere() -> Iterator[Path]:
+    """On another file system than the servers, where those are in memory."""
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        own(Path(name))
+        yield Path(name)
+
+
+async def test_a_restore_has_the_newest_rows_despite_a_skipped_and_a_foreign_timeline(scene: Scene) -> None:
+    node, server = scene.node, scene.node.server
+    await scene.back_up()
+    await scene.insert(1)
+    await node.do(Stop(node.instance, node.session))
+    server.settings["max_connections"] = "80"  # the replay has to be restarted with this
+    server.write_config()
+    await node.do(Start(node.instance, node.session))
+    assert (await node.do(Promote(node.instance, node.session, highest_timeline=2))).timeline == 3
+    await scene.insert(2)
+    await scene.stage.restore(await find_source(scene.stanza), Target())
+    assert await scene.staged() == [1, 2]
+
+    await scene.stage.finish(0)
+    with PostgresServer() as foreign:
+        scene.repositories.configure(foreign)
+        scene.stage.instance.data_dir.rename(foreign.data_dir)
+        files.unseal(foreign.data_dir)
+        foreign.write_config()
+        foreign.start()
+        foreign.psql("INSERT INTO t VALUES (99)")
+        stanza = replace(scene.stanza, config=scene.repositories.configure(foreign))
+        await stanza.push(files.history_path(foreign.data_dir, 4))
+        await stanza.check()
+    await scene.insert(3)
+    with pytest.raises(ActionError, match=r"timeline 3, which left 1 .*timeline 4, which left 3 .*--timeline"):
+        await find_source(scene.stanza)
+    for timeline, rows in ((scene.history, [1, 2, 3]), (4, [1, 2, 99])):
+        await scene.stage.restore(await find_source(scene.stanza, timeline=timeline), Target())
+        assert await scene.staged() == rows
+        assert await scene.staged("SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)") == "00000005"
+
+
+async def test_a_stage_stays_in_its_directory(scene: Scene, elsewhere: Path) -> None:
+    for name in ("old", "new"):
+        (elsewhere / name).mkdir()
+        own(elsewhere / name)
+    scene.sql(f"CREATE TABLESPACE old LOCATION '{elsewhere / 'old'}'")
+    scene.sql("ALTER TABLE t SET TABLESPACE old")
+    await scene.back_up()
+    await scene.insert(1)
+    scene.sql("SELECT pg_create_restore_point('here')")
+    await scene.insert(2)
+    scene.sql("CHECKPOINT")
+
+    def written() -> dict[Path, int]:
+        paths = (*elsewhere.rglob("*"), *scene.repositories.path().rglob("*"))
+        return {path: path.stat().st_mtime_ns for path in paths}
+
+    before, source = written(), await find_source(scene.stanza, timeline=scene.history)
+    scene.stage = Stage(scene.stanza, scene.stage.directory.with_name(f"a name that's too long for a socket {'.' * 80}"))
+    try:
+        replayed = await scene.stage.restore(source, Target(restore_point="here"))
+        assert (replayed.is_promoted, await scene.staged(), await scene.staged("SHOW listen_addresses")) == (False, [1], "")
+        await scene.stage.close()
+        assert (await scene.stage.resume()).lsn == replayed.lsn
+    finally:
+        await scene.stage.discard()
+    assert (written(), scene.stage.directory.exists(), processes_in(scene.stage.instance.data_dir)) == (before, False, ())
+
+    scene.stage = Stage(scene.stanza, scene.node.server.directory / "stage")
+    with pytest.raises(OutOfSpace):
+        await Stage(scene.stanza, scene.stage.directory, Supervision(reserve_bytes=1 << 60)).restore(source, Target())
+    scene.sql(f"CREATE TABLESPACE new LOCATION '{elsewhere / 'new'}'")
+    with pytest.raises(ActionError, match="newer than the backup"):
+        await scene.stage.restore(source, Target())
+
+
+@pytest.mark.parametrize("linked", ["data", "data/pg_wal"])
+async def test_an_installation_keeps_the_replaced_data_on_any_file_system(scene: Scene, elsewhere: Path, linked: str, monkeypatch) -> None:
+    node, server = scene.node, scene.node.server
+    await scene.back_up()
+    await scene.insert(1)
+    target_wall_s = scene.now()
+    await scene.insert(2)
+    source = await find_source(scene.stanza, timeline=scene.history, target_wall_s=target_wall_s)
+    await scene.stage.restore(source, Target(target_wall_s))
+    await scene.stage.finish(6)
+    scene.sql("ALTER SYSTEM SET work_mem = '5MB'")
+    server.stop()
+    server.run("/bin/mv", str(server.directory / linked), str(elsewhere / "disk"))
+    (server.directory / linked).symlink_to(elsewhere / "disk")
+
+    install.require_room(node.instance, source.backup.size_bytes, is_staging_here=True)
+    with pytest.raises(OutOfSpace):
+        install.require_room(node.instance, 1 << 60, is_staging_here=False)
+    replaced_data.protect(server.data_dir, "1")
+    interrupted: set[tuple[Path, Path]] = set()
+
+    def rename(source: Path, target: Path) -> None:
+        """The agent dies after each rename, once."""
+        os.rename(source, target)  # noqa: PTH104
+        if (source, target) not in interrupted:
+            interrupted.add((source, target))
+            raise Crash
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "rename", rename)
+        for _ in range(200):
+            with contextlib.suppress(Crash):
+                install.prepare(node.instance, scene.stage.instance.data_dir)
+                install.swap(node.instance)
+    assert 30 < len(interrupted) < 190
+    try:
+        await Start(node.instance, node.session).apply(node.guard)
+        facts = "SELECT array_agg(n), count(pg_xact_commit_timestamp(xmin)), current_setting('work_mem') FROM t"
+        assert (scene.sql(facts), scene.history.timeline) == ("{1}|1|5MB", 7)
+    finally:
+        await Stop(node.instance, node.session).apply(node.guard)
+    assert (server.data_dir / "pg_wal").resolve().is_relative_to(elsewhere)
+    assert not replaced_data.is_protected(server.data_dir)
+    with PostgresServer(settings={"track_commit_timestamp": "on"}) as old:
+        replaced_data.kept_directory(server.data_dir, "1").rename(old.data_dir)
+        old.write_config()
+        old.start()
+        assert old.psql("SELECT array_agg(n), pg_is_in_recovery() FROM t") == "{1,2}|t"
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+async def test_a_clone_streams_and_falls_back_to_a_base_backup(scene: Scene, *, is_damaged: bool) -> None:
+    await scene.back_up()
+    await scene.insert(1)
+    scene.sql("INSERT INTO t VALUES (2)")
+    if is_damaged:
+        shutil.rmtree(next((scene.repositories.path() / "backup").glob("main/*F/bundle")))
+    with PostgresServer() as server:
+        config = scene.repositories.configure(server)
+        server.write_config()
+        async with member(server, "n2") as node:
+            await node.do(Clone(Stanza(node.instance, "main", config), node.session, scene.node.upstream))
+            scene.sql("INSERT INTO t VALUES (3)")
+            eventually(lambda: server.psql("SELECT array_agg(n) FROM t") == "{1,2,3}")
+        assert (server.data_dir / "backup_manifest").exists() is is_damaged  # only pg_basebackup writes one
+        assert list(server.directory.glob("*clone*")) == []

@@ -1,0 +1,44 @@
+"""The groups that run beside `main` on the same hosts. Each has its own services and its own client."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from tests.lab import measures
+from tests.lab.engines import ENGINES
+from tests.lab.host import LabHost
+from tests.lab.measures import Samples
+from tests.lab.network import Host
+from tests.lab.scenario import OtherGroup
+from tests.lab.watching import Client
+
+
+class RunningGroup:
+    """One such group. `hosts` are the members of `main`; this group's files are in a directory of its name on each."""
+
+    def __init__(self, name: str, given: OtherGroup, hosts: Sequence[LabHost], client: Host, folder: Path, every_s: float) -> None:
+        self.name = name
+        self.given = given
+        self.engine = ENGINES[given.engine]()
+        self.members = [LabHost(host.host, host.folder / name, host.consul, host.config_file, self.engine) for host in hosts]
+        for host, member in zip(hosts, self.members, strict=True):
+            member.folder.mkdir(mode=0o755)
+            host.other_groups.append(member)
+        vips = [vip.split("/")[0] for vip in given.vips.values()]
+        plans = [self.engine.plan(folder, self.members, vip, every_s) for vip in vips or (None,)]
+        self.client = Client(client, replace(plans[0], targets=[each for plan in plans for each in plan.targets]), self.engine.client)
+
+    def samples(self) -> Samples:
+        """When each member accepted writes or, in a group with VIPs, had its site's VIP."""
+        return (
+            measures.read_sample_files(member.folder / "vip.samples" for member in self.members)
+            if self.given.vips
+            else self.client.samples()
+        )
+
+    def rows(self, timeout_s: float) -> frozenset[int] | None:
+        """The rows on the only primary. None if there is not exactly one, or if the service stores none."""
+        leaders = self.engine.leaders(self.members)
+        return self.engine.present(leaders[0], timeout_s) if len(leaders) == 1 else None

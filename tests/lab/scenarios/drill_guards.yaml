@@ -1,0 +1,24 @@
+about: Each guard that is broken refuses the drill and is named, also during the warm-up. The client sees no outage.
+start: {leader: h1, consul_leader: h2}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, follows_leader: {dns: bind}}
+steps:
+  - at: 1s
+    host: h1
+    shell: |
+      eventually prints "data loss" failed_guards kill
+      if quorate drill main kill --yes; then exit 1; fi
+      quorate drill main kill --allow-data-loss --yes --detach
+      quorate pause main --yes
+      eventually prints refused job outcome
+      job sentence | grep 'guard "not paused"'
+      quorate resume main
+  - {at: 2s, fault: kill_agent, host: h3, stay: dead}
+  - {at: 2s, host: h1, shell: "eventually prints failover,members failed_guards switchover"}
+  - {at: 2s, fault: heal}
+  - after: whole
+    fault: config_change
+    host: h1
+    set: {checks: {down: {type: tcp, address: "127.0.0.1:1"}}, gates: {ha: {needs: [down]}}, groups.main.drills: {only_while: ha}}
+  - {at: 2s, host: h1, shell: "eventually prints gate failed_guards switchover"}
+until: whole
+expect: {outage_s_max: 0.5, acknowledged_lost_max: 0, leader_changes: 0, all_streaming: true}

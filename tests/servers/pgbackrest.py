@@ -1,0 +1,93 @@
+"""A real pgBackRest for tests: its configuration file, its repositories, and the settings that make Postgres archive to them.
+
+with Repositories(count=2) as repositories, PostgresServer() as server:
+    config = repositories.configure(server)     # one file for each member; it also updates server.settings
+    copy_new_cluster(server); server.start()
+    repositories.run(config, "stanza-create")
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Self
+
+from actions.postgres.process import leftovers
+from agent.demo.throwaway_postgres import PostgresServer, _as_os_user, own
+from tests.install import debian
+from tests.plugins.left_out import require_part
+from tests.polling import PATIENCE_S
+from tests.servers.postgres import server_folder
+
+
+def program(part: str = "pgBackRest") -> Path:
+    """The part's program where the servers' user can run it. Its directory is put first on PATH, where quorate looks for it."""
+    found = debian.for_all_users(require_part(part)).resolve()
+    if shutil.which(found.name) != str(found):
+        os.environ["PATH"] = f"{found.parent}{os.pathsep}{os.environ['PATH']}"
+    return found
+
+
+class Repositories:
+    """The repositories of one stanza, in a directory that is deleted at the end. Change `options` before `configure`."""
+
+    def __init__(self, count: int = 1, stanza: str = "main") -> None:
+        self.program = program()
+        self.stanza = stanza
+        self.directory = server_folder("q-repo-")
+        self.options = {"compress-type": "lz4", "start-fast": "y", "log-level-file": "off", "repo1-bundle": "y"}
+        self.options |= {"archive-async": "y"} if count > 1 else {}
+        for number in range(1, count + 1):
+            self.options |= {f"repo{number}-path": str(self.path(number)), f"repo{number}-retention-full": "2"}
+
+    def path(self, number: int = 1) -> Path:
+        return self.directory / f"repo{number}"
+
+    def archived(self, name: str, number: int = 1) -> list[Path]:
+        """The files in a directory repository whose names begin with `name`."""
+        return sorted(path for path in (self.path(number) / "archive").rglob(f"{name}*") if path.is_file())
+
+    def write_config(self, name: str, data_dir: Path, socket_dir: Path, port: int, more: Mapping[str, str] | None = None) -> Path:
+        """The configuration of the member `name`. `more` is added to the stanza's section."""
+        path = self.directory / f"{name}.conf"
+        shared = self.options | {"lock-path": str(self.directory / f"{name}.lock"), "spool-path": str(self.directory / f"{name}.spool")}
+        stanza = {"pg1-path": data_dir, "pg1-socket-path": socket_dir, "pg1-port": port, "pg1-user": "postgres", **(more or {})}
+        lines = ["[global]", *(f"{key}={value}" for key, value in shared.items())]
+        lines += [f"[{self.stanza}]", *(f"{key}={value}" for key, value in stanza.items())]
+        path.write_text("\n".join(lines) + "\n", encoding="utf-8")
+        own(path)
+        return path
+
+    def settings(self, config: Path) -> dict[str, str]:
+        """What postgresql.conf needs."""
+        command = f"{self.program} --config={config} --stanza={self.stanza} archive-push %p"
+        return {"archive_mode": "on", "archive_command": command, "archive_timeout": "60", "wal_keep_size": "1GB"}
+
+    def configure(self, server: PostgresServer) -> Path:
+        """Write the server's pgbackrest.conf and add to its settings, which its next `write_config` uses."""
+        config = self.write_config(f"pg{server.port}", server.data_dir, server.socket_dir, server.port)
+        server.settings |= self.settings(config)
+        return config
+
+    def run(self, config: Path, *arguments: str) -> str:
+        """Run pgBackRest as the servers' user, and return its output."""
+        command = [str(self.program), f"--config={config}", f"--stanza={self.stanza}", *arguments]
+        done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=2 * PATIENCE_S, **_as_os_user())
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """pgBackRest outlives a killed agent or server while it waits for a repository."""
+        for config in self.directory.glob("*.conf"):
+            for pid in leftovers("pgbackrest", Path(f"--config={config}")):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+        shutil.rmtree(self.directory, ignore_errors=True)

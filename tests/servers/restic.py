@@ -1,0 +1,80 @@
+"""Real restic repositories for a Redis group on loopback, and the commands that a user runs against it."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+from tests.polling import PATIENCE_S, eventually_async
+from tests.servers.pgbackrest import program
+from tests.servers.redis_group import RedisGroup
+
+PASSWORD = "correct horse"
+CONFIRMED = ("--yes", "--accept-data-loss")
+
+
+class ResticRepositories:
+    """Directories in `directory`, which `quorate backup setup` or `restic init` turns into repositories."""
+
+    def __init__(self, directory: Path, count: int = 1) -> None:
+        self.program = program("restic")
+        self.paths = tuple(directory / f"repo{number}" for number in range(1, count + 1))
+        self.env_file = directory / "restic.env"
+        self.set_password(PASSWORD)
+
+    def set_password(self, password: str) -> None:
+        self.env_file.write_text(f"RESTIC_PASSWORD='{password}'\n", encoding="utf-8")
+
+    def keys(self, **more: object) -> dict[str, object]:
+        """The group's `backups` section, without schedules. `more` is added to `restic`."""
+        return {
+            "backups": {"restic": {"repositories": list(map(str, self.paths)), "env_file": str(self.env_file), **more}, "schedules": []}
+        }
+
+    def command(self, *arguments: str, number: int = 1) -> list[str]:
+        return [str(self.program), "--no-cache", f"--repo={self.paths[number - 1]}", *arguments]
+
+    @property
+    def environment(self) -> dict[str, str]:
+        return os.environ | {"RESTIC_PASSWORD": PASSWORD, "TZ": "UTC"}
+
+    def run(self, *arguments: str, number: int = 1, stdin: bytes = b"") -> bytes:
+        command = self.command(*arguments, number=number)
+        done = subprocess.run(command, check=False, input=stdin, capture_output=True, timeout=PATIENCE_S, env=self.environment)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+
+async def quorate(group: RedisGroup, *words: str, code: int = 0) -> str:
+    """A command that must end with this exit code; its output."""
+    command = (sys.executable, "-m", "agent", *words, "--config", str(group.folder / "quorate.yaml"))
+    process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE)
+    try:
+        async with asyncio.timeout(3 * PATIENCE_S):
+            output, errors = (each.decode() for each in await process.communicate())
+    except TimeoutError:
+        process.kill()
+        raise AssertionError(f"{words} did not end\n{group.logs()}") from None
+    assert process.returncode == code, f"{output}\n{errors}\n{group.logs()}"
+    return output if "json" in words else output + errors
+
+
+async def document(group: RedisGroup, *words: str, code: int = 0) -> Any:
+    return json.loads(await quorate(group, *words, "--output", "json", code=code))
+
+
+async def replicate(group: RedisGroup, value: str) -> None:
+    """Set the key `a` on the leader, and wait until every member has it."""
+    await group.ask(await group.whole(), "SET", "a", value)
+    await everybody_has(group, value)
+
+
+async def everybody_has(group: RedisGroup, value: str) -> None:
+    await eventually_async(
+        lambda: all(group.said(name, "GET", "a").endswith(f"\n{value}\r\n") for name in group.ports), what=f"a = {value}"
+    )

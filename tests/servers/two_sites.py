@@ -1,0 +1,89 @@
+"""The demo's group in two sites on loopback, each with its own Consul: pg1 and pg2 are in east, which is active first, and pg3 in west."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import sys
+from collections.abc import AsyncIterator, Callable
+from contextlib import ExitStack, asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import aiohttp
+import yaml
+
+from agent.demo import client
+from agent.demo.cluster import GROUP, Cluster
+from agent.reporting.status import GroupStatus
+from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
+from tests.plugins.left_out import require_part
+from tests.polling import PATIENCE_S, eventually_async
+
+SITES = {"east": ("pg1", "pg2"), "west": ("pg3",)}
+
+
+@dataclass
+class TwoSites:
+    cluster: Cluster
+    consuls: dict[str, ConsulCluster]
+
+    async def until(self, node: str, condition: Callable[[GroupStatus], object]) -> GroupStatus:
+        """Wait until the group, as this node reports it, meets the condition."""
+
+        async def status() -> GroupStatus | None:
+            document = await client.ask_status(self.cluster.api[node])
+            return document.groups[0] if document is not None and document.groups and condition(document.groups[0]) else None
+
+        return await eventually_async(status)
+
+    async def post(self, node: str, path: str, body: dict) -> dict:
+        url = f"http://{self.cluster.api[node]}/api/v1/groups/{GROUP}/{path}"
+        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(PATIENCE_S)) as session, session.post(url, json=body) as answer:
+            return await answer.json()
+
+    async def quorate(self, node: str, *words: str) -> tuple[int | None, str]:
+        """Run a command on this node. Returns its exit code and all its output."""
+        command = (sys.executable, "-m", "agent", *words, "-c", str(self.cluster.config_file), "--node", node)
+        pipes = {"stdin": asyncio.subprocess.DEVNULL, "stdout": asyncio.subprocess.PIPE, "stderr": asyncio.subprocess.STDOUT}
+        process = await asyncio.create_subprocess_exec(*command, **pipes)
+        output, _ = await process.communicate()
+        return process.returncode, output.decode()
+
+    async def power_off(self, site: str) -> None:
+        for node in SITES[site]:
+            for program in ("agent", "watchdog"):
+                await self.cluster.supervisor.stop(f"{program} {node}", signal.SIGKILL)
+            self.cluster.kill_service(node)
+        self.consuls[site].kill()
+
+
+@asynccontextmanager
+async def two_sites(postgres_bin: Path, edit: Callable[[dict], object] = lambda _: None) -> AsyncIterator[TwoSites]:
+    """Yields the group when all its members stream. `edit` changes the configuration first."""
+    with ExitStack() as stack:
+        consuls = {site: stack.enter_context(loopback_cluster(require_part("Consul"), servers=1)) for site in SITES}
+        cluster = Cluster(postgres_bin, lambda _: None)
+        try:
+            await cluster.prepare()
+            key = cluster.folder / "secrets" / "peer"
+            key.touch(0o600)
+            key.write_text("00112233445566778899aabbccddeeff")
+            tree = yaml.safe_load(cluster.config_file.read_text())
+            tree["coordination"] = {"consul": {"sites": {site: {"url": list(consul.urls)} for site, consul in consuls.items()}}}
+            tree["api"] = {"peer_key_file": str(key)}
+            for site, nodes in SITES.items():
+                for node in nodes:
+                    tree["nodes"][node]["site"] = site
+            del tree["groups"][GROUP]["lease"]  # the default one withstands a busy machine
+            tree["groups"][GROUP] |= {"sites": {"first": "east"}, "fence": ["seal", "watchdog"]}
+            edit(tree)
+            cluster.config_file.write_text(yaml.safe_dump(tree, sort_keys=False))
+            cluster.start()
+            await client.wait_for_group(cluster.api, PATIENCE_S)
+            yield TwoSites(cluster, consuls)
+        except BaseException:
+            print(cluster.last_words())  # noqa: T201 - the logs are deleted with the cluster
+            raise
+        finally:
+            await cluster.take_down()

@@ -1,0 +1,10 @@
+from __future__ import annotations
+
+import pytest
+
+from agent.cli.main import USAGE, run
+
+
+@pytest.mark.parametrize("words", ["kill --repo 1", "switchover --allow-data-loss", "restore --now", "restore --repo 0", "reboot"])
+def test_an_option_of_another_drill_is_a_usage_error(words: str) -> None:
+    assert run(["drill", "main", *words.split(), "--config", "/nonexistent/quorate.yaml"]) == USAGE

@@ -1,0 +1,90 @@
+"""Routing by site: what is refused, and what the members of each site maintain."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.configuration.loader import parse
+from agent.configuration.model import Configuration
+from agent.followers.endpoints_of_groups import leader_here, signposts_of
+from agent.followers.vips_of_groups import build_vips
+from agent.toolkit.errors import ConfigurationError
+
+TWO_SITES = "{sites: {east: {url: 'http://192.0.2.1:8500'}, west: {url: 'http://198.51.100.1:8500'}}}"
+ZONE = "provider: rfc2136, zone: example.test, server: 192.0.2.53"
+
+
+def parsed(*entries: str, sites: str = "sites: {first: east}", consul: str = TWO_SITES, far: str = "w1") -> Configuration:
+    text = f"""\
+coordination: {{consul: {consul}}}
+api: {{peer_key_file: /etc/quorate/peer.key}}
+nodes:
+  e1: {{address: 192.0.2.11, api: "192.0.2.11:8480", site: east}}
+  e2: {{address: 192.0.2.12, api: "192.0.2.12:8480", site: east}}
+  e3: {{address: 192.0.2.13, api: "192.0.2.13:8480", site: east}}
+  {far}: {{address: 198.51.100.11, api: "198.51.100.11:8480", site: west}}
+groups:
+  pg:
+    engine: postgres
+    members: {{e1: {{}}, e2: {{}}, e3: {{}}, {far}: {{}}}}
+    postgres: {{data_dir: /srv/pg, socket_dir: /run/postgresql}}
+    {sites}
+    follows_leader: [{", ".join(f"{{{entry}}}" for entry in entries)}]
+"""
+    return parse(text, "f", {})
+
+
+def dns(addresses: str, name: str = "app") -> str:
+    return f"dns: {{{ZONE}, name: {name}, addresses: {{{addresses}}}}}"
+
+
+@pytest.mark.parametrize(
+    ("entry", "more", "where", "problem"),
+    [
+        (dns("wset: [192.0.2.1]"), {}, "dns.addresses.wset", "did you mean west?"),
+        (dns("west: [192.0.2.1]"), {"sites": "", "consul": "{}"}, "dns.addresses.west", "requires a `sites` section"),
+        (dns("west: [lb.example.test, 192.0.2.1]"), {}, "dns.addresses.west", "either IP addresses or one host name"),
+        (dns("west: [a.example.test, b.example.test]"), {}, "dns.addresses.west", "either IP addresses or one host name"),
+        (dns("west: [192.0.2.300]"), {}, "dns.addresses.west[0]", "an IP address or a fully qualified host name"),
+        (dns("west: [lb]"), {}, "dns.addresses.west[0]", "an IP address or a fully qualified host name"),
+        (dns("west: [lb.example.test]", "[www, '@']"), {}, "dns.addresses.west", "zone apex"),
+        (dns("west: [App.example.test.]"), {}, "dns.addresses.west", "a CNAME for itself"),
+        ("dns: {provider: consul, name: a, site: west, addresses: {w1: [lb.example.test]}}", {}, "dns.addresses.w1", "does not have"),
+        ("vip: {address: 192.0.2.100/24, site: eats}", {}, "vip.site", "did you mean east?"),
+        ("vip: {address: 192.0.2.100/24, site: east}", {"sites": "", "consul": "{}"}, "vip.site", "requires a `sites` section"),
+        ("traefik_consul: {service: pg, site: north}", {}, "traefik_consul.site", "no member of this group is in site north"),
+    ],
+)
+def test_what_is_refused(entry: str, more: dict[str, str], where: str, problem: str) -> None:
+    with pytest.raises(ConfigurationError) as refused:
+        parsed(entry, **more)
+    (line,) = refused.value.problems
+    assert f"groups.pg.follows_leader[0].{where}: " in line
+    assert problem in line
+
+
+def test_a_member_may_be_named_after_its_site_only_without_sites() -> None:
+    with pytest.raises(ConfigurationError, match="west is also the name of a node"):
+        parsed(dns("west: [192.0.2.1]"), far="west")
+    configuration = parsed(dns("west: [192.0.2.1]"), sites="", consul="{}", far="west")
+    assert leader_here(configuration, "pg", "west").site is None
+
+
+def test_each_site_maintains_its_own_entries_and_those_without_a_site() -> None:
+    configuration = parsed(
+        "vip: {address: 192.0.2.100/24, site: east, routes: [{to: default, via: 192.0.2.1}]}",
+        "vip: {address: 198.51.100.100/24, site: west, routes: [{to: default, via: 198.51.100.1}]}",
+        "vip: {address: 203.0.113.7/32}",
+        "traefik_consul: {service: in-east, site: east}",
+        "traefik_consul: {service: in-west, site: west}",
+        "dns: {provider: consul, name: db, site: east}",
+        "dns: {provider: consul, name: db, site: west}",
+    )
+    group, site = configuration.groups["pg"], leader_here(configuration, "pg", "w1").site
+    assert [each.name for each in (*build_vips("pg", group, "w1", site), *signposts_of("pg", group, site))] == [
+        "vip 198.51.100.100",
+        "route default via 198.51.100.1",
+        "vip 203.0.113.7",
+        "traefik_consul in-west",
+        "dns db.query.consul (consul)",
+    ]

@@ -1,0 +1,54 @@
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from agent.jobs.drills.verdict import Observation, Results, failures, report, waiting_for
+
+PASSED = Results(30.0, 0.0, "pg1", 3, "1.0", (), new_leader="pg2", rto_s=30.0, rpo_s=0.0, acknowledged=600, lost=0, lost_bytes=0)
+RECOVERED = Observation(elapsed_s=6, silent_s=0.01, is_steady=True, writes_problem="", members_problem="", routing_problem="")
+
+
+@pytest.mark.parametrize(
+    ("changes", "count", "objectives"),
+    [
+        ({}, 0, ["met", "met"]),
+        ({"rto_s": 30.001}, 1, ["MISSED", "met"]),
+        ({"lost": 1, "rpo_s": 0.02}, 1, ["met", "MISSED"]),
+        ({"lost_bytes": 8}, 1, ["met", "MISSED"]),
+        ({"lost": 9, "rpo_s": 5.0, "lost_bytes": 800, "rpo_objective_s": 5.0}, 0, ["met", "met"]),
+        ({"lost": None, "rpo_s": None, "lost_bytes": None}, 0, ["met"]),
+        ({"client_error": "refused", "rto_s": 10.0, "rpo_s": None}, 1, ["MISSED"]),
+        ({"client_error": "refused", "new_leader": None, "group_problem": "down", "routing_problem": "no", "rpo_s": None}, 2, ["MISSED"]),
+        ({"group_problem": "pg1: not streaming"}, 1, ["met", "met"]),
+        ({"routing_problem": "dns does not point to pg2"}, 1, ["met", "met"]),
+    ],
+)
+def test_a_drill_passes_only_if_both_objectives_are_met_and_the_group_has_recovered(
+    changes: dict[str, Any], count: int, objectives: list[str]
+) -> None:
+    results = replace(PASSED, **changes)
+    assert len(failures(results)) == count
+    assert [word for line in report(results) for word in line.split() if word in ("met", "MISSED")] == objectives
+
+
+@pytest.mark.parametrize(
+    ("changes", "goes_on"),
+    [
+        ({}, False),
+        ({"elapsed_s": 0.0}, True),  # the fault has not shown yet
+        ({"is_steady": False}, True),
+        ({"is_steady": False, "elapsed_s": 59, "silent_s": 59}, True),
+        ({"is_steady": False, "elapsed_s": 60, "silent_s": 60}, False),
+        ({"is_steady": False, "elapsed_s": 599, "silent_s": 599, "writes_problem": "no leader"}, True),
+        ({"is_steady": False, "elapsed_s": 600, "silent_s": 600, "writes_problem": "no leader"}, False),
+        ({"is_steady": False, "elapsed_s": 99, "silent_s": 99, "members_problem": "pg1: being rebuilt"}, True),
+        ({"elapsed_s": 599, "members_problem": "pg1: being rebuilt"}, True),
+        ({"elapsed_s": 59, "routing_problem": "dns"}, True),
+        ({"elapsed_s": 60, "routing_problem": "dns"}, False),
+    ],
+)
+def test_the_watch_ends_when_the_result_is_known(changes: dict[str, Any], goes_on: bool) -> None:
+    assert bool(waiting_for(replace(RECOVERED, **changes), 30.0)) is goes_on

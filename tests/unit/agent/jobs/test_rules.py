@@ -1,0 +1,68 @@
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.jobs import rules
+from agent.jobs.record import Job, Place, Runner, Step, Summary
+from agent.reporting.job_status import JobOutcome
+
+ME, OTHER = Runner("a", "2"), Runner("b", "1")
+UNDO = Step("undo", "undo", Place.ANY, 10)
+
+
+def job(place: str = Place.ANY, *, once: bool = False, no_return: bool = False, **fields: object) -> Job:
+    steps = (Step("first", "first", Place.ANY, 10), Step("second", "second", place, 10, once=once, no_return=no_return))
+    return replace(Job("1", "g", "trial", "ann", "", 0.0, steps=steps, undo=(UNDO,), step=1), **fields)
+
+
+@pytest.mark.parametrize(
+    ("before", "seen", "after"),
+    [
+        (job(), {}, (ME, "second", None)),
+        (job(), {"knows_step": False}, None),
+        (job(Place.MEMBER), {}, None),
+        (job(Place.MEMBER), {"is_member": True}, (ME, "second", None)),
+        (job(Place.LEADER), {"is_member": True}, None),
+        (job(Place.LEADER), {"is_leader": True}, (ME, "second", None)),
+        (job("a"), {}, (ME, "second", None)),
+        (job("b"), {"unchanged_s": 14.9}, None),
+        (job("b"), {"unchanged_s": 15}, (None, "undo", "failed")),
+        (job("b", no_return=True), {"unchanged_s": 15}, (None, "undo", "failed")),
+        (job("b", no_return=True, attempt=1), {"unchanged_s": 15}, (None, None, "failed")),
+        (job(runner=OTHER, attempt=1), {"unchanged_s": 9.9}, None),
+        (job(runner=OTHER, attempt=2), {"unchanged_s": 10}, (None, "second", None)),
+        (job(runner=OTHER, attempt=3), {"unchanged_s": 10}, (None, "undo", "failed")),
+        (job(runner=OTHER, attempt=1, once=True), {"unchanged_s": 10}, (None, "undo", "undecided")),
+        (job(runner=Runner("a", "1"), attempt=1), {}, (None, "second", None)),
+        (job(aborted_by="bob", runner=OTHER), {}, None),
+        (job(aborted_by="bob", no_return=True), {}, (None, "undo", "aborted")),
+        (job(aborted_by="bob", step=0), {}, (None, None, "aborted")),
+        (job(aborted_by="bob", step=0, outcome=JobOutcome.ABORTED), {}, (ME, "undo", "aborted")),
+        (job(aborted_by="bob", step=2), {}, (None, None, "succeeded")),
+        (job(), {"knows_subject": False, "unchanged_s": 59}, None),
+        (job(), {"knows_subject": False, "unchanged_s": 60}, (None, None, "aborted")),
+    ],
+)
+def test_what_an_agent_writes(before: Job, seen: dict, after: tuple | None) -> None:
+    changed = rules.next_record(before, rules.Observer(ME, 5.0, **{"unchanged_s": 0.0, "knows_step": True, **seen}))
+    assert (changed and (changed.runner, changed.current and changed.current.name, changed.outcome)) == after
+
+
+def test_a_failed_undo_keeps_the_first_outcome_and_both_causes() -> None:
+    refused = rules.failed(job(schedule="daily"), JobOutcome.REFUSED, "one", "a", 0)
+    changed = rules.failed(refused, JobOutcome.FAILED, "two", "a", 0)
+    assert (changed.outcome, changed.current, "one" in changed.sentence, "two" in changed.sentence) == ("skipped", None, True, True)
+
+
+def test_the_newest_success_outlives_other_reports() -> None:
+    summary, deleted = rules.with_report(Summary(), job(identity="good", outcome=JobOutcome.SUCCEEDED, ended_wall_s=7.0))
+    for number in range(102):
+        outcome = JobOutcome.SKIPPED if number else JobOutcome.FAILED
+        summary, surplus = rules.with_report(summary, job(identity=str(number), outcome=outcome, schedule="daily"))
+        deleted += surplus
+    assert (deleted, summary.reports[:2], len(summary.reports)) == (("0", "1"), ("good", "2"), 101)
+    assert (summary.last.identity, summary.success_wall_s, summary.missed, summary.has_failed) == ("0", 7.0, 102, True)
+    summary, deleted = rules.with_report(summary, job(identity="new", outcome=JobOutcome.SUCCEEDED))
+    assert (deleted, summary.missed, summary.has_failed) == (("good", "2"), 0, False)

@@ -1,0 +1,44 @@
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from types import SimpleNamespace
+
+import structlog
+
+from agent.configuration.loader import load
+from agent.coordination.local.coordinator import LocalCoordinator
+from agent.coordination.measured import MeasuredCoordinator
+from agent.groups import Groups
+from agent.jobs.host import Host
+from agent.jobs.service import Jobs
+from agent.reporting.events import EventLog
+from agent.toolkit.clock import SystemClock
+from tests.polling import eventually_async, holds_async
+
+
+async def test_the_coordinator_is_asked_about_jobs_only_once_they_are_configured(tmp_path: Path) -> None:
+    def configured(**keys: object):
+        group = {"engine": "postgres", "members": {"a": {"data_dir": "/nowhere"}}, "postgres": {"socket_dir": "/nowhere"}, **keys}
+        tree = {"coordination": {"local": {"path": str(tmp_path / "db")}}, "nodes": {"a": {}}, "groups": {"g": group}}
+        (tmp_path / "quorate.yaml").write_text(json.dumps(tree))
+        return load(tmp_path / "quorate.yaml", {})
+
+    clock, requests = SystemClock(), []
+    coordinator = MeasuredCoordinator(await LocalCoordinator.open(tmp_path / "db", clock), clock, lambda *asked: requests.append(asked))
+    audit, loops = (
+        EventLog(clock, structlog.get_logger()),
+        {"g": SimpleNamespace(tools=SimpleNamespace(knowledge=SimpleNamespace(reading=None)))},
+    )
+    groups = Groups(clock, coordinator, audit, loops, {})
+    jobs = Jobs(Host("a", "1", clock, coordinator, audit, tmp_path, configured(), groups, loops, lambda: None, lambda _: None))
+    try:
+        await jobs.take(configured())
+        await holds_async(lambda: jobs.look() or not requests, 0.5)
+        await jobs.take(configured(drills={"switchover": {"schedule": "0 0 29 2 *"}}))
+        (scheduled,) = await eventually_async(lambda: jobs.status.kinds)
+        assert (scheduled.kind, scheduled.next_wall_s > clock.wall_s(), bool(requests)) == ("switchover-drill", True, True)
+        assert (await (await jobs.control()).listing("", "", 10)).reports == ()  # a new schedule makes up for no earlier time
+    finally:
+        await jobs.stop()
+        await coordinator.close()

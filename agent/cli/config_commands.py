@@ -135,7 +135,7 @@ def _ask_servers(configuration: Configuration, node: str) -> Findings:
     return Findings(tuple(fault for each in found for fault in each.faults), tuple(caution for each in found for caution in each.cautions))
 
 
-async def _ask_consul(configuration: Configuration, node: str, site: str | None) -> Findings:
+async def _ask_consul(configuration: Configuration, node: str, site: str | None = None) -> Findings:
     """A denied token is a fault. A Consul that does not answer is a caution, because an agent starts without it."""
     if configuration.coordination.consul is None:
         return Findings()

@@ -65,8 +65,9 @@ def has_sites(configuration: Configuration) -> bool:
 
 def nodes_sharing_coordinator(configuration: Configuration, node: str) -> tuple[str, ...]:
     """The nodes whose check results reach this one, including itself: all of them, or those of its site if that has its own Consul."""
-    own = configuration.nodes[node].site
-    return tuple(name for name, other in configuration.nodes.items() if other.site == own or not consul_sites(configuration))
+    if not consul_sites(configuration):
+        return tuple(configuration.nodes)
+    return tuple(name for name, other in configuration.nodes.items() if other.site == configuration.nodes[node].site)
 
 
 def _sites_of(configuration: Configuration, group: Group) -> Sites | None:

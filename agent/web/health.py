@@ -43,6 +43,7 @@ LEADERSHIP: Mapping[Status, tuple[Situation | SentinelSituation, ...]] = {
         Situation.WENT_BACK,
         Situation.UNREADABLE,
         Situation.KEY_LOST,
+        Situation.AWAITING_SITE,
         Situation.STRAY_PRIMARY,
         Situation.LATE,
         Situation.CRASHED,

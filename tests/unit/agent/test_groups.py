@@ -46,7 +46,7 @@ class Followed:
 
 def groups(store: object, situation: Situation = Situation.LEADING, job: JobMarker | None = None, **followed: Followed) -> Groups:
     reading = SimpleNamespace(entries={} if job is None else {marker_key("pg-main"): Entry(encode(job), 1)})
-    tools = SimpleNamespace(knowledge=SimpleNamespace(reading=reading))
+    tools = SimpleNamespace(knowledge=SimpleNamespace(reading=reading), coordinator=store)
     loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation), tools=tools)
     audit = EventLog(ShiftedClock(), structlog.get_logger())
     return Groups(ShiftedClock(), store, audit, {"pg-main": loop}, followed)  # type: ignore[arg-type, dict-item]
@@ -104,7 +104,8 @@ FAILOVER = OrderRequest(OrderKind.FAILOVER, "pg2")
 
 
 def seeing(store: object, view: View) -> Groups:
-    loop = SimpleNamespace(decision=decide(Memory(), view, NOW))
+    tools = SimpleNamespace(coordinator=store, coordinator_for=lambda _request: store)
+    loop = SimpleNamespace(decision=decide(Memory(), view, NOW), fresh_view=lambda: view, tools=tools)
     return Groups(ShiftedClock(), store, EventLog(ShiftedClock(), structlog.get_logger()), {"pg-main": loop}, {})  # type: ignore[arg-type, dict-item]
 
 

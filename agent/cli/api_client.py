@@ -81,6 +81,14 @@ class ApiClient:
     def preferring(self, node: str) -> ApiClient:
         return replace(self, addresses=tuple(sorted(self.addresses, key=lambda address: address[0] != node)))
 
+    def answers(self, node: str, timeout_s: float) -> bool:
+        """Whether the node's agent shows within this time that it is running."""
+        try:
+            _within(timeout_s, lambda: self.only(node).get("/livez"))
+        except (TimeoutError, NobodyAnswered, Refused):
+            return False
+        return True
+
     def get(self, path: str, also: int = http.client.OK) -> ApiResponse:
         """The first good answer (status 200 or `also`). Raises Refused when an agent said no, NobodyAnswered when none could say."""
         silent: list[str] = []

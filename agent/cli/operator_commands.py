@@ -16,12 +16,28 @@ import os
 import socket
 import sys
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.options import Asked, GroupArgument, NobodyAnswered, Output, Refused, asking, note, own_node, refuse_unknown, say, say_json
+from agent.cli.options import (
+    Asked,
+    GroupArgument,
+    GroupOrAllArgument,
+    NobodyAnswered,
+    Output,
+    Refused,
+    SiteOption,
+    asking,
+    note,
+    own_node,
+    refuse_unknown,
+    refuse_with_site,
+    say,
+    say_json,
+)
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import has_passed
@@ -60,22 +76,36 @@ class IntentRequest:
 
 @asking(app)
 def switchover(
-    group: GroupArgument,
+    group: GroupOrAllArgument = None,
     to: Annotated[
         str | None, typer.Option("--to", metavar="NODE", help="Member to promote (default: the best).", show_default=False)
     ] = None,
     reason: ReasonOption = "",
     *,
     asked: Asked,
+    site: SiteOption = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="With --site, print the plan and change nothing.")] = False,
     yes: YesOption = False,
     no_wait: NoWaitOption = False,
 ) -> None:
-    """Switch over to another member.
+    """Switch over to another member or site.
 
-    Shuts the primary down cleanly and promotes a standby. No committed write is lost.
+    Shuts the primary down cleanly and promotes a standby. No committed write is lost. With --site, all groups that have `sites` move there
+    at the same time. Use that for a planned move and for failback.
 
     Example: quorate switchover pg-main --to pg2 --reason "kernel update of pg1"
     """
+    if site is not None:
+        from agent.cli.override_commands import Confirmation  # noqa: PLC0415 - it imports this module
+        from agent.cli.site_move import SiteRequest, move_to_site  # noqa: PLC0415 - the same
+
+        refuse_with_site({"--to": to, "--no-wait": no_wait})
+        move_to_site(SiteRequest("switchover", site, group), Confirmation(reason, dry_run, yes, accepts_loss=False), asked)
+        return
+    if group is None:
+        raise UsageError("expected GROUP, or --site for all groups (see: quorate switchover --help)")
+    if dry_run:
+        raise UsageError(f"--dry-run needs --site. For the candidates of a switchover, run `quorate explain {group}`")
     question = f"Switch {group} over to {to or 'the best candidate'}? Clients will be disconnected briefly."
     order = IntentRequest("switchover", group, to, reason, question, yes=yes, wait=not no_wait)
     carry_out(order, asked.configuration(), asked)
@@ -114,14 +144,16 @@ def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) 
                 note(f"warning: {warning}")
     if not order.yes and sys.stdin.isatty() and not agrees(order.question):
         raise Refused("cancelled")
-    wish = {"kind": order.kind, "group": order.group, "node": order.node, "who": who(), "why": order.reason}
-    answer = client.post("/api/v1/intents", wish)
+    identity = submit_intent(client, order.kind, order.group, order.node, order.reason)
+    _report(order, asked.output, identity, follow_intent(client, order.group, identity) if order.wait else None)
+
+
+def submit_intent(client: ApiClient, kind: str, group: str, node: str | None, reason: str) -> str:
+    """Returns the request's ID."""
+    answer = client.post("/api/v1/intents", {"kind": kind, "group": group, "node": node, "who": who(), "why": reason})
     identity = str(json.loads(answer.body)["identity"])
-    note(f"submitted the {order.kind} request for {order.group} to {answer.node} (ID {identity})")
-    if not order.wait:
-        _report(order, asked.output, identity, None)
-        return
-    _report(order, asked.output, identity, _wait(client, order.group, identity))
+    note(f"submitted the {kind} request for {group} to {answer.node} (ID {identity})")
+    return identity
 
 
 def agrees(question: str) -> bool:
@@ -155,13 +187,17 @@ def who() -> str:
     return f"{user}@{socket.gethostname()}"
 
 
-def _wait(client: ApiClient, group: str, identity: str) -> StoredIntent:
-    """Poll until the intent has ended, and say each change that is seen. Raises NobodyAnswered when nobody can tell."""
+def follow_intent(
+    client: ApiClient, group: str, identity: str, interrupted: Callable[[], bool] = lambda: False, label: str = ""
+) -> StoredIntent | None:
+    """Poll until the request has ended, and print each change after `label`. None after an interrupt. Raises NobodyAnswered."""
     from agent.coordination.intents import StoredIntent  # noqa: PLC0415 - slow; only when a command runs
 
     shown, silence, clock = "", "", SystemClock()
     end = clock.now().after(WAIT_S)
     while not has_passed(end, clock.now()):
+        if interrupted():
+            return None
         try:
             intent = client.read(StoredIntent, f"/api/v1/intents/{group}/{identity}")
             if intent.outcome is not None:
@@ -171,7 +207,7 @@ def _wait(client: ApiClient, group: str, identity: str) -> StoredIntent:
         except NobodyAnswered as error:
             seen = silence = str(error)
         if seen != shown:
-            note(f"  {seen}")
+            note(f"  {label}{seen}")
             shown = seen
         time.sleep(POLL_S)
     raise NobodyAnswered(silence or f"the request did not finish within {WAIT_S:.0f} s. See: quorate status {group}")

@@ -9,7 +9,7 @@ import json
 import os
 import socket
 import sys
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import wraps
@@ -67,6 +67,13 @@ TokenOption = Annotated[
     ),
 ]
 GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Name of the failover group.", show_default=False)]
+GroupOrAllArgument = Annotated[
+    str | None, typer.Argument(metavar="[GROUP]", help="Name of the failover group. Optional with --site.", show_default=False)
+]
+SiteOption = Annotated[
+    str | None,
+    typer.Option("--site", metavar="SITE", help="Promote this site's best member, in GROUP or in all groups.", show_default=False),
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +156,13 @@ def refuse_unknown(what: str, name: str, known: Collection[str]) -> None:
         from agent.configuration.wording import nearest  # noqa: PLC0415 - the same
 
         raise UsageError(f"unknown {what} {name}{nearest(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
+
+
+def refuse_with_site(given: Mapping[str, object]) -> None:
+    """Raises UsageError if one of these options is set."""
+    for option, value in given.items():
+        if value not in (None, False):
+            raise UsageError(f"{option} cannot be combined with --site")
 
 
 def say(line: str) -> None:

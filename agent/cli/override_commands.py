@@ -14,7 +14,20 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from agent.cli.operator_commands import ReasonOption, YesOption, agrees, prompt, refuse_stranger, who
-from agent.cli.options import Asked, GroupArgument, Output, Refused, asking, note, refuse_unknown, say, say_json
+from agent.cli.options import (
+    Asked,
+    GroupArgument,
+    GroupOrAllArgument,
+    Output,
+    Refused,
+    SiteOption,
+    asking,
+    note,
+    refuse_unknown,
+    refuse_with_site,
+    say,
+    say_json,
+)
 from agent.toolkit.errors import UsageError
 
 if TYPE_CHECKING:
@@ -22,16 +35,17 @@ if TYPE_CHECKING:
     from agent.cli.override_progress import Result
     from agent.configuration.model import Configuration
     from agent.reporting.orders import PlanStatus
+    from agent.reporting.status import OrderStatus
 
 MAX_REASON = 300
 
 app = typer.Typer()
 
-ToOption = Annotated[str, typer.Option("--to", metavar="NODE", help="Member to promote.", show_default=False)]
+ToOption = Annotated[str | None, typer.Option("--to", metavar="NODE", help="Member to promote.", show_default=False)]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Print the plan and change nothing.")]
 AssumeDownOption = Annotated[
     list[str] | None,
-    typer.Option("--assume-down", metavar="NODES", help="Comma-separated nodes that you know to be down.", show_default=False),
+    typer.Option("--assume-down", metavar="NODES", help="Comma-separated nodes or sites that you know to be down.", show_default=False),
 ]
 AcceptOption = Annotated[bool, typer.Option("--accept-data-loss", help="With --yes, confirm a plan that may lose data.")]
 
@@ -41,7 +55,7 @@ class Arguments:
     """What to plan, as the API takes it."""
 
     kind: str
-    node: str
+    node: str | None
     assume_down: tuple[str, ...] = ()
     restored: bool = False
     rewind: bool = False
@@ -56,14 +70,19 @@ class Confirmation:
     yes: bool
     accepts_loss: bool
 
+    def __post_init__(self) -> None:
+        if len(self.reason) > MAX_REASON:
+            raise UsageError(f"--reason: expected at most {MAX_REASON} characters")
+
 
 @asking(app)
 def failover(
-    group: GroupArgument,
-    to: ToOption,
+    group: GroupOrAllArgument = None,
+    to: ToOption = None,
     reason: ReasonOption = "",
     *,
     asked: Asked,
+    site: SiteOption = None,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
     accept_data_loss: AcceptOption = False,
@@ -75,16 +94,17 @@ def failover(
 
     Example: quorate failover pg-main --to pg2 --dry-run
     """
-    _override(group, Arguments("failover", to), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
+    _promote(group, site, Arguments("failover", to), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
 
 
 @asking(app)
 def recover(
-    group: GroupArgument,
-    to: ToOption,
+    group: GroupOrAllArgument = None,
+    to: ToOption = None,
     reason: ReasonOption = "",
     *,
     asked: Asked,
+    site: SiteOption = None,
     assume_down: AssumeDownOption = None,
     restored: Annotated[bool, typer.Option("--restored", help="The member's data was restored, and replaces all other data.")] = False,
     dry_run: DryRunOption = False,
@@ -96,10 +116,14 @@ def recover(
     Use it after a lost quorum, a lost or restored Consul, the loss of a paused leader, or a point-in-time restore. Every node must take
     part or be named in --assume-down. If a node that is assumed down still runs a primary, there will be two primaries.
 
+    After the loss of a site, --site with --assume-down recovers all groups that have `sites` in another one.
+
     Example: quorate recover pg-main --to pg2 --assume-down pg1 --dry-run
     """
     down = tuple(name.strip() for names in assume_down or () for name in names.split(","))
-    _override(group, Arguments("recover", to, down, restored), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
+    if "" in down:
+        raise UsageError("--assume-down: expected nodes or sites separated by commas")
+    _promote(group, site, Arguments("recover", to, down, restored), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
 
 
 @asking(app)
@@ -124,52 +148,58 @@ def reinit(
     _override(group, Arguments("reinit", member, rewind=rewind), Confirmation(reason, dry_run, yes, accept_data_loss), asked)
 
 
+def _promote(group: str | None, site: str | None, arguments: Arguments, given: Confirmation, asked: Asked) -> None:
+    if site is not None:
+        from agent.cli.site_move import SiteRequest, move_to_site  # noqa: PLC0415 - it imports this module
+
+        refuse_with_site({"--to": arguments.node, "--restored": arguments.restored})
+        move_to_site(SiteRequest(arguments.kind, site, group, arguments.assume_down), given, asked)
+    elif group is None or arguments.node is None:
+        raise UsageError(f"expected GROUP and --to, or --site (see: quorate {arguments.kind} --help)")
+    else:
+        _override(group, arguments, given, asked)
+
+
 def _override(group: str, arguments: Arguments, given: Confirmation, asked: Asked) -> None:
     from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts  # noqa: PLC0415 - slow; only when a command runs
-    from agent.reporting.status import OrderStatus  # noqa: PLC0415 - the same
 
     configuration = asked.configuration()
-    _validate(configuration, group, arguments, given)
+    _validate(configuration, group, arguments)
     client = asked.client(configuration).among({*configuration.groups[group].members, *configuration.groups[group].witnesses})
-    planner, plan = _plan(client, group, arguments)
+    planner, plan = plan_order(client, group, arguments)
     if not plan.refusal:
-        _print_plan(plan, asked.output)
-    if refusal := plan.refusal or ("" if given.dry_run else _unconfirmed(group, plan, given)):
+        print_plan(plan, asked.output)
+    if refusal := plan.refusal or ("" if given.dry_run else unconfirmed(group, given, needs_acceptance=plan.needs_acceptance)):
         if asked.output is Output.JSON:
             _report(group, arguments, plan, Result("refused", refusal), asked.output)
         raise Refused(refusal)
     if given.dry_run:
         _report(group, arguments, plan, Result("planned", "this was a dry run, so nothing was changed"), asked.output)
         return
-    body = asdict(arguments) | {"token": plan.token, "accept_data_loss": plan.needs_acceptance, "who": who(), "why": given.reason}
     with deferred_interrupts() as interrupted:
-        order = client.only(planner).post(f"/api/v1/groups/{group}/orders", body).parsed(OrderStatus)
-        note(f"submitted the {arguments.kind} order for {group} to {planner} (ID {order.identity})")
+        order = submit_order(client.only(planner), group, arguments, plan, given.reason)
         result = OrderWatch(client.preferring(planner), group, order, interrupted).follow()
     _report(group, arguments, plan, result, asked.output, order.identity)
     raise typer.Exit(result.exit_code)
 
 
-def _validate(configuration: Configuration, group: str, arguments: Arguments, given: Confirmation) -> None:
+def _validate(configuration: Configuration, group: str, arguments: Arguments) -> None:
     """The agent validates --assume-down, because a node that was removed from this file may still be a voter."""
     refuse_unknown("group", group, configuration.groups)
     if configuration.groups[group].is_led_elsewhere:
         raise Refused(f"Redis Sentinel fails over {group}, so {arguments.kind} does not apply to it")
-    refuse_stranger(configuration, group, arguments.node, "" if arguments.kind == "reinit" else "--to ")
-    if "" in arguments.assume_down:
-        raise UsageError("--assume-down: expected node names separated by commas")
+    refuse_stranger(configuration, group, arguments.node or "", "" if arguments.kind == "reinit" else "--to ")
     if arguments.node in arguments.assume_down:
         raise UsageError(f"{arguments.node} cannot be both promoted and assumed down")
-    if len(given.reason) > MAX_REASON:
-        raise UsageError(f"--reason: expected at most {MAX_REASON} characters")
 
 
-def _plan(client: ApiClient, group: str, arguments: Arguments) -> tuple[str, PlanStatus]:
-    """The node that made the plan, and the plan."""
+def plan_order(client: ApiClient, group: str, arguments: Arguments, site: str | None = None) -> tuple[str, PlanStatus]:
+    """The node that made the plan, and the plan. With `site`, the agent chooses the member."""
     from agent.reporting.orders import PlanStatus  # noqa: PLC0415 - slow; only when a command runs
 
     unknown_route = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
-    answer = client.post(f"/api/v1/groups/{group}/orders/plan", asdict(arguments), also=unknown_route, is_repeatable=True)
+    body = asdict(arguments) | ({} if site is None else {"site": site})
+    answer = client.post(f"/api/v1/groups/{group}/orders/plan", body, also=unknown_route, is_repeatable=True)
     if answer.status not in unknown_route:
         return answer.node, answer.parsed(PlanStatus)
     if answer.sentence == "unknown group":
@@ -177,7 +207,18 @@ def _plan(client: ApiClient, group: str, arguments: Arguments) -> tuple[str, Pla
     raise Refused(f"the agent on {answer.node} is too old for this command. Finish the upgrade first")
 
 
-def _print_plan(plan: PlanStatus, output: Output) -> None:
+def submit_order(client: ApiClient, group: str, arguments: Arguments, plan: PlanStatus, reason: str) -> OrderStatus:
+    """`client` must be that of the node that made the plan."""
+    from agent.reporting.status import OrderStatus  # noqa: PLC0415 - slow; only when a command runs
+
+    body = asdict(arguments) | {"token": plan.token, "accept_data_loss": plan.needs_acceptance, "who": who(), "why": reason}
+    answer = client.post(f"/api/v1/groups/{group}/orders", body)
+    order = answer.parsed(OrderStatus)
+    note(f"submitted the {arguments.kind} order for {group} to {answer.node} (ID {order.identity})")
+    return order
+
+
+def print_plan(plan: PlanStatus, output: Output) -> None:
     from agent.reporting.orders import loss_text  # noqa: PLC0415 - slow; only when a command runs
 
     show = note if output is Output.JSON else say
@@ -189,14 +230,14 @@ def _print_plan(plan: PlanStatus, output: Output) -> None:
         show(f"Warning: {warning}")
 
 
-def _unconfirmed(group: str, plan: PlanStatus, given: Confirmation) -> str:
+def unconfirmed(name: str, given: Confirmation, *, needs_acceptance: bool) -> str:
     """Ask the operator unless the options confirm the plan. Returns the reason why it is not confirmed, if any."""
-    if given.yes and (given.accepts_loss or not plan.needs_acceptance):
+    if given.yes and (given.accepts_loss or not needs_acceptance):
         return ""
     if sys.stdin is None or not sys.stdin.isatty():
-        options = "--yes --accept-data-loss" if plan.needs_acceptance else "--yes"
+        options = "--yes --accept-data-loss" if needs_acceptance else "--yes"
         return f"nothing was changed, because there is no terminal to confirm the plan. To confirm it, pass {options}"
-    is_confirmed = prompt(f'Type "{group}" to accept this and continue') == group if plan.needs_acceptance else agrees("Continue?")
+    is_confirmed = prompt(f'Type "{name}" to accept this and continue') == name if needs_acceptance else agrees("Continue?")
     return "" if is_confirmed else "cancelled; nothing was changed"
 
 

@@ -62,10 +62,10 @@ def deferred_interrupts() -> Iterator[Callable[[], bool]]:
 
 
 class OrderWatch:
-    """Polls one order and its group, and prints each change."""
+    """Polls one order and its group, and prints each change after `label`."""
 
-    def __init__(self, client: ApiClient, group: str, order: OrderStatus, interrupted: Callable[[], bool]) -> None:
-        self._client, self._group, self._order, self._interrupted = client, group, order, interrupted
+    def __init__(self, client: ApiClient, group: str, order: OrderStatus, interrupted: Callable[[], bool], label: str = "") -> None:
+        self._client, self._group, self._order, self._interrupted, self._label = client, group, order, interrupted, label
         self._path = f"/api/v1/groups/{group}/orders/{order.identity}"
         self._see = f"See: quorate status {group}"
         self._clock = SystemClock()
@@ -102,7 +102,7 @@ class OrderWatch:
 
     def _withdraw(self) -> bool:
         """Whether the order is known to be closed. A withdrawal can be repeated, and any agent can carry it out."""
-        note("withdrawing the order")
+        note(f"{self._label}withdrawing the order")
         end = self._clock.now().after(WITHDRAW_S)
         while self._order.outcome is None and not has_passed(end, self._clock.now()):
             try:
@@ -178,7 +178,7 @@ class OrderWatch:
 
     def _show(self, line: str) -> None:
         if line != self._shown:
-            note(f"  {line}")
+            note(f"  {self._label}{line}")
             self._shown = line
 
 

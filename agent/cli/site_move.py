@@ -1,0 +1,239 @@
+"""`--site` of `quorate switchover`, `failover` and `recover`: promotes the best member of a site in each group, all at the same time.
+
+Nothing is submitted unless the plans of all groups are acceptable. A group that is already in the site is skipped, so the command can be
+repeated after a partial failure. If each site has its own Consul, a switchover is a recovery order that may lose nothing.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from functools import partial
+
+import typer
+
+from agent.cli.api_client import ApiClient
+from agent.cli.main import CANNOT_TELL, INTERRUPTED, NO, OK
+from agent.cli.operator_commands import follow_intent, submit_intent
+from agent.cli.options import Asked, NobodyAnswered, Output, Refused, say, say_json
+from agent.cli.override_commands import Arguments, Confirmation, plan_order, print_plan, submit_order, unconfirmed
+from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts
+from agent.configuration.group_spec import consul_sites
+from agent.configuration.model import Configuration
+from agent.configuration.site_choice import groups_for_site, nodes_named
+from agent.decision.command import IntentOutcome
+from agent.decision.explain import Blocker
+from agent.decision.view import ServiceState
+from agent.reporting.group_status import UNHEARD
+from agent.reporting.orders import ONLY_TOO_EARLY, PlanStatus
+from agent.reporting.status import GroupStatus
+from agent.toolkit.errors import UsageError
+
+SWITCHOVER = "switchover"
+PROBE_S = 0.5
+"""How long the agents that are assumed down get to contradict that. It passes while the groups are planned."""
+
+
+@dataclass(frozen=True, slots=True)
+class SiteRequest:
+    """The arguments of the command. `group` is None for all groups, and `assume_down` names nodes and sites."""
+
+    kind: str
+    site: str
+    group: str | None
+    assume_down: tuple[str, ...] = ()
+
+    def command_line(self, group: str | None) -> str:
+        down = f" --assume-down {','.join(self.assume_down)}" if self.assume_down else ""
+        return f"quorate {self.kind}{f' {group}' if group else ''} --site {self.site}{down}"
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    """The part of one group. It has a `result` once it has ended, or if there is nothing to submit."""
+
+    group: str
+    client: ApiClient
+    planner: str = ""
+    arguments: Arguments | None = None
+    """None for an ordinary switchover, which is no order."""
+    plan: PlanStatus | None = None
+    result: Result | None = None
+    identity: str | None = None
+
+
+def move_to_site(request: SiteRequest, given: Confirmation, asked: Asked) -> None:
+    configuration = asked.configuration()
+    moves = _plan_all(configuration, request, asked.client(configuration))
+    plans = [move.plan for move in moves if move.result is None and move.plan is not None]
+    refusal = _refusal(moves)
+    if not refusal and plans:
+        _print_plans(plans, asked.output)
+        if not given.dry_run:
+            refusal = unconfirmed(request.site, given, needs_acceptance=any(plan.needs_acceptance for plan in plans)) or _changed(moves)
+    if refusal:
+        if asked.output is Output.JSON:
+            _report(request, _ended(moves, Result("refused", "nothing was changed")), Result("refused", refusal), asked.output)
+        raise Refused(refusal)
+    if given.dry_run:
+        planned = Result("planned", "this was a dry run, so nothing was changed", OK)
+        _report(request, _ended(moves, Result("planned", "nothing was changed", OK)), planned, asked.output)
+        return
+    with deferred_interrupts() as interrupted, ThreadPoolExecutor(len(moves)) as pool:
+        moves = list(pool.map(partial(_carry_out, reason=given.reason, interrupted=interrupted), moves))
+    result = _summary(request, {move.group: move.result for move in moves if move.result is not None})
+    _report(request, moves, result, asked.output)
+    raise typer.Exit(result.exit_code)
+
+
+# ------------------------------------------------------------------ the plans
+
+
+def _plan_all(configuration: Configuration, request: SiteRequest, client: ApiClient) -> list[Move]:
+    groups = groups_for_site(configuration, request.site, request.group)
+    there, down = nodes_named(configuration, (request.site,)), nodes_named(configuration, request.assume_down)
+    if there <= down:
+        raise UsageError(f"site {request.site} cannot be both promoted and assumed down")
+    nearest_first = replace(client, addresses=tuple(sorted(client.addresses, key=lambda address: address[0] not in there)))
+    with ThreadPoolExecutor(len(groups) + len(down)) as pool:
+        answers = {node: pool.submit(client.answers, node, PROBE_S) for node in sorted(down)}
+        planned = [pool.submit(_plan, configuration, request, nearest_first, group) for group in groups]
+    if running := [node for node, answer in answers.items() if answer.result()]:
+        instead = f"For a planned move, use `{replace(request, kind=SWITCHOVER, assume_down=()).command_line(request.group)}`"
+        refused = Result("refused", f"--assume-down names {', '.join(running)}, where the agent is running. {instead}")
+        return [Move(group, client, result=refused) for group in groups]
+    return [each.result() for each in planned]
+
+
+def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient, group: str) -> Move:
+    """The agents that are assumed down are not asked."""
+    nodes = {*configuration.groups[group].members, *configuration.groups[group].witnesses}
+    there, down = nodes_named(configuration, (request.site,)), nodes_named(configuration, request.assume_down) & nodes
+    client = client.among(nodes - down)
+    arguments = Arguments("recover" if request.kind == SWITCHOVER else request.kind, None, tuple(sorted(down)))
+    planner, plan = plan_order(client, group, arguments, request.site)
+    client = client.preferring(planner)
+    status = client.read(GroupStatus, f"/api/v1/groups/{group}")
+    move, primary = Move(group, client, planner, replace(arguments, node=plan.node)), _primary(status)
+    has_one_consul = not consul_sites(configuration)
+    if primary in there and (plan.refusal or request.kind == SWITCHOVER):
+        return replace(move, result=Result("skipped", f"{primary} in site {request.site} is already the leader", OK))
+    if primary is not None and primary not in down and request.assume_down and has_one_consul:
+        return replace(move, result=Result("skipped", f"{primary} is the leader, and the group needs no recovery", OK))
+    if request.kind == SWITCHOVER:
+        plan = _switchover_plan(status, plan, there, is_order=not has_one_consul)
+        move = replace(move, arguments=None) if has_one_consul else move
+    for_one, for_site = f"quorate recover {group} --to {plan.node}", SiteRequest("recover", request.site, None).command_line(request.group)
+    plan = replace(plan, command=request.command_line(group), refusal=plan.refusal.replace(for_one, for_site))
+    return replace(move, plan=plan, result=Result("refused", plan.refusal) if plan.refusal else None)
+
+
+def _primary(status: GroupStatus) -> str | None:
+    """The leader, if it is known to run the primary under a valid lease."""
+    if {Blocker.BLIND, Blocker.WENT_BACK, Blocker.NO_LEASE} & {*status.blockers}:
+        return None
+    running = {member.name for member in status.members if member.state is ServiceState.PRIMARY and member.problem not in UNHEARD}
+    return status.leader if status.leader in running else None
+
+
+def _switchover_plan(status: GroupStatus, recovery: PlanStatus, there: set[str], *, is_order: bool) -> PlanStatus:
+    """`recovery` names the best member of the site, if there is one, even if it is refused."""
+    if status.paused:
+        return replace(recovery, refusal=f"the group is paused. Run `quorate resume {status.name}` first")
+    if _primary(status) is None:
+        return replace(recovery, refusal="no primary is reachable, and a switchover needs one. See: quorate status")
+    if is_order and not recovery.refusal and recovery.loss is not None:
+        return replace(recovery, refusal=f"a switchover must lose nothing, but {recovery.loss.sentence}. See: quorate status")
+    if is_order or not recovery.node:
+        return replace(recovery, warnings=(*recovery.warnings, *status.warnings))
+    node = next((heir for heir in status.heirs if heir in there), recovery.node)
+    problem = next((each.problem for each in status.members if each.name == node and node not in status.heirs), "")
+    steps = (f"Stop the primary on {status.leader} cleanly. Clients are disconnected.", f"Promote {node}.")
+    refusal = problem and f"{node} cannot be promoted ({problem})"
+    return PlanStatus(recovery.command, refusal, steps, status.warnings, None, needs_acceptance=False, token="", node=node)
+
+
+def _refusal(moves: Sequence[Move]) -> str:
+    """One message for all groups. A wait is reported only if nothing else is wrong, and then the longest."""
+    groups: dict[str, list[str]] = {}
+    for move in moves:
+        if move.result is not None and move.result.exit_code != OK:
+            groups.setdefault(move.result.sentence, []).append(move.group)
+    waits = {sentence: int(found[1]) for sentence in groups if (found := re.search(rf"{ONLY_TOO_EARLY} (\d+)", sentence))}
+    if waits and waits.keys() == groups.keys():
+        return f"nothing was changed, because {max(waits, key=waits.__getitem__)}"
+    reasons = [f"{', '.join(names)}: {sentence}" for sentence, names in groups.items() if sentence not in waits]
+    return ". ".join(("nothing was changed", *reasons)) if reasons else ""
+
+
+def _print_plans(plans: Sequence[PlanStatus], output: Output) -> None:
+    """Each warning is printed once, at the end."""
+    warnings = tuple(dict.fromkeys(warning for plan in plans for warning in plan.warnings))
+    for plan in plans:
+        print_plan(replace(plan, warnings=warnings if plan is plans[-1] else ()), output)
+
+
+def _changed(moves: Sequence[Move]) -> str:
+    """An agent refuses an order whose plan has changed, for example during the prompt, but by then other groups would have moved."""
+    for move in moves:
+        if move.result is None and move.arguments is not None and move.plan is not None:
+            _, plan = plan_order(move.client.only(move.planner), move.group, move.arguments)
+            if plan.token != move.plan.token:
+                return f"nothing was changed, because {move.group} has changed since the plan was made. Run the command again"
+    return ""
+
+
+# ------------------------------------------------------------------ carrying them out
+
+
+def _carry_out(move: Move, reason: str, interrupted: Callable[[], bool]) -> Move:
+    if move.result is not None or move.plan is None:
+        return move
+    label = f"{move.group}: "
+    try:
+        if move.arguments is not None:
+            order = submit_order(move.client.only(move.planner), move.group, move.arguments, move.plan, reason)
+            return replace(move, identity=order.identity, result=OrderWatch(move.client, move.group, order, interrupted, label).follow())
+        move = replace(move, identity=submit_intent(move.client, SWITCHOVER, move.group, move.plan.node, reason))
+        intent = follow_intent(move.client, move.group, str(move.identity), interrupted, label)
+    except Refused as error:
+        return replace(move, result=Result("refused", str(error)))
+    except NobodyAnswered as error:
+        return replace(move, result=Result("unknown", str(error), CANNOT_TELL))
+    if intent is None or intent.outcome is None:
+        return replace(move, result=Result("running", "stopped watching; the switchover continues. See: quorate status", INTERRUPTED))
+    return replace(move, result=Result(intent.outcome.value, intent.sentence, OK if intent.outcome is IntentOutcome.DONE else NO))
+
+
+def _ended(moves: Sequence[Move], result: Result) -> list[Move]:
+    return [replace(move, result=move.result or result) for move in moves]
+
+
+def _summary(request: SiteRequest, results: Mapping[str, Result]) -> Result:
+    if left := [group for group, result in results.items() if result.outcome not in ("done", "skipped")]:
+        worst = max((results[group] for group in left), key=lambda result: result.exit_code)
+        again = f"Check `quorate status`, then run the command again; it skips the groups that are in site {request.site}"
+        return Result(worst.outcome, f"the {request.kind} of {', '.join(left)} is not complete. {again}", worst.exit_code)
+    moved = [group for group, result in results.items() if result.outcome == "done"]
+    sentence = f"site {request.site} has the leader of {', '.join(moved)}" if moved else "there was nothing to do"
+    return Result("done", sentence, max(result.exit_code for result in results.values()))
+
+
+def _report(request: SiteRequest, moves: Sequence[Move], whole: Result, output: Output) -> None:
+    ended = [(move, move.result) for move in moves if move.result is not None]
+    if output is Output.JSON:
+        groups = [
+            {"identity": move.identity, "group": move.group, "node": (move.plan and move.plan.node) or None}
+            | {"outcome": result.outcome, "sentence": result.sentence, "notes": result.notes, "plan": move.plan}
+            for move, result in ended
+        ]
+        say_json({"kind": request.kind, "site": request.site, "outcome": whole.outcome, "sentence": whole.sentence, "groups": groups})
+        return
+    for move, result in ended:
+        if result.outcome != "planned":
+            say(f"{move.group}: {result.outcome}, {result.sentence}")
+        for line in result.notes:
+            say(f"  {line}")
+    say(f"{whole.outcome}: {whole.sentence}")

@@ -1,0 +1,201 @@
+"""What is submitted for which plans. tests/integration/test_sites.py runs the commands against real agents."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from agent.cli import site_move
+from agent.decision.order import DataLoss, OrderRequest
+from agent.decision.view import ServiceState
+from agent.reporting.orders import PlanStatus
+from agent.reporting.status import GroupStatus, OrderStatus, WritesStatus
+from agent.toolkit.errors import CoordinationRefused
+from tests.polling import PATIENCE_S
+from tests.unit.agent.cli.conftest import Run, running
+from tests.unit.agent.cli.test_operator_commands import Terminal
+from tests.unit.agent.web.face import PLAN, Face
+
+RECOVER = ("recover", "--site", "west", "--assume-down", "east")
+SWITCHOVER = ("switchover", "--site", "west", "--yes")
+BOTH = ("--yes", "--accept-data-loss")
+LOSSY = replace(PLAN, loss=DataLoss("pg2 lacks 1 KiB", 1024), needs_acceptance=True)
+Configure = Callable[..., Path]
+
+
+@dataclass
+class West(Face):
+    """The agent on pg2, with two groups. A group without a leader has lost it."""
+
+    leaders: dict[str, str | None] = field(default_factory=lambda: {"one": "pg1", "two": "pg1"})
+    plans: dict[str, PlanStatus] = field(default_factory=dict)
+    orders: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    refuses: str = ""
+
+    def group(self, name: str) -> GroupStatus | None:
+        sample, leader = self.document.groups[0], self.leaders[name]
+        members = tuple(replace(m, state=ServiceState.PRIMARY if m.name == leader else ServiceState.STANDBY) for m in sample.members)
+        return replace(sample, name=name, leader=leader, members=members, writes=WritesStatus(taken=bool(leader), node=leader, for_s=1.0))
+
+    def plan_order(self, group: str, *_: object) -> PlanStatus:
+        return replace(self.plans.get(group, PLAN), node="pg2")
+
+    async def submit_order(self, group: str, request: OrderRequest, *_: str, **__: bool) -> OrderStatus:
+        if group == self.refuses:
+            raise CoordinationRefused("no")
+        self.orders[group], self.leaders[group] = request.assume_down, request.node
+        return OrderStatus("o1", request.kind, request.node, "", "", "", 3)
+
+    async def order(self, _: str, identity: str) -> OrderStatus | None:
+        return OrderStatus(identity, "recover", "pg2", "", "", "", 3, outcome="done")
+
+
+@pytest.fixture
+def west() -> West:
+    return West()
+
+
+@pytest.fixture
+def configure(west: West, tmp_path: Path) -> Iterator[Configure]:
+    def write(*, consuls: int = 2, east_port: int = 1) -> Path:
+        (tmp_path / "peer").write_text("00112233445566778899aabbccddeeff")
+        two = {"sites": {"east": {"url": "http://127.0.0.1:3"}, "west": {"url": "http://127.0.0.1:4"}}}
+        apis = {"pg1": ("east", east_port), "pg2": ("west", port), "pg3": ("east" if consuls == 2 else "north", 2)}
+        groups = {
+            name: {
+                "engine": "postgres",
+                "members": {node: {"data_dir": f"/{name}/{node}", "port": 5000 + 10 * n + int(node[2])} for node in ("pg1", "pg2")},
+                "witnesses": ["pg3"],
+                "postgres": {"data_dir": "/data", "socket_dir": "/run"},
+                "sites": {"first": "east"} if consuls == 2 else {},
+            }
+            for n, name in enumerate(("one", "two"))
+        }
+        tree = {
+            "coordination": {"consul": two if consuls == 2 else {"url": "http://127.0.0.1:3"}},
+            "api": {"peer_key_file": str(tmp_path / "peer")},
+            "nodes": {node: {"address": "127.0.0.1", "api": f"127.0.0.1:{at}", "site": site} for node, (site, at) in apis.items()},
+            "groups": groups,
+        }
+        (tmp_path / "quorate.yaml").write_text(yaml.safe_dump(tree))
+        return tmp_path / "quorate.yaml"
+
+    with running(west) as port:
+        yield write
+
+
+def ended(quorate: Run, config: Path, *words: str) -> tuple[int, dict[str, str], dict[str, Any]]:
+    ran = quorate(*words, "--config", config, "--output", "json")
+    assert ran.out, ran.err
+    result = json.loads(ran.out)
+    return ran.code, {each["group"]: each["outcome"] for each in result["groups"]}, result
+
+
+@pytest.mark.parametrize(
+    ("typed", "options", "outcome"),
+    [
+        (None, ("--yes",), "refused"),
+        (None, BOTH, "done"),
+        (None, ("--dry-run", *BOTH), "planned"),
+        ("one\n", (), "refused"),
+        ("west\n", (), "done"),
+    ],
+)
+def test_a_loss_in_one_group_is_confirmed_with_the_name_of_the_site(
+    quorate: Run,
+    configure: Configure,
+    west: West,
+    monkeypatch: pytest.MonkeyPatch,
+    typed: str | None,
+    options: tuple[str, ...],
+    outcome: str,
+) -> None:
+    west.leaders, west.plans = {"one": None, "two": None}, {"two": LOSSY}
+    if typed is not None:
+        monkeypatch.setattr(sys, "stdin", Terminal(typed))
+    assert ended(quorate, configure(), *RECOVER, *options)[:2] == (int(outcome == "refused"), {"one": outcome, "two": outcome})
+    assert west.orders == ({"one": ("pg1", "pg3"), "two": ("pg1", "pg3")} if outcome == "done" else {})
+
+
+@pytest.mark.parametrize(("words", "plan"), [((*RECOVER, *BOTH), replace(PLAN, refusal="no")), (SWITCHOVER, LOSSY)])
+def test_one_unacceptable_plan_stops_all_groups(
+    quorate: Run, configure: Configure, west: West, words: tuple[str, ...], plan: PlanStatus
+) -> None:
+    west.plans = {"two": plan}
+    assert (ended(quorate, configure(), *words)[:2], west.orders) == ((1, {"one": "refused", "two": "refused"}), {})
+
+
+def test_a_plan_that_changes_during_the_prompt_stops_all_groups(
+    quorate: Run, configure: Configure, west: West, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Slow(Terminal):
+        def readline(self, *_: object) -> str:
+            west.plans["two"] = replace(PLAN, token="t2")
+            return "y\n"
+
+    monkeypatch.setattr(sys, "stdin", Slow(""))
+    assert (ended(quorate, configure(), *RECOVER)[0], west.orders) == (1, {})
+
+
+def test_the_longest_wait_is_reported(quorate: Run, configure: Configure, west: West) -> None:
+    west.plans = {"one": replace(PLAN, refusal="Try again in 9 s"), "two": replace(PLAN, refusal="Try again in 10 s")}
+    assert ended(quorate, configure(), *RECOVER, *BOTH)[2]["sentence"].endswith(" 10 s")
+
+
+def test_a_command_that_failed_for_one_group_can_be_repeated(quorate: Run, configure: Configure, west: West) -> None:
+    west.refuses = "two"
+    assert ended(quorate, configure(), *SWITCHOVER)[:2] == (1, {"one": "done", "two": "refused"})
+    west.refuses = ""
+    assert ended(quorate, configure(), *SWITCHOVER)[:2] == (0, {"one": "skipped", "two": "done"})
+
+
+def test_a_named_group_moves_alone(quorate: Run, configure: Configure, west: West) -> None:
+    assert (ended(quorate, configure(), *SWITCHOVER, "two")[:2], west.orders) == ((0, {"two": "done"}), {"two": ()})
+
+
+def test_with_one_consul_a_switchover_is_an_ordinary_request(quorate: Run, configure: Configure, west: West) -> None:
+    west.plans = dict.fromkeys(west.leaders, replace(PLAN, refusal="the group needs no recovery"))
+    assert ended(quorate, configure(consuls=1), *SWITCHOVER)[:2] == (0, {"one": "done", "two": "done"})
+    assert (sorted((key[:3], each.node) for key, each in west.intents.items()), west.orders) == ([("one", "pg2"), ("two", "pg2")], {})
+
+
+def test_a_site_that_answers_only_the_command_cannot_be_assumed_down(
+    quorate: Run, configure: Configure, west: West, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(site_move, "PROBE_S", PATIENCE_S)
+    west.leaders = {"one": None, "two": None}
+    with running(Face()) as port:
+        assert (ended(quorate, configure(east_port=port), *RECOVER, *BOTH)[0], west.orders) == (1, {})
+
+
+@pytest.mark.parametrize(
+    ("words", "named"),
+    [
+        (("switchover", "--site", "wets"), "did you mean west"),
+        (("switchover", "--site", "north"), "no member of one, two"),
+        (("switchover", "--site", "west", "--to", "pg2"), "--to"),
+        (("switchover", "--site", "west", "--no-wait"), "--no-wait"),
+        (("switchover", "on", "--site", "west"), "unknown group"),
+        (("switchover", "one", "--dry-run"), "--dry-run"),
+        (("switchover",), "GROUP"),
+        (("failover", "one"), "--to"),
+        (("recover", "--to", "pg2"), "GROUP"),
+        (("recover", "--site", "west", "--restored"), "--restored"),
+        (("recover", "--site", "west", "--assume-down", "esat"), "unknown site or node esat"),
+        (("recover", "--site", "west", "--assume-down", "east,west"), "both"),
+    ],
+)
+def test_bad_arguments_get_one_usage_error(quorate: Run, configure: Configure, words: tuple[str, ...], named: str) -> None:
+    ran = quorate(*words, "--yes", "--config", configure(consuls=1))
+    assert (ran.code, ran.out, [named in line for line in ran.err.splitlines()]) == (64, "", [True])
+
+
+def test_a_configuration_without_sites_has_no_site_to_move_to(quorate: Run, dead_config: Path) -> None:
+    assert quorate(*SWITCHOVER, "--config", dead_config).code == 64

@@ -6,6 +6,7 @@ from typing import cast
 
 from pydantic import BaseModel
 
+from agent.configuration.backup_references import POSTGRES_KEYS
 from agent.configuration.document import Tree
 from agent.configuration.engine_section import instance_of
 from agent.configuration.group_spec import consul_sites
@@ -40,7 +41,18 @@ def _group(group: Group, *, has_two_consuls: bool) -> Shown:
         for name, member in group.members.items()
     }
     sites: Shown = {"sites": {"first": group.sites.first}} if group.sites is not None and has_two_consuls else {}
-    return {**_without({group.engine, *owners}, _dump(group)), "members": members, **sites}
+    foreign = set() if group.engine == "postgres" else {*POSTGRES_KEYS}
+    backups: Shown = {} if group.backups is None else {"backups": _without(foreign, _dump(group.backups))}
+    return {**_without({group.engine, *owners}, _dump(group)), "members": members, **sites, **backups, **_drills(group)}
+
+
+def _drills(group: Group) -> Shown:
+    """Without the defaults that drill_references.py refuses for this group."""
+    if group.drills is None:
+        return {}
+    drills = _without({"kill"} if group.is_led_elsewhere else set(), _dump(group.drills))
+    drills["restore"] = _without({"database"} if group.engine == "redis" else set(), _dump(group.drills.restore))
+    return {"drills": _without({"restore"} if group.backups is None else set(), drills)}
 
 
 def _without(keys: set[str], tree: Shown) -> Shown:

@@ -8,6 +8,7 @@ from agent.configuration.shown import shown
 
 CONFIG = Path(__file__).parents[4] / "config"
 EXAMPLES = [CONFIG / "quorate.yaml", *sorted((CONFIG / "examples").glob("*/quorate.yaml"))]
+BACKUPS = {"postgres": {"pgbackrest": {}}, "redis": {"restic": {"repositories": ["/backups"], "env_file": "/restic.env"}}}
 
 
 @pytest.mark.parametrize("file", EXAMPLES, ids=str)
@@ -30,3 +31,19 @@ def test_defaults_are_filled_in_and_secrets_are_not(base: str) -> None:
     group = tree["groups"]["pg-main"]  # type: ignore[index,call-overload]
     assert group["lease"] == {"ttl": "5s", "renew": "1s", "fence_budget": "500ms", "failsafe": True}  # type: ignore[index,call-overload]
     assert group["members"]["pg1"]["start_timeout"] == "1m"  # type: ignore[index,call-overload]
+
+
+@pytest.mark.parametrize("example", ["postgres-three-hosts", "redis-three-hosts", "redis-sentinel", "traefik-pair"])
+@pytest.mark.parametrize("has_backups", [False, True])
+def test_drills_that_a_group_cannot_have_are_not_shown(example: str, *, has_backups: bool) -> None:
+    file = yaml.safe_load((CONFIG / "examples" / example / "quorate.yaml").read_text(encoding="utf-8"))
+    ((name, group),) = file["groups"].items()
+    file.pop("checks", None)  # YAML 1.1 reads their key `on` as true
+    group.get("service", {}).pop("health", None)
+    group["drills"] = {}
+    group.pop("backups", None)
+    if has_backups and group["engine"] in BACKUPS:
+        group["backups"] = BACKUPS[group["engine"]]
+    tree = shown(parse(yaml.safe_dump(file, sort_keys=False), "f", {}))
+    assert shown(parse(yaml.safe_dump(tree, sort_keys=False), "shown", {})) == tree
+    assert ("restore" in tree["groups"][name]["drills"]) == ("backups" in group)  # type: ignore[index,call-overload,operator]

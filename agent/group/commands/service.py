@@ -147,6 +147,9 @@ async def rejoin(tools: ExecutorContext, command: RejoinService) -> str:
         await tools.the_service().rejoin(command.leader, command.mode, tools.open_guard(command, entry))
         await _join(tools, command.epoch)  # data that was held stays so if its rebuild fails
         tools.knowledge.is_stranded = False
+        if command.mode is not RejoinMode.REWIND and tools.knowledge.own_timelines:
+            await tools.remembered.forget_promotions()
+            tools.knowledge.own_timelines = tools.remembered.own_timelines
     how = "a rewind" if command.mode is RejoinMode.REWIND else "reinitialising the data"
     return f"rejoined {command.leader} after {how}"
 

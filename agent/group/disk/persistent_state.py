@@ -131,6 +131,10 @@ class PersistentGroupState:
 
         await self._save(with_it)
 
+    async def forget_promotions(self) -> None:
+        """The data was replaced by a copy. A timeline with the number of one of its own promotions is now the leader's."""
+        await self._save(lambda state: replace(state, own_promotions=()))
+
     async def note_took_writes(self) -> None:
         """A service that takes writes before the first lease is about to be stopped: afterwards nothing else tells whose data counts."""
         await self._save(lambda state: replace(state, took_writes=True))

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from agent.decision import explain, rules, sites, stale_clients, timers
+from agent.decision import explain, rules, safeguards, sites, stale_clients, timers
 from agent.decision.command import Command, Resource
 from agent.decision.context import Context
 from agent.decision.diagnosis import diagnose
@@ -83,7 +83,7 @@ def _remember(ctx: Context) -> Memory:
         situation=memory.situation,
         situation_since=memory.situation_since,
         sync_missing_since=_missing_since(ctx),
-        unwritable_since=since(tenure is not None and not writable and not tenure.record.debts, memory.unwritable_since),
+        unwritable_since=since(tenure is not None and not writable and not safeguards.may_not_start(ctx), memory.unwritable_since),
         called_since=since(ctx.is_called, memory.called_since),
         debts_seen=ctx.now if ctx.record is not None and ctx.record.debts else memory.debts_seen,
         owed_since=since(bool(ctx.own_receipt_due), memory.owed_since),

@@ -185,7 +185,12 @@ def defers(ctx: Context) -> str:
 
 def yields(ctx: Context) -> bool:
     """A quorum calls this holder's service unusable, another member can lead, and it is not too soon after the last time."""
-    return ctx.is_live and ctx.is_holder_by_record and ctx.is_called and ctx.hold is None and bool(ctx.prospects.order)
+    return ctx.is_live and _reads_its_epoch(ctx) and ctx.is_called and ctx.hold is None and bool(ctx.prospects.order)
+
+
+def _reads_its_epoch(ctx: Context) -> bool:
+    """Right after a holder has reacquired its lease, it still reads the votes against the previous epoch."""
+    return ctx.is_holder_by_record and ctx.record is not None and ctx.tenure is not None and ctx.record.epoch == ctx.tenure.epoch
 
 
 def has_led(ctx: Context) -> bool:
@@ -233,6 +238,15 @@ def tries_for_s(ctx: Context) -> float:
     led = max((at for at, p in enumerate(promotions) if not p.is_reserved), default=-1)
     in_vain = {p.epoch for p in promotions[led + 1 :] if ctx.tenure is not None and p.epoch != ctx.tenure.epoch}
     return min(LONGEST_TRY_S, 2.0 ** len(in_vain)) if in_vain else 0.0
+
+
+def may_not_start(ctx: Context) -> bool:
+    """The holder waits for a predecessor, or keeps an expired lease for its site. restart_timeout does not run meanwhile."""
+    return ctx.tenure is not None and (bool(ctx.tenure.record.debts) or _keeps_an_expired_lease(ctx))
+
+
+def _keeps_an_expired_lease(ctx: Context) -> bool:
+    return ctx.group.sites is not None and ctx.is_late
 
 
 def took_no_writes_for_too_long(ctx: Context) -> bool:

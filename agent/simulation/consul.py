@@ -169,10 +169,10 @@ class Consul:
     # ------------------------------------------------------------------ requests
 
     def _server_of(self, host: Host) -> str | None:
-        """The server that a host's agent asks: its own, else the first that runs."""
+        """The server that a host's agent asks: its own, else the first that runs, preferably in its site."""
         if host.name in self.servers and self.is_alive(host.name):
             return host.name
-        return next((server for server in self.servers if self.is_alive(server)), None)
+        return min(filter(self.is_alive, self.servers), key=lambda server: self._world.hosts[server].site != host.site, default=None)
 
     def ask(
         self, host: Host, work: Callable[[], object], answer: Callable[[object], None], *, is_write: bool, transaction: Transaction = ()

@@ -235,6 +235,7 @@ def stale_site_returns(stage: Stage) -> Moves:
     life = leader.database.life
     _power(stage, WEST, on=False)
     stage.world.invariants.tolerates_split_brain, stage.world.needs_person = False, True
+    yield 3.0  # no notice of the recovery is under way any more
     _reconnect(stage)
     yield 5.0
     _power(stage, WEST, on=True)
@@ -326,7 +327,7 @@ SCHEDULES: tuple[Directed, ...] = (
     ),
     _schedule("standby-site-off", "The standby site is off during a failover and a power cut.", standby_site_is_off, _two(165.0)),
     _schedule("mistaken-about-the-site", "A site is assumed down that is only cut off.", mistaken_about_the_site, _two(100.0)),
-    _schedule("stale-site-returns", "A site that was recovered by mistake returns much later.", stale_site_returns, _two(110.0)),
+    _schedule("stale-site-returns", "A site that was recovered by mistake returns much later.", stale_site_returns, _two(113.0)),
     _schedule("both-sites-recovered", "Both sites are recovered in the same second.", both_recovered_at_once, _two(102.0)),
     _schedule(
         "consent-forgotten", "Nodes restart after they consent to a move.", consent_is_forgotten, _two(40.0, engine=EngineName.SERVICE)

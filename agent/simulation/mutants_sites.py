@@ -17,7 +17,7 @@ from agent.simulation.mutants_orders import PROGRESS, returns
 from agent.simulation.patching import Bend, everywhere, member
 from agent.toolkit.instant import Instant
 
-TWO_PRIMARIES = "single-writer"
+TWO_PRIMARIES, TWO_LEASES = "single-writer", "fence-before-promote"
 
 
 def no_delay(*, after_a_release: bool) -> Bend:
@@ -82,11 +82,11 @@ def same_epoch_in_both_sites() -> AbstractContextManager[None]:
     return everywhere(order_plan._recovery_epoch, epoch)
 
 
-def forgets_its_consent() -> AbstractContextManager[None]:
+def never_saves(method: str) -> Bend:
     async def nothing(*_: object) -> None:
         return
 
-    return member(PersistentGroupState, "note_move_consent", nothing)
+    return lambda: member(PersistentGroupState, method, nothing)
 
 
 def _mutant(name: str, sentence: str, invariant: str, bend: Bend, schedule: str) -> Mutant:
@@ -111,6 +111,20 @@ MUTANTS: tuple[Mutant, ...] = (
         returns(safeguards.would_leave_the_site, value=False),
         "site-crash-sync",
     ),
+    _mutant(
+        "yields-to-old-votes",
+        "A reacquired lease is released for the votes of the epoch before.",
+        PROGRESS,
+        returns(safeguards._reads_its_epoch, value=True),
+        "site-isolated-sync",
+    ),
+    _mutant(
+        "isolation-uses-restart-timeout",
+        "restart_timeout runs while the leader's site is cut off.",
+        PROGRESS,
+        returns(safeguards._keeps_an_expired_lease, value=False),
+        "site-isolated-sync",
+    ),
     _mutant("ranked-without-sites", "The leader's site does not rank first.", PROGRESS, ranks_without_sites, "site-switchover"),
     _mutant(
         "sync-standby-anywhere", "sync_standby is ignored.", PROGRESS, returns(durability.is_preferred, value=False), "site-isolated-sync"
@@ -133,14 +147,14 @@ MUTANTS: tuple[Mutant, ...] = (
     _mutant(
         "site-evidence-lasts",
         "Having seen a primary once is enough for ever.",
-        TWO_PRIMARIES,
+        TWO_LEASES,
         returns(sites.evidence_lasts_s, 1e9),
         "old-site-stalls",
     ),
     _mutant(
         "promotion-outlasts-evidence",
         "The lease is renewed for a promotion that outlasts the evidence.",
-        TWO_PRIMARIES,
+        TWO_LEASES,
         returns(conditions.must_let_lapse, value=False),
         "old-site-promotes",
     ),
@@ -183,9 +197,22 @@ MUTANTS: tuple[Mutant, ...] = (
     _mutant(
         "sites-share-an-epoch",
         "Recoveries in both sites may choose the same epoch.",
-        TWO_PRIMARIES,
+        "quorate-action",
         same_epoch_in_both_sites,
         "both-sites-recovered",
     ),
-    _mutant("move-consent-forgotten", "A restart forgets the consent to a move.", TWO_PRIMARIES, forgets_its_consent, "consent-forgotten"),
+    _mutant(
+        "move-consent-forgotten",
+        "A restart forgets the consent to a move.",
+        TWO_PRIMARIES,
+        never_saves("note_move_consent"),
+        "consent-forgotten",
+    ),
+    _mutant(
+        "copy-keeps-own-timeline",
+        "A rebuilt member takes the leader's timeline for its own of that number.",
+        PROGRESS,
+        never_saves("forget_promotions"),
+        "both-sites-recovered",
+    ),
 )

@@ -123,6 +123,6 @@ CHANGES: tuple[Callable[[Plan], Plan], ...] = (
     lambda plan: replace(plan, slow_promotions=False),
     lambda plan: replace(plan, slow_fences=False),
     lambda plan: replace(plan, has_vip=False),
-    lambda plan: replace(plan, consul_apart=False),
+    lambda plan: plan if plan.clusters else replace(plan, consul_apart=False),
 )
 """What makes a world simpler to read."""

@@ -41,8 +41,8 @@ def test_more_clock_error_changes_nothing_else() -> None:
 
 def test_where_consul_runs_is_drawn() -> None:
     drawn = [plan.draw(seed, faults.KINDS) for seed in SEEDS]
-    assert {each.consul_servers[0] for each in drawn} == {"h1", "c1"}
-    assert all(set(each.consul_servers) <= set(each.hosts) for each in drawn)
+    assert {each.consul_clusters[0][0] for each in drawn} == {"h1", "c1"}
+    assert all(set(each.consul_clusters[0]) <= set(each.hosts) for each in drawn)
 
 
 def test_the_groups_differ() -> None:

@@ -24,10 +24,8 @@ from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
 from agent.configuration.site_choice import groups_for_site, nodes_named
 from agent.decision.command import IntentOutcome
-from agent.decision.explain import Blocker
-from agent.decision.view import ServiceState
-from agent.reporting.group_status import UNHEARD
 from agent.reporting.orders import ONLY_TOO_EARLY, PlanStatus
+from agent.reporting.site_switchover import running_primary, switchover_plan
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 
@@ -116,43 +114,18 @@ def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient,
     planner, plan = plan_order(client, group, arguments, request.site)
     client = client.preferring(planner)
     status = client.read(GroupStatus, f"/api/v1/groups/{group}")
-    move, primary = Move(group, client, planner, replace(arguments, node=plan.node)), _primary(status)
+    move, primary = Move(group, client, planner, replace(arguments, node=plan.node)), running_primary(status)
     has_one_consul = not consul_sites(configuration)
     if primary in there and (plan.refusal or request.kind == SWITCHOVER):
         return replace(move, result=Result("skipped", f"{primary} in site {request.site} is already the leader", OK))
     if primary is not None and primary not in down and request.assume_down and has_one_consul:
         return replace(move, result=Result("skipped", f"{primary} is the leader, and the group needs no recovery", OK))
     if request.kind == SWITCHOVER:
-        plan = _switchover_plan(status, plan, there, is_order=not has_one_consul)
+        plan = switchover_plan(status, plan, there, is_order=not has_one_consul)
         move = replace(move, arguments=None) if has_one_consul else move
     for_one, for_site = f"quorate recover {group} --to {plan.node}", SiteRequest("recover", request.site, None).command_line(request.group)
     plan = replace(plan, command=request.command_line(group), refusal=plan.refusal.replace(for_one, for_site))
     return replace(move, plan=plan, result=Result("refused", plan.refusal) if plan.refusal else None)
-
-
-def _primary(status: GroupStatus) -> str | None:
-    """The leader, if it is known to run the primary under a valid lease."""
-    if {Blocker.BLIND, Blocker.WENT_BACK, Blocker.NO_LEASE} & {*status.blockers}:
-        return None
-    running = {member.name for member in status.members if member.state is ServiceState.PRIMARY and member.problem not in UNHEARD}
-    return status.leader if status.leader in running else None
-
-
-def _switchover_plan(status: GroupStatus, recovery: PlanStatus, there: set[str], *, is_order: bool) -> PlanStatus:
-    """`recovery` names the best member of the site, if there is one, even if it is refused."""
-    if status.paused:
-        return replace(recovery, refusal=f"the group is paused. Run `quorate resume {status.name}` first")
-    if _primary(status) is None:
-        return replace(recovery, refusal="no primary is reachable, and a switchover needs one. See: quorate status")
-    if is_order and not recovery.refusal and recovery.loss is not None:
-        return replace(recovery, refusal=f"a switchover must lose nothing, but {recovery.loss.sentence}. See: quorate status")
-    if is_order or not recovery.node:
-        return replace(recovery, warnings=(*recovery.warnings, *status.warnings))
-    node = next((heir for heir in status.heirs if heir in there), recovery.node)
-    problem = next((each.problem for each in status.members if each.name == node and node not in status.heirs), "")
-    steps = (f"Stop the primary on {status.leader} cleanly. Clients are disconnected.", f"Promote {node}.")
-    refusal = problem and f"{node} cannot be promoted ({problem})"
-    return PlanStatus(recovery.command, refusal, steps, status.warnings, None, needs_acceptance=False, token="", node=node)
 
 
 def _refusal(moves: Sequence[Move]) -> str:

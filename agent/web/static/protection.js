@@ -5,7 +5,9 @@ import { absolute, duration, percent, size } from "./format.js";
 import { when } from "./view.js";
 
 const LEVELS = { succeeded: "good", failed: "bad", aborted: "unknown", undecided: "unknown" };
-const DRILLS = { "switchover-drill": "Switchover drill", "kill-drill": "Kill drill", "restore-drill": "Restore drill" };
+const DRILLS = {
+  "switchover-drill": "Switchover drill", "kill-drill": "Kill drill", "restore-drill": "Restore drill", "site-drill": "Site drill",
+};
 const isNumber = (value) => typeof value === "number";
 
 // The group's open job, or null.

@@ -21,7 +21,7 @@ from agent.decision.alert_message import AlertMessage
 from agent.decision.context import BLIND_PERIODS
 from agent.decision.order import OrderRequest
 from agent.decision.order_advice import advice
-from agent.decision.view import IntentKind
+from agent.decision.view import CoordinationView, IntentKind, View
 from agent.group.disk.state_folder import StateFolder
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop
@@ -171,7 +171,7 @@ class StatusService:
         return not self._groups or (age_s is not None and age_s <= max([HEARD_WITHIN_S, *periods_s]))
 
     def _answered_age_s(self, now: Instant) -> float | None:
-        answered = [loop.view.coordination.answered for loop in self._groups.values() if loop.view is not None]
+        answered = [_own_coordinator(loop.view).answered for loop in self._groups.values() if loop.view is not None]
         ages = [observer_elapsed_s(moment, now) for moment in answered if moment is not None]
         return min(ages, default=None)
 
@@ -312,6 +312,11 @@ class StatusService:
     async def withdraw_order(self, group: str, identity: str, who: str) -> OrderStatus | None:
         found = await self._asked.withdraw_order(group, identity, who)
         return None if found is None else order_status(group, found)
+
+
+def _own_coordinator(view: View) -> CoordinationView:
+    """With two sites, that of this node's site. The status of each group says whether the other one answers."""
+    return view.coordination if view.standby_site is None or view.node in view.group.voters else view.standby_site.coordination
 
 
 def _watchdog_status(watchdog: WatchdogClient) -> WatchdogStatus:

@@ -12,7 +12,10 @@ receivers:
   - name: for-information             # info: a chat channel, or nothing
 inhibit_rules:
   - source_matchers: [alertname = QuorateNoWrites]       # a write outage inhibits the group's other alerts
-    target_matchers: [alertname =~ "Quorate.+", alertname != QuorateNoWrites]
+    target_matchers: [alertname =~ "Quorate.+", alertname !~ "QuorateNoWrites|QuorateSiteLost"]
+    equal: [group]
+  - source_matchers: [alertname = QuorateSiteLost]       # so does a lost site, whose alert names the command to run
+    target_matchers: [alertname =~ "Quorate.+", alertname != QuorateSiteLost]
     equal: [group]
   - source_matchers: [alertname = QuorateAllCloudspacesDown]
     target_matchers: [alertname =~ "QuorateCloudspace.+|QuorateGateClosed"]

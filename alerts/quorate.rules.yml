@@ -19,7 +19,7 @@ groups:
       - alert: QuorateGroupSilent
         expr: >-
           count by (group) (last_over_time(quorate_group_writable[1d]) and on (instance) up{job="quorate"} == 0)
-          unless count by (group) (quorate_group_writable)
+          unless count by (group) (quorate_group_writable or quorate_site_lost == 1)
         for: 15s
         labels: {severity: critical}
         annotations:
@@ -89,6 +89,27 @@ groups:
           description: "The leader cannot renew its lease in the coordinator. It remains the primary only while the other voters acknowledge it directly."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratefailsafe
 
+  - name: quorate-sites
+    rules:
+      # If this Prometheus has a recent scrape of a leader, only the link between the sites has failed.
+      - alert: QuorateSiteLost
+        expr: |
+          max by (group, site, survivor) (quorate_site_lost) == 1
+          unless on (group) (quorate_group_is_leader == 1 and time() - timestamp(quorate_group_is_leader) < 20)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.group }}: the active site {{ $labels.site }} is unreachable"
+          description: "Two sites do not fail over automatically. If {{ $labels.site }} is lost, and not only the link to it, run `quorate recover --site {{ $labels.survivor }} --assume-down {{ $labels.site }}`."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratesitelost
+      - alert: QuorateSiteBehind
+        expr: max by (group, site) (quorate_site_lag_seconds) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }}: site {{ $labels.site }} is up to {{ $value | humanizeDuration }} behind"
+          description: "No member there is within 60 s of the primary. The loss of the active site would lose that much data. Run `quorate status`."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratesitebehind
+
   - name: quorate-situations
     rules:
       - alert: QuorateNeedsAPerson
@@ -126,7 +147,7 @@ groups:
       - alert: QuorateStuck
         expr: |
           max by (group, situation, instance) (quorate_group_situation{
-            situation=~"blind|unformed|promoting|crashed|hung|unfenced|stepping_down|rejoining|recovering|silent|called_unusable|vacant|expired"}) == 1
+            situation=~"blind|unformed|promoting|crashed|hung|unfenced|stepping_down|rejoining|recovering|silent|called_unusable|vacant|expired|awaiting_site"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from rich.console import Group, RenderableType
 from rich.table import Table
@@ -27,6 +28,7 @@ from agent.reporting.status import (
     RemediationsStatus,
     Role,
     SentinelStatus,
+    SiteStatus,
     StatusDocument,
     SyncWaitStatus,
     WatchdogStatus,
@@ -132,6 +134,7 @@ def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> It
         yield Text(f"  {group.sentence} (state: {group.situation})")
         yield Text("  " + ", ".join(_facts(group)))
     yield _members(group, columns)
+    yield from _sites(group.sites)
     for member in group.members:
         if member.last_error and (line := error_line(member.name, member.last_error)) not in said:
             yield Text(f"  {line}", "red")
@@ -174,6 +177,8 @@ def _problems(group: GroupStatus, said: str) -> Iterator[str]:
     """All problems except those that the verdict has already named in `said`."""
     if group.paused and (group.verdict is None or (group.verdict.level is not Level.FAIR and PAUSED not in said)):
         yield f"{PAUSED}, so automatic failover is off"
+    if group.lost_site is not None:  # the rest follows from it
+        return
     summarised = "".join(reason for reason in group.blocking if reason.startswith(NO_CANDIDATE))
     for reason in group.blocking[:1] if Blocker.WENT_BACK in group.blockers else group.blocking:  # the others rest on outdated data
         member, _, why = reason.partition(": ")
@@ -240,6 +245,8 @@ def _lease(group: GroupStatus) -> str:
 
 def _members(group: GroupStatus, columns: int) -> Table:
     """Name, role and health of each member, followed by as many further columns as fit, in this order."""
+    places = {site.name: place for place, site in enumerate(group.sites)}
+    group = replace(group, members=tuple(sorted(group.members, key=lambda member: places.get(member.site, 0))))
     rows = group.members
     more: dict[str, tuple[str, ...]] = {
         "Lag": tuple(_behind(member) for member in rows),
@@ -250,16 +257,38 @@ def _members(group: GroupStatus, columns: int) -> Table:
         **_positions(group),
     }
     roles = [_role(group, member) for member in rows]
-    names = 2 + max(len(name) for name in ("Member", *(member.name for member in rows)))
-    shown = _fitting(more, columns - names - 4 - max(map(len, roles), default=0) - READABLE)
-    table = Table("  Member", "Role", "Health", *shown, box=None, pad_edge=False)
+    titles, *names = _names(rows)
+    taken = sum(2 + max(map(len, column)) for column in zip(titles, *names, strict=True))
+    shown = _fitting(more, columns - taken - 4 - max(map(len, roles), default=0) - READABLE)
+    table = Table(f"  {titles[0]}", *titles[1:], "Role", "Health", *shown, box=None, pad_edge=False)
     for place, member in enumerate(rows):
         health = (
             Text("healthy", "green") if member.healthy else Text(DIVERGED if member.problem.startswith(DIVERGED) else member.problem, "red")
         )
         role = Text(roles[place], "bold" if member.role is Role.LEADER else "")
-        table.add_row(f"  {member.name}", role, health, *(more[title][place] or NONE for title in shown))
+        table.add_row(f"  {names[place][0]}", *names[place][1:], role, health, *(more[title][place] or NONE for title in shown))
     return table
+
+
+def _names(members: Sequence[MemberStatus]) -> list[tuple[str, ...]]:
+    """The first columns, beginning with their titles."""
+    if not any(member.site for member in members):
+        return [("Member",), *((member.name,) for member in members)]
+    return [("Site", "Member"), *((member.site, member.name) for member in members)]
+
+
+def _sites(sites: Sequence[SiteStatus]) -> Iterator[Text]:
+    if sites:
+        yield Text(f"  Sites: {', '.join(f'{site.name} ({_site_state(site)})' for site in sites)}")
+
+
+def _site_state(site: SiteStatus) -> str:
+    """The web UI uses the same words."""
+    words = ["active"] * site.is_active + ["unreachable"] * (not site.is_reachable)
+    if site.lag_s is not None and not site.is_active:
+        lag = lasting(site.lag_s)
+        words.append(f"up to {lag} behind" if site.lag_bytes is None else f"{lag} and {size_text(site.lag_bytes)} behind")
+    return ", ".join(words) or "reachable"
 
 
 def _role(group: GroupStatus, member: MemberStatus) -> str:

@@ -67,6 +67,7 @@ class ConditionKind(StrEnum):
     """Conditions that are notified when they begin, persist and resolve. Those of checks and gates share their event's name."""
 
     NO_WRITES = "group.no_writes"
+    SITE_LOST = "group.site_lost"
     AT_RISK = "group.at_risk"
     """It works, and something needs a look by day."""
     CHECK = "check.changed"

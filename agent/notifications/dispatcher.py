@@ -106,7 +106,7 @@ class ChannelDispatcher:
     async def turn(self, standings: Iterable[AlertCondition], living: frozenset[str], *, is_cut_off: bool) -> None:
         """Look once, and tell what is due."""
         now, wall_s = self._clock.now(), self._clock.wall_s()
-        wanted = {each.key: each for each in standings if is_wanted(each.event.value, self._events)}
+        wanted = {each.key: each for each in standings if each.is_selected_by(self._events)}
         self._seen = looked(self._seen, wanted.values(), now)
         self._happened = tuple(each for each in self._happened if not each.mark or each.mark not in self._kept.told.marks)
         stored = self._date(now)

@@ -23,6 +23,7 @@ STATES = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED})
 """Events whose state is looked at instead."""
 LEVELS = {Severity.CRITICAL: Level.BAD, Severity.WARNING: Level.FAIR, Severity.INFO: Level.GOOD}
 NO_STEP = Step()
+OUTAGES = (ConditionKind.NO_WRITES, ConditionKind.SITE_LOST)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +45,12 @@ class AlertCondition:
 
     @property
     def is_urgent(self) -> bool:
-        return self.event is ConditionKind.NO_WRITES or (self.event is ConditionKind.CHECK and self.level is Level.BAD)
+        return self.event in OUTAGES or (self.event is ConditionKind.CHECK and self.level is Level.BAD)
+
+    def is_selected_by(self, patterns: tuple[str, ...]) -> bool:
+        """A channel that pages for write outages must not miss the loss of a site."""
+        names = OUTAGES if self.event is ConditionKind.SITE_LOST else (self.event,)
+        return any(is_wanted(name.value, patterns) for name in names)
 
     @property
     def key(self) -> str:
@@ -75,6 +81,14 @@ def _of_group(group: GroupStatus) -> Iterator[AlertCondition]:
     is_without = None if writes.taken is None else not writes.taken
     on = f" on {writes.node}" if writes.node else ""
     told = (verdict.level, verdict.sentence, verdict.why, verdict.step)
+    if (lost := group.lost_site) is not None:  # it stands for the other two conditions
+        yield AlertCondition(ConditionKind.SITE_LOST, group.name, True, "", *told, lost.lost_s or 0.0)  # noqa: FBT003
+        return
+    if group.sites:
+        site = next((member.site for member in group.members if member.name == writes.node), "")
+        yield AlertCondition(
+            ConditionKind.SITE_LOST, group.name, False if writes.taken else None, f"{group.name} {takes}{on} in site {site}"
+        )
     yield AlertCondition(ConditionKind.NO_WRITES, group.name, is_without, f"{group.name} {takes} again{on}", *told, writes.for_s)
     is_at_risk = None if verdict.level is Level.BAD else verdict.level is not Level.GOOD
     yield AlertCondition(ConditionKind.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *told)

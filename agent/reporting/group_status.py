@@ -9,6 +9,7 @@ from agent.decision.failsafe import count_of, is_in_force
 from agent.decision.group import FenceLayer
 from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.quorum import counted_votes, is_fresh
+from agent.decision.sites import has_answered, is_reachable, with_all_heartbeats
 from agent.decision.view import MemberView, ServiceState, View, VipState
 from agent.decision.wording import state_text
 from agent.reporting.failover_warnings import failover_warnings
@@ -34,10 +35,17 @@ def position_text(position: Position) -> str:
     return f"{position.timeline}/{format_lsn(position.lsn)}"
 
 
+def as_shown(view: View, now: Instant) -> View:
+    """While the active site's coordinator does not answer, the heartbeats in the other one still tell which members are running."""
+    return view if view.standby_site is None or has_answered(view.coordination, view.group, now) else with_all_heartbeats(view, now)
+
+
 def build_group_status(
     view: View, diagnosis_situation: str, sentence: str, rule: str, blocking: tuple[str, ...], now: Instant
 ) -> GroupStatus:
     """The group's part of the document, from one turn of the core. Pure. `blocking`: each reason why there would be no failover."""
+    if (shown := as_shown(view, now)) is not view:
+        view, blocking = shown, blocking[:1]  # the other reasons rest on outdated heartbeats
     record = view.lease.record
     sight = view.lease.sight
     leader, epoch = leadership(view, now)
@@ -69,10 +77,16 @@ def build_group_status(
         left_out=()
         if record is None
         else tuple(name for name in record.left_out if name in view.group.voters or view.standby_site is None),
-        warnings=(*failover_warnings(view, leader, now), *setting_warnings(view.group.name, reported)),
+        warnings=(*_site_warnings(view, now), *failover_warnings(view, leader, now), *setting_warnings(view.group.name, reported)),
         differing_settings=tuple(differing_settings(reported)),
         max_lag_bytes=None if view.group.engine == "service" else view.group.max_lag_bytes,
     )
+
+
+def _site_warnings(view: View, now: Instant) -> tuple[str, ...]:
+    if view.standby_site is None or is_reachable(view, now):
+        return ()
+    return (f"{view.node} cannot reach the coordinator of site {view.standby_site.name}, so the group cannot move there",)
 
 
 def sync_wait_status(wait: SyncWait | None, now: Instant) -> SyncWaitStatus | None:
@@ -146,6 +160,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         diverged=None if seen is None or problem in UNHEARD else seen.diverged,
         rebuild=None if seen is None or problem in UNHEARD else seen.rebuild,
         pending_restart=() if seen is None or problem in UNHEARD or seen.inventory is None else seen.inventory.pending_restart,
+        site=view.group.site_of(name) or "",
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from agent.decision.durability import SyncWait
 from agent.decision.high_water_mark import Seen
@@ -10,11 +11,15 @@ from agent.decision.lease import LeaseRecord, LeaseState
 from agent.decision.order_advice import Advice
 from agent.decision.quorum import is_fresh
 from agent.decision.view import RefusalCause, View
+from agent.reporting.group_status import as_shown
 from agent.reporting.lag import LagWatch
 from agent.reporting.status import GroupStatus, MemberStatus, Role, WritesStatus
 from agent.reporting.verdict import judged
-from agent.reporting.writes import Writes, sighting, step
+from agent.reporting.writes import Sighting, Writes, sighting, step
 from agent.toolkit.instant import Instant, observer_elapsed_s
+
+if TYPE_CHECKING:
+    from agent.reporting.site_watch import SiteWatch
 
 
 class GroupWatch:
@@ -28,10 +33,11 @@ class GroupWatch:
         self.changed_wall_s: float | None = None
         """When another node became leader last; None: not known (yet)."""
         self._leader: str | None = None
+        self._sites: SiteWatch | None = None
 
     def look(self, view: View, wait: SyncWait | None, now: Instant, wall_s: float) -> Writes:
         """One look more; whether anybody takes writes."""
-        record = view.lease.record
+        view, record = as_shown(view, now), view.lease.record
         if record is not None and record.state is LeaseState.HELD:
             if self._leader not in (None, record.holder):
                 self.changed_wall_s = wall_s
@@ -40,6 +46,10 @@ class GroupWatch:
             if leader is not None and is_fresh(leader, view.group.renew_s, now):  # a stale heartbeat does not date its position
                 self.lag.note(leader.position, leader.moved)
         seen = sighting(view, wait, now)
+        if (sites := self._sites_of(view)) is not None:
+            sites.look(view, now)
+            if not seen.taken and sites.lost_s(view, now) is not None:  # a failed link looks the same
+                seen = Sighting(seen.node, now, f"site {view.group.active_site} is unreachable", taken=None)
         if self._before is not None and record is not None and seen.taken is not None:
             last = None if seen.taken else _last_renewal(self._before, record, now, wall_s)
             self._before = None
@@ -51,13 +61,22 @@ class GroupWatch:
     def judge(self, group: GroupStatus, view: View, heirs: tuple[str, ...], now: Instant, advice: Advice | None = None) -> GroupStatus:
         """The group's status with what has to be known first, as of the last look."""
         assert self.writes is not None, "a look comes first"
-        writes = self.writes
+        view, writes, sites = as_shown(view, now), self.writes, self._sites_of(view)
         told = WritesStatus(
             writes.taken, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence, _cause(writes, view)
         )
         members = tuple(self._with_lag(member, view, now) for member in group.members)
         whole = replace(group, members=members, writes=told, heirs=heirs, changed_wall_s=self.changed_wall_s)
-        return judged(whole, view.node, advice)
+        return judged(whole if sites is None else replace(whole, sites=sites.sites(view, now)), view.node, advice)
+
+    def _sites_of(self, view: View) -> SiteWatch | None:
+        if view.group.sites is None:
+            return None
+        if self._sites is None:
+            from agent.reporting.site_watch import SiteWatch  # noqa: PLC0415 - only with sites, to save memory
+
+            self._sites = SiteWatch(self.lag)
+        return self._sites
 
     def _with_lag(self, member: MemberStatus, view: View, now: Instant) -> MemberStatus:
         seen = view.members.get(member.name)

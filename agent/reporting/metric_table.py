@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from itertools import permutations
 
 from agent.decision.explain import Blocker
 from agent.decision.gates import GateState
@@ -92,6 +93,12 @@ def _circuits(document: StatusDocument) -> Iterator[Reading]:
     for _, signpost in _signposts(document):
         for state in CircuitState:
             yield (signpost.name, state.value), signpost.circuit is state
+
+
+def _lost_sites(document: StatusDocument) -> Iterator[Reading]:
+    for group in document.groups:
+        pairs = permutations(site for site in group.sites if site.coordinator_up is not None)
+        yield from (((group.name, site.name, other.name), site.lost_s is not None) for site, other in pairs)
 
 
 def _effective_nodes(document: StatusDocument) -> Iterator[Reading]:
@@ -321,6 +328,42 @@ TABLE: tuple[Shown | Counted, ...] = (
         "quorate_replay_lag_bytes",
         "Bytes of WAL that the standby has received but not yet replayed.",
         lambda g: ((member.name, member.replay_lag_bytes) for member in g.members),
+    ),
+    _of_groups(
+        "site",
+        "quorate_site_active",
+        "1 for the site that has the group's leader or, if each site has its own Consul, its lease; 0 for the others.",
+        lambda g: ((site.name, site.is_active) for site in g.sites),
+    ),
+    _of_groups(
+        "site",
+        "quorate_site_reachable",
+        "1 if this node receives the heartbeat of at least one of the group's nodes in the site.",
+        lambda g: ((site.name, site.is_reachable) for site in g.sites),
+    ),
+    _of_groups(
+        "site",
+        "quorate_site_coordination_up",
+        "1 if this node reaches the site's own Consul. Only if each site has one.",
+        lambda g: ((site.name, site.coordinator_up) for site in g.sites),
+    ),
+    _of_groups(
+        "site",
+        "quorate_site_lag_seconds",
+        "Age of the newest data that the site is known to have. It grows while no member there streams. Absent without a primary.",
+        lambda g: ((site.name, site.lag_s) for site in g.sites),
+    ),
+    _of_groups(
+        "site",
+        "quorate_site_lag_bytes",
+        "Replication lag of the site's best member. Absent while no member there streams.",
+        lambda g: ((site.name, site.lag_bytes) for site in g.sites),
+    ),
+    Shown(
+        "quorate_site_lost",
+        "1 if the site is the active one of two, and is silent as seen from the other one, which is `survivor`.",
+        (*_GROUP, "site", "survivor"),
+        _lost_sites,
     ),
     Counted(
         "quorate_failovers_total",

@@ -97,6 +97,8 @@ def _fact(view: View, decision: Decision, commands: tuple[Command, ...]) -> str:
         return f"{view.node} is kept read-only until `quorate reinit`, because {diverged.sentence}"
     if situation is Situation.RECOVERING and (recovery := decision.context.recovery) is not None:
         return f"{view.node} is preparing for a recovery with {recovery.order.request.node} as the leader"
+    if situation is Situation.BLIND and view.group.active_site is not None:
+        return f"{view.node} cannot reach the coordinator of site {view.group.active_site}"
     names = {"node": view.node, "holder": holder, "service": service_name(engine), "primary": primary_name(engine)}
     return _FACTS.get(situation, situation.sentence).format_map(names)
 

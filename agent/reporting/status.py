@@ -285,6 +285,27 @@ class MemberStatus:
     """The node's `address` in the configuration."""
     agent_version: str = ""
     """Empty if its agent has not reported since this one started."""
+    site: str = ""
+    """Empty unless the group has `sites`."""
+
+
+@dataclass(frozen=True, slots=True)
+class SiteStatus:
+    """One site of a group. The active site has the leader or, if each site has its own coordinator, the lease."""
+
+    name: str
+    nodes: tuple[str, ...]
+    is_active: bool
+    is_reachable: bool
+    """At least one of its agents is."""
+    lag_s: float | None = None
+    """The age of the newest data that it is known to have. None: it has no data, or no primary is reachable."""
+    lag_bytes: int | None = None
+    """Of its best member; None also if no member streams."""
+    coordinator_up: bool | None = None
+    """Whether this node reaches the site's own coordinator. None: all sites share one."""
+    lost_s: float | None = None
+    """How long the active one of two sites has been silent, as seen from the other one. None: it does not count as lost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -451,6 +472,12 @@ class GroupStatus:
     """The names of the server settings that differ between members."""
     max_lag_bytes: int | None = None
     """None if the group has no replication, or Sentinel chooses its master."""
+    sites: tuple[SiteStatus, ...] = ()
+    """The active site comes first. Empty unless the group has `sites`."""
+
+    @property
+    def lost_site(self) -> SiteStatus | None:
+        return next((site for site in self.sites if site.lost_s is not None), None)
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,4 +29,5 @@ def _of_group(group: GroupStatus) -> tuple[object, ...]:
     members = tuple((each.name, each.role, each.healthy, each.receiving, each.problem, bool(each.last_error)) for each in group.members)
     intents = tuple(intent.identity for intent in group.intents) + tuple(order.identity for order in group.orders)
     waits = None if group.sync_wait is None else group.sync_wait.standbys
-    return (group.name, group.verdict, group.leader, group.epoch, group.paused, group.heirs, members, intents, waits, len(group.warnings))
+    leadership = (group.leader, group.epoch, group.paused, group.heirs, tuple((site.name, site.is_active) for site in group.sites))
+    return (group.name, group.verdict, leadership, members, intents, waits, len(group.warnings))

@@ -16,8 +16,8 @@ from agent.decision.situation import Situation
 from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name
 from agent.reporting.group_status import UNHEARD
-from agent.reporting.orders import advised_step
-from agent.reporting.status import GroupStatus, Level, MemberStatus, Step, Verdict, WritesStatus, lasting
+from agent.reporting.orders import advised_step, plan_status
+from agent.reporting.status import GroupStatus, Level, MemberStatus, SiteStatus, Step, Verdict, WritesStatus, lasting
 
 LAST_ERROR = "last error on"
 EXPLAIN = Step("To see why each member is not eligible", "quorate explain {group}")
@@ -62,11 +62,25 @@ def judged(group: GroupStatus, asked: str, advice: Advice | None = None) -> Grou
     """The status with its verdict, as the node `asked` sees it. `advice` is the override that fits the state, if any does."""
     if group.writes is None:
         return group
+    if (lost := group.lost_site) is not None:
+        return replace(group, verdict=_with_orders(_site_lost(group, lost, advice), group))
     verdict = _verdict(group, group.writes, asked)
     verdict = _with_orders(verdict, group) if advice is None else _with_advice(verdict, group, asked, advice)
     failing = None if verdict.level is Level.GOOD else _first_with_error(group, asked)
     error = "" if failing is None else error_line(failing.name, failing.last_error)
     return replace(group, verdict=replace(verdict, why="; ".join(filter(None, (verdict.why, error)))))
+
+
+def _site_lost(group: GroupStatus, lost: SiteStatus, advice: Advice | None) -> Verdict:
+    """It names a command even while that would be refused, because the operator is paged only once."""
+    survivor = next(site.name for site in group.sites if site is not lost)
+    words = f"If site {lost.name} is lost, and not only the link to it, recover in site {survivor}"
+    step = Step(words, f"quorate recover --site {survivor} --assume-down {lost.name}")
+    if advice is not None and advice.plan.request.assume_down:
+        note = advised_step(group.name, advice).note or f"Not possible yet: {advice.plan.refusal}"
+        step = Step(words, advice.command or advice.plan.request.command_line(group.name), note, plan_status(group.name, advice.plan).loss)
+    sentence = f"{group.name}: ACTIVE SITE {lost.name} UNREACHABLE for {lasting(lost.lost_s or 0.0)}"
+    return Verdict(Level.BAD, sentence, "the group is probably down, and two sites do not fail over automatically", step)
 
 
 def _with_orders(verdict: Verdict, group: GroupStatus) -> Verdict:

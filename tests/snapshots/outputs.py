@@ -20,13 +20,24 @@ from agent.decision.command import TakeLease
 from agent.decision.command_builders import take_vacancy
 from agent.decision.decide import Decision
 from agent.decision.durability import SyncWait
-from agent.decision.group import Candidacy
+from agent.decision.group import Candidacy, Sites
 from agent.decision.lease import LeaseState
 from agent.decision.memory import Memory
 from agent.decision.order import Divergence, Recollection
 from agent.decision.order_advice import advice
 from agent.decision.safeguards import CRASHED, KILLED
-from agent.decision.view import FenceView, LeaseView, Observation, RebuildProgress, Replica, ServiceState, ServiceView, View, VoteView
+from agent.decision.view import (
+    FenceView,
+    LeaseView,
+    Observation,
+    RebuildProgress,
+    Replica,
+    ServiceState,
+    ServiceView,
+    StandbySite,
+    View,
+    VoteView,
+)
 from agent.engines.rules import decide
 from agent.notifications.notices import Stage, message_of, text_of, title_of
 from agent.notifications.troubles import standings_of
@@ -142,8 +153,38 @@ def diverged() -> View:
     )
 
 
+def in_two_sites() -> View:
+    """As pg3 sees it, the only node of the standby site."""
+    view = current(healthy())
+    assert view.lease.record is not None
+    group = replace(view.group, sites=Sites({"pg1": "east", "pg2": "east", "edge1": "east", "pg3": "west"})).with_active_site("east")
+    lease = samples.lease(replace(view.lease.record, voters=group.voters, votes_needed=2))
+    west = StandbySite("west", view.coordination, LeaseView(exists=False), view.members, NOW)
+    view = replace(as_standby(view), node="pg3", group=group, lease=lease, standby_site=west, highest_epoch=3)
+    return replace(view, service=replace(view.service, position=view.members["pg3"].position))
+
+
+def without_active_site(silent_s: float = 75.0, silent: tuple[str, ...] = ("pg1", "pg2", "edge1")) -> View:
+    """Its coordinator does not answer, and these nodes send no heartbeats to the other one."""
+    view, then = with_member(in_two_sites(), "pg3", receiving=not silent), NOW.after(-silent_s)
+    assert view.standby_site is not None
+    assert view.lease.sight is not None
+    stale = {name: replace(member, moved=then) for name, member in view.members.items() if name != "pg3"}
+    return replace(
+        view,
+        coordination=replace(view.coordination, answered=then),
+        lease=replace(view.lease, sight=replace(view.lease.sight, since=then)),
+        members={**view.members, **stale},
+        standby_site=replace(view.standby_site, members={**view.members, **{name: stale[name] for name in silent}}),
+    )
+
+
 def status_of(view: View) -> GroupStatus:
-    return _document(view, decide(MEMORY, view, NOW)).groups[0]
+    return document_of(view).groups[0]
+
+
+def document_of(view: View) -> StatusDocument:
+    return _document(view, decide(MEMORY, view, NOW))
 
 
 def incidents() -> dict[str, View]:
@@ -158,6 +199,9 @@ def incidents() -> dict[str, View]:
         "no_candidate": lost_primary(sync_set=()),
         "coordinator_emptied": emptied_coordinator(),
         "diverged_and_rebuilding": diverged(),
+        "two_sites": in_two_sites(),
+        "active_site_lost": without_active_site(),
+        "active_coordinator_lost": without_active_site(silent=()),
     }
 
 
@@ -169,8 +213,8 @@ def _document(view: View, decision: Decision) -> StatusDocument:
     group = replace(group, blockers=blockers, sync_wait=sync_wait_status(decision.sync_wait, NOW))
     watch.look(replace(earlier, service=replace(earlier.service, seen=NOW.after(-2.0))), None, NOW.after(-2.0), WALL_S - 2)
     watch.look(view, decision.sync_wait, NOW, WALL_S)
-    base = samples.document()
-    coordination = replace(base.coordination, description="Consul at 192.0.2.10:8500", up=not decision.context.is_blind)
+    base, is_up = samples.document(), view.standby_site is not None or not decision.context.is_blind
+    coordination = replace(base.coordination, description="Consul at 192.0.2.10:8500", up=is_up)
     groups = (watch.judge(group, view, outlook.heirs, NOW, advice(decision.context, WALL_S)),)
     return replace(base, node=view.node, coordination=coordination, groups=groups, gates=(), ha=None)
 

@@ -6,7 +6,7 @@ import { advice, verdictOf } from "./banner.js";
 import { changesList, changesOf, pauseOf } from "./changes.js";
 import { askFor } from "./order.js";
 import { jobOf, jobParts, protectionOf, protectionParts } from "./protection.js";
-import { membersOf, topology } from "./topology.js";
+import { sitePart, sitesOf } from "./topology.js";
 
 function placeOf(group) {
   const known = document.getElementById(`group ${group.name}`);
@@ -47,8 +47,8 @@ export function showGroup(group, changes, status, isInBanner) {
     ...found.map((problem) => element("p", problem, "bad")),
     ...warnings.map((warning) => element("p", `Warning: ${warning}.`, "fair")),
   ]);
-  const members = membersOf(group);
-  show(part("members"), members, () => [topology(members)]);
+  const sites = sitesOf(group);
+  show(part("members"), sites, () => sites.map(sitePart));
   const recent = changesOf(changes, wall_s);
   show(part("past"), recent, () => changesList(group.name, recent));
   const standbys = group.members.filter((one) => one.role === "standby").map((one) => one.name);

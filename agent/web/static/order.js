@@ -31,7 +31,9 @@ function ask({ title, question, go, targets = [], why, send }) {
 
 export function askFor(kind, group) {
   const [title, question, go] = QUESTIONS[kind](group.name);
-  const standbys = group.members.filter((one) => one.role === "standby").map((one) => one.name);
+  // The standby one of two sites is reached only with `quorate switchover --site`.
+  const apart = (group.sites ?? []).filter((site) => site.coordinator_up !== null && !site.is_active).flatMap((site) => site.nodes);
+  const standbys = group.members.filter((one) => one.role === "standby" && !apart.includes(one.name)).map((one) => one.name);
   const targets = kind === "switchover" && !group.sentinels.length ? standbys : [];
   const warnings = kind === "switchover" ? (group.warnings ?? []).map((warning) => `Warning: ${warning}.`) : [];
   ask({ title, question: [question, ...warnings].join(" "), go, targets, why: true, send: () => carryOut(kind, group.name) });

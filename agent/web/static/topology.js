@@ -1,9 +1,21 @@
-// A group's members as a tree: the leader, and the standbys that replicate from it.
+// A group's members as a tree: the leader, and the standbys that replicate from it. A group with sites has one tree for each.
 
 import { element, symbol, within } from "./parts.js";
 import { lasting, percent, size } from "./format.js";
 
-export const membersOf = (group) => group.members.map((one) => memberOf(one, group));
+// A group without sites counts as one site without a name.
+export function sitesOf(group) {
+  const members = (site) => group.members.filter((one) => !site || one.site === site).map((one) => memberOf(one, group));
+  if (!group.sites?.length) return [{ members: members() }];
+  return group.sites.map((site) => ({
+    name: site.name, isActive: site.is_active, isReachable: site.is_reachable, lag: siteLagOf(site), members: members(site.name),
+  }));
+}
+
+function siteLagOf({ is_active, lag_s, lag_bytes }) {
+  if (is_active || lag_s === null) return "";
+  return lag_bytes === null ? `up to ${lasting(lag_s)} behind` : `${lasting(lag_s)} and ${size(lag_bytes)} behind`;
+}
 
 function memberOf(one, group) {
   const isCurrent = one.state !== "down" && !one.problem.startsWith("agent "); // otherwise the position is stale, or only a checkpoint
@@ -53,7 +65,16 @@ function progressOf(rebuild) {
   return `${phase}, ${size(done_bytes)} of ${size(total_bytes)} (${percent(Math.min(1, done_bytes / total_bytes))})`;
 }
 
-export function topology(members) {
+export function sitePart({ name, isActive, isReachable, lag, members }) {
+  if (!name) return topology(members);
+  const head = within(
+    "h3", null, element("span", `Site ${name}`), isActive ? element("span", "active", "role") : null,
+    isReachable ? null : element("span", "unreachable", "bad"), element("span", lag, "small"),
+  );
+  return within("section", isActive ? "site active" : "site", head, topology(members));
+}
+
+function topology(members) {
   const list = (role) => {
     const some = members.filter((one) => one.role === role);
     return some.length ? within("ul", role, ...some.map((one) => within("li", one.link, card(one)))) : null;

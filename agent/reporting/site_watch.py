@@ -1,0 +1,81 @@
+"""Tracks the sites of one group: which is active, which can be reached, and how far each is behind. Pure.
+
+It is imported only for a group that has `sites`.
+"""
+
+from __future__ import annotations
+
+from agent.decision import sites
+from agent.decision.quorum import is_fresh
+from agent.decision.view import ServiceState, View
+from agent.reporting.group_status import lag_bytes, leadership
+from agent.reporting.lag import LagWatch
+from agent.reporting.status import SiteStatus
+from agent.toolkit.instant import Instant, observer_elapsed_s
+
+
+class SiteWatch:
+    """Remembers up to which moment each site is known to have the primary's writes, so that the lag of an unreachable site grows."""
+
+    def __init__(self, lag: LagWatch) -> None:
+        self._lag = lag
+        self._current_as_of: dict[str, Instant] = {}
+
+    def look(self, view: View, now: Instant) -> None:
+        primary = _primary(view, now)
+        for name in view.group.members if primary is not None else ():
+            site, member = view.group.site_of(name) or "", view.members.get(name)
+            known = self._current_as_of.setdefault(site, now)
+            if member is None or not is_fresh(member, view.group.renew_s, now):
+                continue
+            lag_s = 0.0 if name == primary else self._lag.lag_s(member.position, now) if member.receiving else None
+            if lag_s is not None and lag_s < observer_elapsed_s(known, now):
+                self._current_as_of[site] = now.after(-lag_s)
+
+    def sites(self, view: View, now: Instant) -> tuple[SiteStatus, ...]:
+        """The active site comes first."""
+        assert view.group.sites is not None
+        found = (self._site(view, name, now) for name in {*view.group.sites.of.values()})
+        return tuple(sorted(found, key=lambda site: (not site.is_active, site.name)))
+
+    def _site(self, view: View, site: str, now: Instant) -> SiteStatus:
+        group, primary = view.group, _primary(view, now)
+        assert group.sites is not None
+        nodes = group.sites.nodes_in(site)
+        heard = [name for name in nodes if is_fresh(view.members.get(name), group.renew_s, now)]
+        is_active = site == (group.active_site or group.site_of(leadership(view, now)[0] or ""))
+        is_replicated = primary is not None and group.engine != "service"
+        as_of = self._current_as_of.get(site) if is_replicated else None
+        streaming = (name for name in heard if is_replicated and (name == primary or view.members[name].receiving))
+        coordinator_up = sites.has_answered(view.coordination, group, now) if is_active else sites.is_reachable(view, now)
+        return SiteStatus(
+            name=site,
+            nodes=nodes,
+            is_active=is_active,
+            is_reachable=bool(heard),
+            lag_s=None if as_of is None else max(0.0, observer_elapsed_s(as_of, now)),
+            lag_bytes=min((lag for name in streaming if (lag := lag_bytes(view, name, primary)) is not None), default=None),
+            coordinator_up=None if view.standby_site is None else coordinator_up,
+            lost_s=self.lost_s(view, now) if is_active else None,
+        )
+
+    @staticmethod
+    def lost_s(view: View, now: Instant) -> float | None:
+        """On a node of the standby site, how long the active site has given no sign of life. None unless a failover would be over by now.
+
+        The node must reach its own site's coordinator; otherwise the fault may be its own. A group that was never formed loses nothing.
+        """
+        own = view.standby_site
+        if own is None or view.node in view.group.voters or not sites.is_reachable(view, now) or not view.highest_epoch:
+            return None
+        heartbeats = (members[name].moved for members in (view.members, own.members) for name in view.group.voters if name in members)
+        signs = (own.coordination.since or now, *heartbeats, *view.seen_writing.values())
+        silent_s = min(observer_elapsed_s(sign, now) for sign in signs)
+        return silent_s if silent_s >= view.group.terms.takeover_wait_s else None
+
+
+def _primary(view: View, now: Instant) -> str | None:
+    member = view.members.get(leadership(view, now)[0] or "")
+    return (
+        member.name if member is not None and member.state is ServiceState.PRIMARY and is_fresh(member, view.group.renew_s, now) else None
+    )

@@ -118,8 +118,9 @@ def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Ite
     voters = [v for v in record.voters if v != record.holder and is_fresh(ctx.view.members.get(v), ctx.group.renew_s, ctx.now)]
     few = f"no failover quorum (votes needed from nodes other than the leader: {record.votes_needed}, available: {len(voters)})"
     seen = "; ".join(f"{veto.node} still accepts writes without a lease, as seen by {', '.join(veto.witnesses)}" for veto in ctx.vetoes)
+    of_site = "" if ctx.group.active_site is None else f" of site {ctx.group.active_site}"
     rows = (
-        (ctx.is_blind, Reason(Blocker.BLIND, f"{ctx.view.node} cannot reach the coordinator")),
+        (ctx.is_blind, Reason(Blocker.BLIND, f"{ctx.view.node} cannot reach the coordinator{of_site}")),
         (
             ctx.is_restored,
             Reason(Blocker.WENT_BACK, "the coordinator's data went back in time, as after a restore"),

@@ -406,6 +406,8 @@ class MemberView:
     last_write_wall_s: float | None = None
     storage: Storage | None = None
     rebuild: RebuildProgress | None = None
+    version: str = ""
+    """Of its agent. No rule reads it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from agent import __version__
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.orders import closing
 from agent.coordination.reading import NOTHING, GroupReading, Sightings, published, read_group
@@ -407,6 +408,7 @@ class GroupRuntimeState:
             refusal_cause=cause,
             strangers=self._strangers(now),
             is_double=bool(namesakes),
+            version=__version__,
             is_shutting_down=bool(shutdown),
             max_lag_bytes=self.group.max_lag_bytes,
             recollection=self._recollection(),

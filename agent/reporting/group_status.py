@@ -161,6 +161,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         rebuild=None if seen is None or problem in UNHEARD else seen.rebuild,
         pending_restart=() if seen is None or problem in UNHEARD or seen.inventory is None else seen.inventory.pending_restart,
         site=view.group.site_of(name) or "",
+        agent_version=seen.version if seen is not None and view.standby_site is not None else "",
     )
 
 

@@ -97,7 +97,7 @@ def _circuits(document: StatusDocument) -> Iterator[Reading]:
 
 def _lost_sites(document: StatusDocument) -> Iterator[Reading]:
     for group in document.groups:
-        pairs = permutations(site for site in group.sites if site.coordinator_up is not None)
+        pairs = permutations((site for site in group.sites if site.coordinator_up is not None), 2)
         yield from (((group.name, site.name, other.name), site.lost_s is not None) for site, other in pairs)
 
 

@@ -24,6 +24,6 @@ def with_hosts(document: StatusDocument, addresses: Mapping[str, str]) -> Status
     versions = {document.node: document.version} | {node.name: node.version for node in document.others}
 
     def located(member: MemberStatus) -> MemberStatus:
-        return replace(member, address=addresses.get(member.name, ""), agent_version=versions.get(member.name, ""))
+        return replace(member, address=addresses.get(member.name, ""), agent_version=versions.get(member.name, member.agent_version))
 
     return replace(document, groups=tuple(replace(group, members=tuple(map(located, group.members))) for group in document.groups))

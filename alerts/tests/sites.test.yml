@@ -63,3 +63,5 @@ tests:
               summary: "pg-main: site west is up to 3m 10s behind"
               description: "No member there is within 60 s of the primary. The loss of the active site would lose that much data. Run `quorate status`."
               runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratesitebehind
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="QuorateSiteBehind", site!="west"})', eval_time: 6m, exp_samples: []}

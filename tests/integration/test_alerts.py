@@ -111,11 +111,13 @@ def test_the_shipped_configuration_routes_groups_and_inhibits() -> None:
         "explained": {"alertname": "QuorateCheckSlower", "check": "shop", "instance": "pg1", "severity": "info"},
         "slower": {"alertname": "QuorateCheckSlower", "check": "shop", "instance": "pg2", "severity": "info"},
         "lag": {"alertname": "QuorateReplicationLag", "group": "main", "severity": "warning"},
+        "site": {"alertname": "QuorateSiteLost", "group": "far", "severity": "critical"},
+        "its outage": {"alertname": "QuorateNoWrites", "group": "far", "severity": "critical"},
     }
     expected = [
         *(("by-day", names) for names in (["degraded"], ["inodes"], ["lag"], ["pg2", "pg3"])),
         ("for-information", ["slower"]),
-        ("on-call", ["urgent"]),
+        *(("on-call", names) for names in (["site"], ["urgent"])),
     ]
     with Alertmanager(require_part("Alertmanager")) as alertmanager:
         alertmanager.start_with(Path(__file__).parents[2] / "alerts/alertmanager.yml")

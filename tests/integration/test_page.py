@@ -18,6 +18,7 @@ from agent.reporting.status import GroupStatus, OtherNode, WritesStatus
 from agent.reporting.verdict import judged
 from agent.web import live
 from tests.servers.browser import Browser, Page
+from tests.snapshots.outputs import document_of, in_two_sites, without_active_site
 from tests.unit.agent.reporting.samples import WALL_S, document
 from tests.unit.agent.web.face import ASKS, CRASHED, Face, serving
 
@@ -63,6 +64,15 @@ async def test_a_status_that_cannot_be_shown_is_reported_and_the_page_recovers(p
     face.document = replace(document(), groups=(group(writes=GONE),))
     await page.says("h1", "WRITE OUTAGE")
     assert (await page.tab())[0] == "bad"
+
+
+async def test_members_are_grouped_by_site_and_a_lost_site_has_its_command(page: Page, face: Face) -> None:
+    face.document = document_of(in_two_sites())
+    await page.lists(".site h3", ["Site east active", "Site west 0 s and 15.3 MiB behind"])
+    await page.lists(".site.active .member strong", ["pg1", "pg2", "edge1"])
+    face.document = document_of(without_active_site())
+    await page.lists(".site h3", ["Site east active unreachable", "Site west"])
+    await page.lists("#advice code", ["quorate recover --site west --assume-down east"])
 
 
 async def test_an_order_is_asked_twice_and_recorded_with_its_reason(page: Page, face: Face) -> None:

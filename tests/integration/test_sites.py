@@ -6,28 +6,23 @@ from pathlib import Path
 
 import pytest
 
+from agent import __version__
 from agent.demo import client
 from tests.polling import PATIENCE_S, eventually_async
+from tests.servers.notice_receiver import receiving
 from tests.servers.two_sites import SITES, TwoSites, two_sites
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 ROWS = "SELECT count(*) FROM quorate_demo"
 
 
-async def move(sites: TwoSites, site: str, *assume_down: str) -> str:
-    """Order it until it is carried out: a busy machine may void an order. Returns the new leader."""
-    asked, request = SITES[site][0], {"kind": "recover", "assume_down": assume_down}
+async def move(sites: TwoSites, node: str, *words: str) -> str:
+    """Repeat the command until it succeeds: it may be too early, and a busy machine may void an order. Returns the new leader."""
 
     async def leader() -> str | None:
-        group = await sites.until(asked, lambda group: not group.orders)
-        if group.leader in SITES[site]:
-            return group.leader
-        plan = await sites.post(asked, "orders/plan", request | {"site": site})
-        if not plan["refusal"] and plan["needs_acceptance"] == bool(assume_down):
-            await sites.post(
-                asked, "orders", request | {"node": plan["node"], "token": plan["token"], "accept_data_loss": bool(assume_down)}
-            )
-        return None
+        code, output = await sites.quorate(node, *words, "--yes")
+        print(output)  # noqa: T201 - shown if the test fails
+        return None if code else (await sites.until(node, lambda group: group.leader and not group.orders)).leader
 
     return await eventually_async(leader, 2 * PATIENCE_S)
 
@@ -38,11 +33,13 @@ async def test_a_group_moves_to_the_other_site_and_back(postgres_bin: Path) -> N
         for rows, site in enumerate(("west", "east"), start=1):
             leader = await client.wait_for_group(cluster.api, PATIENCE_S) if site == "west" else "pg3"
             cluster.servers[leader].psql("INSERT INTO quorate_demo SELECT count(*) + 1 FROM quorate_demo")
-            leader = await move(sites, site)
+            leader = await move(sites, SITES[site][0], "switchover", "--site", site)
             for node in cluster.api:
                 await sites.until(node, lambda group: group.leader in SITES[site] and sum(m.receiving for m in group.members) == 2)  # noqa: B023
             assert cluster.servers[leader].psql(ROWS) == str(rows)
         await eventually_async(lambda: _recoveries(sites, 2))
+        await sites.until("pg3", lambda group: {member.agent_version for member in group.members} == {__version__})
+        await sites.until("pg3", lambda group: [(site.name, site.lag_bytes) for site in group.sites] == [("east", 0), ("west", 0)])
 
 
 async def _recoveries(sites: TwoSites, count: int) -> bool:
@@ -51,7 +48,14 @@ async def _recoveries(sites: TwoSites, count: int) -> bool:
 
 
 async def test_the_standby_site_is_recovered_when_the_active_one_is_lost(postgres_bin: Path) -> None:
-    async with two_sites(postgres_bin) as sites:
+    def page(tree: dict) -> None:
+        tree["notifications"] = {"pager": {"webhook": {"url": pager.url}, "events": ["group.no_writes"]}}
+
+    def pages() -> list[tuple[str, str, str]]:
+        return [(each["stage"], each["level"], each["command"]) for each in pager.told() if each["event"] == "group.site_lost"]
+
+    command = "quorate recover --site west --assume-down east"
+    async with receiving() as pager, two_sites(postgres_bin, page) as sites:
         servers = sites.cluster.servers
         servers[await client.wait_for_group(sites.cluster.api, PATIENCE_S)].psql("INSERT INTO quorate_demo VALUES (1)")
         await eventually_async(lambda: servers["pg3"].psql(ROWS) == "1")
@@ -59,7 +63,10 @@ async def test_the_standby_site_is_recovered_when_the_active_one_is_lost(postgre
         assert (plan["node"], "pg1" in plan["refusal"]) == ("pg3", True)
 
         await sites.power_off("east")
-        assert await move(sites, "west", "east") == "pg3"
+        await eventually_async(lambda: ("began", "bad", command) in pages())
+        await sites.until("pg3", lambda group: group.verdict and group.verdict.step.command == command and group.verdict.step.loss)
+        assert await move(sites, "pg3", *command.split()[1:], "--accept-data-loss") == "pg3"
         await eventually_async(lambda: servers["pg3"].psql("SELECT pg_is_in_recovery()") == "f")
         servers["pg3"].psql("INSERT INTO quorate_demo VALUES (2)")
         assert servers["pg3"].psql(ROWS) == "2"
+        await eventually_async(lambda: pages()[-1] == ("over", "good", ""))

@@ -133,7 +133,10 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_sentinel_vip.py",
         "integration/test_signposts.py",
     ),
-    "groups in two sites": ("integration/test_sites.py::test_the_standby_site_is_recovered",),
+    "groups in two sites": (
+        "integration/test_sites.py::test_the_standby_site_is_recovered",
+        "integration/test_sites.py::test_a_switchover_to_a_site",
+    ),
     "backups with S3, schedules and faults": ("integration/test_backup_faults.py",),
     "resource usage, the demo, and the benchmark's own tests": (
         "bench/",

@@ -140,7 +140,11 @@ def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) 
     client = asked.client(configuration)
     if order.kind == "switchover":
         with contextlib.suppress(NobodyAnswered):  # the request itself reports that
-            for warning in _status(client, order.group).warnings:
+            status = _status(client, order.group)
+            for site in status.sites:
+                if order.node in site.nodes and site.coordinator_up is not None and not site.is_active:
+                    raise Refused(f"{order.node} is in the standby site. Use `quorate switchover {order.group} --site {site.name}`")
+            for warning in status.warnings:
                 note(f"warning: {warning}")
     if not order.yes and sys.stdin.isatty() and not agrees(order.question):
         raise Refused("cancelled")

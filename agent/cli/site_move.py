@@ -123,9 +123,17 @@ def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient,
     if request.kind == SWITCHOVER:
         plan = switchover_plan(status, plan, there, is_order=not has_one_consul)
         move = replace(move, arguments=None) if has_one_consul else move
-    for_one, for_site = f"quorate recover {group} --to {plan.node}", SiteRequest("recover", request.site, None).command_line(request.group)
-    plan = replace(plan, command=request.command_line(group), refusal=plan.refusal.replace(for_one, for_site))
+    plan = replace(plan, command=request.command_line(group), refusal=_in_terms_of_sites(plan, status, request))
     return replace(move, plan=plan, result=Result("refused", plan.refusal) if plan.refusal else None)
+
+
+def _in_terms_of_sites(plan: PlanStatus, status: GroupStatus, request: SiteRequest) -> str:
+    """A refusal may suggest a recovery of its group. The same one for the site suits all groups, and is then reported once."""
+    for_site = SiteRequest("recover", request.site, None).command_line(request.group)
+    refusal = plan.refusal.replace(f"quorate recover {status.name} --to {plan.node}", for_site)
+    for site in status.sites:
+        refusal = refusal.replace(f"--assume-down {','.join(site.nodes)}`", f"--assume-down {site.name}`")
+    return refusal
 
 
 def _refusal(moves: Sequence[Move]) -> str:

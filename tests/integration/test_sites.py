@@ -70,3 +70,14 @@ async def test_the_standby_site_is_recovered_when_the_active_one_is_lost(postgre
         servers["pg3"].psql("INSERT INTO quorate_demo VALUES (2)")
         assert servers["pg3"].psql(ROWS) == "2"
         await eventually_async(lambda: pages()[-1] == ("over", "good", ""))
+
+
+async def test_a_switchover_to_a_site_that_shares_the_consul(postgres_bin: Path) -> None:
+    def one_consul(tree: dict) -> None:
+        tree["coordination"]["consul"] = tree["coordination"]["consul"]["sites"]["east"]
+        tree["groups"]["main"]["sites"] = {}
+
+    async with two_sites(postgres_bin, one_consul) as sites:
+        for site in ("west", "east"):
+            await move(sites, "pg1", "switchover", "--site", site)
+            await sites.until("pg1", lambda group: group.leader in SITES[site] and group.sites[0].name == site)  # noqa: B023

@@ -16,7 +16,7 @@ from agent.cli import site_move
 from agent.decision.order import DataLoss, OrderRequest
 from agent.decision.view import ServiceState
 from agent.reporting.orders import PlanStatus
-from agent.reporting.status import GroupStatus, OrderStatus, WritesStatus
+from agent.reporting.status import GroupStatus, OrderStatus, SiteStatus, WritesStatus
 from agent.toolkit.errors import CoordinationRefused
 from tests.polling import PATIENCE_S
 from tests.unit.agent.cli.conftest import Run, running
@@ -147,6 +147,18 @@ def test_a_plan_that_changes_during_the_prompt_stops_all_groups(
 def test_the_longest_wait_is_reported(quorate: Run, configure: Configure, west: West) -> None:
     west.plans = {"one": replace(PLAN, refusal="Try again in 9 s"), "two": replace(PLAN, refusal="Try again in 10 s")}
     assert ended(quorate, configure(), *RECOVER, *BOTH)[2]["sentence"].endswith(" 10 s")
+
+
+def test_refusals_suggest_the_command_for_the_site(quorate: Run, configure: Configure, west: West) -> None:
+    sites = (
+        SiteStatus("east", ("pg1", "pg3"), is_active=True, is_reachable=False, coordinator_up=False),
+        SiteStatus("west", ("pg2",), is_active=False, is_reachable=True, coordinator_up=True),
+    )
+    west.document = replace(west.document, groups=(replace(west.document.groups[0], sites=sites),))
+    west.plans = {name: replace(PLAN, refusal=f"run `quorate recover {name} --to pg2 --assume-down pg1,pg3`") for name in west.leaders}
+    for words, command in ((RECOVER[:3], RECOVER), (("switchover", "one", "--to", "pg2"), ("switchover", "one", "--site", "west"))):
+        ran = quorate(*words, "--yes", "--config", configure())
+        assert (ran.code, ran.err.split("`")[1::2], west.intents) == (1, [f"quorate {' '.join(command)}"], {})
 
 
 def test_a_command_that_failed_for_one_group_can_be_repeated(quorate: Run, configure: Configure, west: West) -> None:

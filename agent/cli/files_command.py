@@ -1,7 +1,4 @@
-"""`quorate files` lists, prints or writes the units, alerting rules, dashboards and examples that are installed with quorate.
-
-In the repository, agent/shipped holds only symbolic links, so each file exists once. A wheel contains the files themselves.
-"""
+"""`quorate files` lists, prints or writes the units, alerting rules, dashboards and examples that are installed with quorate."""
 
 from __future__ import annotations
 
@@ -13,9 +10,9 @@ from typing import Annotated
 import typer
 
 from agent.cli.options import Refused, note, say
+from agent.toolkit import shipped
 from agent.toolkit.errors import UsageError
 
-SHIPPED = Path(__file__).parents[1] / "shipped"
 UNITS_PREFIX = "/opt/quorate"
 """The installation that the systemd units start."""
 
@@ -36,7 +33,7 @@ def files(
 
     Example: quorate files config/systemd --to /etc/systemd/system
     """
-    known, wanted = shipped_files(), PurePosixPath(name)
+    known, wanted = shipped.paths_below(shipped.directory()), PurePosixPath(name)
     chosen = [path for path in known if path.is_relative_to(wanted)]
     if not chosen:
         raise UsageError(f"quorate has no file or directory {name}; to list them, run: quorate files")
@@ -52,15 +49,8 @@ def files(
             say(str(path))
 
 
-def shipped_files() -> list[PurePosixPath]:
-    """The relative paths of all files, sorted, without the tests of the alerting rules."""
-    paths = (Path(directory, name) for directory, _, names in os.walk(SHIPPED, followlinks=True) for name in names)
-    relative = (PurePosixPath(path.relative_to(SHIPPED)) for path in paths)
-    return sorted(path for path in relative if not {"tests", "__pycache__"} & set(path.parts))
-
-
 def _text(path: PurePosixPath) -> str:
-    return (SHIPPED / path).read_text(encoding="utf-8")
+    return (shipped.directory() / path).read_text(encoding="utf-8")
 
 
 def _write(texts: dict[Path, str], *, force: bool) -> None:

@@ -19,7 +19,7 @@ from agent import __version__
 from config.debian.pages import completion, manual
 
 ROOT = Path(__file__).resolve().parents[2]
-SOURCES = frozenset({"agent", "checks", "actions", "alerts", "grafana", "config", "pyproject.toml", "README.md", "LICENSE"})
+SOURCES = frozenset({"agent", "checks", "actions", "alerts", "grafana", "config", "pyproject.toml", "setup.py", "README.md", "LICENSE"})
 PYTHONS = ("3.11", "3.12", "3.13")
 """Debian 12, Ubuntu 24.04, Debian 13."""
 EXTRAS = "net,redis,dns,route53,notify"

@@ -1,1 +1,0 @@
-../../../config/quorate.yaml

@@ -1,0 +1,21 @@
+"""The units, rules, dashboards and examples that are installed with quorate. setup.py runs this file, so it imports only pathlib."""
+
+from __future__ import annotations
+
+from pathlib import Path, PurePosixPath
+
+_IN_CONFIG = ("catalog", "compose", "consul", "examples", "kubernetes", "logrotate", "quorate.yaml", "schema.json", "systemd")
+_PLACES = ("alerts", "grafana", *(f"config/{name}" for name in _IN_CONFIG))
+
+
+def directory() -> Path:
+    """agent/shipped in an installed wheel, otherwise the repository."""
+    package = Path(__file__).parents[1]
+    return package / "shipped" if (package / "shipped").is_dir() else package.parent
+
+
+def paths_below(root: Path) -> list[PurePosixPath]:
+    """The relative paths of all files, sorted, without the tests of the alerting rules."""
+    found = (path for place in _PLACES for path in (root / place, *(root / place).rglob("*")) if path.is_file())
+    relative = (PurePosixPath(path.relative_to(root)) for path in found)
+    return sorted(path for path in relative if not {"tests", "__pycache__"} & set(path.parts))

@@ -152,11 +152,12 @@ def _is_not_down(ctx: Context, nodes: Collection[str]) -> str:
             return f"the agent on {node} is running. Leave it out of --assume-down"
         if is_seen_as_primary(ctx, node):
             return f"{node} is the primary, but its agent is not seen here. Start that agent, or give all nodes its coordinator"
-        if streams := [name for name, member in reachable(ctx).items() if member.receiving and member.upstream == node]:
-            return f"{streams[0]} is still streaming from {node}. Stop the server on {node}, or start its agent"
     left_s = max((SILENCE_S - silence_s(ctx, node) for node in nodes), default=0.0)
     if left_s > 0:
         return f"a node can be assumed down only after {SILENCE_S:.0f} s without a sign of life. Try again in {math.ceil(left_s)} s"
+    for name, member in reachable(ctx).items():  # after the wait, because a standby notices a dead host only at its own timeout
+        if member.receiving and member.upstream in nodes:
+            return f"{name} is still streaming from {member.upstream}. Stop the server on {member.upstream}, or start its agent"
     return ""
 
 

@@ -29,7 +29,7 @@ WITHIN_A_LINE = re.compile(r"`(quorate [a-z-]+[^`]*)`|^ {4}(quorate simulate .*)
 GROUPS = {"backup", "job", "config", "notify", "remediation"}
 """Words with commands of their own."""
 LONG = {"job", "agent", "watchdog", "demo", "simulate", "restart", "init", "create", "restore", "drill"}
-"""Daemons, what takes long, and what writes. Other tests run them; here their options are looked up."""
+"""Daemons, what takes long, and what writes; also any command with --site. Other tests run them; here their options are looked up."""
 STANDS_FOR: Mapping[str, str] = {
     **dict.fromkeys(("GROUP", "main", "cache", "redis-cache"), "pg-main"),
     **dict.fromkeys(("NAME", "runners-east", "west"), "answers"),
@@ -91,7 +91,7 @@ def test_a_command_that_is_shown_works(command: str, quorate: Run, here: Mapping
     _, *words = shlex.split(command)
     verbs = list(takewhile(str.islower, words[:2])) if words[0] in GROUPS else words[:1]
     options = {word for word in words if word.startswith("--")}
-    if words[0] in LONG or {*words} == {*verbs, *options}:  # or it is only named
+    if words[0] in LONG or "--site" in words or {*words} == {*verbs, *options}:  # or it is only named
         assert not {option for option in options if option not in help_of(*verbs)}
         assert "usage" in help_of(*verbs).lower()
         return

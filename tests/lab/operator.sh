@@ -92,6 +92,11 @@ led_by() {
     done
 }
 
+# synchronous PATTERN: whether the sync set is one member that matches the pattern, and this primary's commits wait for it.
+synchronous() {
+    [[ $(status "','.join(sync_set or ())") == $1 && $(sql "SELECT application_name FROM pg_stat_replication WHERE sync_state <> 'async'") == *$1* ]]
+}
+
 # address NAME: print the address of NAME.example.test on the lab's name server.
 address() { python -c 'import sys, dns.resolver as r; print(*r.resolve_at("192.0.2.200", sys.argv[1]))' "$1.example.test"; }
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from tests.lab.wire import now_ns
 
 PORT = 9099
+OUTAGES = ("group.no_writes", "group.site_lost")
 
 
 @dataclass(frozen=True)
@@ -23,7 +24,7 @@ class Notification:
     node: str
     text: str
     is_outage: bool
-    """Whether it reports the beginning of a write outage as critical."""
+    """Whether it reports the beginning of a write outage, or the loss of the active site, as critical."""
 
 
 def received(file: Path) -> list[Notification]:
@@ -34,7 +35,7 @@ def received(file: Path) -> list[Notification]:
 class Receiver(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        is_outage = any((each["event"], each["stage"], each["level"]) == ("group.no_writes", "began", "bad") for each in body["notices"])
+        is_outage = any(each["event"] in OUTAGES and (each["stage"], each["level"]) == ("began", "bad") for each in body["notices"])
         with Path(sys.argv[2]).open("a", encoding="utf-8") as file:
             file.write(json.dumps({"at_ns": now_ns(), "node": body["node"], "text": body["text"], "is_outage": is_outage}) + "\n")
         self.send_response(HTTPStatus.NO_CONTENT)

@@ -291,8 +291,8 @@ def _judge_sites(scenario: Scenario) -> list[Problem]:
     if scenario.consul == "per_site" and len(pairs) != 1:
         found.append(Problem(("consul",), "per_site needs exactly two sites"))
     for name, other in scenario.other_groups.items():
-        if other.vips and other.vips.keys() != set(sites):
-            found.append(Problem(("other_groups", name, "vips"), "expected one for each site"))
+        if other.vips and other.vips.keys() != {scenario.hosts[member].site for member in scenario.members}:
+            found.append(Problem(("other_groups", name, "vips"), "expected one for each site that has a member"))
     return found
 
 

@@ -91,6 +91,8 @@ class HistoryEntry:
     sentence: str
     steps: tuple[HistoryStep, ...] = ()
     """On the way to this leader, in the order in which they happened; empty: not known."""
+    moved_to: str = ""
+    """The site to whose own coordinator a switchover took the lease. Such a switchover skips epochs, as a recovery does."""
 
 
 @dataclass(frozen=True, slots=True)

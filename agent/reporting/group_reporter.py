@@ -100,6 +100,7 @@ class Succession:
     vacancy_began: Instant
     sentence: str
     order: Order | None = None
+    moved_to: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,7 +198,7 @@ class GroupReporter:
                 reason = HistoryReason.FAILOVER if isinstance(command, TakeLease) else HistoryReason.RECOVERED
                 writes, sight = self.watch.writes, view.lease.sight
                 began = writes.since if writes is not None and not writes.taken else now if sight is None else sight.since
-                self._attempt = Succession(self._holder, reason, began, order.summary, order)
+                self._attempt = _or_planned_move(Succession(self._holder, reason, began, order.summary, order), view)
 
     def _look_at_writes(self, view: View, wait: SyncWait | None, now: Instant) -> Writes:
         """Whether anybody takes them. That this node does so again, in its own epoch, is written into the history."""
@@ -320,6 +321,7 @@ class GroupReporter:
             lost_bytes=lost if succession.order is None else _ordered_loss(succession.order, lost),
             sentence=f"{succession.sentence}{self.drill_note()}",
             steps=() if succession.previous_leader is None else self._passage.steps(promoted.ended.after(-duration_s)),
+            moved_to=succession.moved_to,
         )
         self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
         if succession.previous_leader not in (None, view.node):
@@ -383,6 +385,17 @@ def _succession(command: TakeLease | FormGroup, view: View, now: Instant) -> Suc
     if reason is HistoryReason.SWITCHOVER and asked is not None:
         sentence = f"{sentence}, requested by {asked.who}: {asked.why or 'no reason given'}"
     return Succession(previous, reason, now if sight is None else sight.since, sentence)
+
+
+def _or_planned_move(succession: Succession, view: View) -> Succession:
+    """A switchover to the other of two sites is carried out as a recovery that loses nothing, but must not count as a failover."""
+    order, previous, site = succession.order, succession.previous_leader, view.group.active_site
+    if order is None or order.loss is not None or order.request.assume_down or succession.reason is not HistoryReason.RECOVERED:
+        return succession
+    if site is None or previous is None or not view.group.are_apart(previous, view.node):
+        return succession
+    sentence = f"switchover from {previous} to site {site}, requested by {order.who}: {order.why or 'no reason given'}"
+    return replace(succession, reason=HistoryReason.SWITCHOVER, sentence=sentence, moved_to=site)
 
 
 def _ordered_loss(order: Order, measured_bytes: int | None) -> int | None:

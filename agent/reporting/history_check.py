@@ -31,7 +31,7 @@ def _of_one(entry: HistoryEntry) -> tuple[str, ...]:
 def _of_two(before: HistoryEntry, after: HistoryEntry) -> tuple[str, ...]:
     if after.epoch <= before.epoch:
         return (f"epoch {after.epoch} follows epoch {before.epoch}, but epochs must increase",)
-    if after.reason is HistoryReason.RECOVERED:  # the coordinator may have lost any entry before it
+    if after.reason is HistoryReason.RECOVERED or after.moved_to:  # the coordinator may have lost any entry before it
         return ()
     if after.epoch > before.epoch + 1 and after.reason is not HistoryReason.SENTINEL:
         return (f"entries are missing between epoch {before.epoch} and epoch {after.epoch}",)

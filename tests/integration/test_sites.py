@@ -37,14 +37,14 @@ async def test_a_group_moves_to_the_other_site_and_back(postgres_bin: Path) -> N
             for node in cluster.api:
                 await sites.until(node, lambda group: group.leader in SITES[site] and sum(m.receiving for m in group.members) == 2)  # noqa: B023
             assert cluster.servers[leader].psql(ROWS) == str(rows)
-        await eventually_async(lambda: _recoveries(sites, 2))
+        await eventually_async(lambda: _switchovers(sites, 2))
         await sites.until("pg3", lambda group: {member.agent_version for member in group.members} == {__version__})
         await sites.until("pg3", lambda group: [(site.name, site.lag_bytes) for site in group.sites] == [("east", 0), ("west", 0)])
 
 
-async def _recoveries(sites: TwoSites, count: int) -> bool:
+async def _switchovers(sites: TwoSites, count: int) -> bool:
     """Each is recorded in another Consul."""
-    return (await sites.quorate("pg3", "history", "main", "--output", "json"))[1].count("recover ordered by") >= count
+    return (await sites.quorate("pg3", "history", "main", "--output", "json"))[1].count('"reason": "switchover"') >= count
 
 
 async def test_the_standby_site_is_recovered_when_the_active_one_is_lost(postgres_bin: Path) -> None:

@@ -31,6 +31,7 @@ from agent.decision.command import (
     WriteReceipt,
 )
 from agent.decision.event_kind import EventKind
+from agent.decision.group import Sites
 from agent.decision.lease import Acknowledged, CountedVote, Debt, LeaseRecord, LeaseState, encode_record
 from agent.decision.memory import Memory
 from agent.decision.order import DataLoss, OpenOrder, Order, OrderKind, OrderRequest
@@ -41,6 +42,7 @@ from agent.decision.view import Intent, IntentKind, ServiceState, View, VipView
 from agent.engines.rules import decide
 from agent.reporting.events import Event, EventLog
 from agent.reporting.group_reporter import GroupReporter, tell_signpost
+from agent.reporting.history_check import contradictions
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError
 from tests.polling import eventually_async
@@ -71,6 +73,7 @@ class Told:
         self.chronicle = GroupReporter(self.audit, self.metrics, self.clock, stage.wires)
         self.is_writable = True
         self.orders: tuple[OpenOrder, ...] = ()
+        self.sites: Sites | None = None
 
     def turn(self, held: LeaseRecord | None = OVER, *commands: Command, situation: Situation = Situation.VACANT) -> None:
         """A turn of pg2 that sees this lease."""
@@ -85,7 +88,7 @@ class Told:
 
     def view(self, held: LeaseRecord | None) -> View:
         seen = leading_view()
-        seen = replace(seen, node="pg2", tenure=None, orders=self.orders)
+        seen = replace(seen, node="pg2", tenure=None, orders=self.orders, group=replace(seen.group, sites=self.sites))
         if not self.is_writable:
             members = {name: replace(member, state=ServiceState.STANDBY) for name, member in seen.members.items()}
             seen = replace(seen, service=replace(seen.service, state=ServiceState.STANDBY), members=members)
@@ -530,3 +533,23 @@ async def test_an_order_is_recorded_with_who_why_and_the_loss(
     assert all(entry.sentence.endswith(order.summary) for entry in entries)
     notified = [sentence for event, _, sentence in told.events if event is EventKind.LEADER_CHANGED]
     assert [order.summary in sentence for sentence in notified] == [True] * (expected is not None and expected[0] == 4)
+
+
+@pytest.mark.parametrize(
+    ("site_of_pg1", "assume_down", "reason"),
+    [("east", (), HistoryReason.SWITCHOVER), ("east", ("pg1",), HistoryReason.RECOVERED), ("west", (), HistoryReason.RECOVERED)],
+)
+async def test_a_planned_move_to_the_other_site_counts_as_a_switchover(
+    told: Told, site_of_pg1: str, assume_down: tuple[str, ...], reason: HistoryReason
+) -> None:
+    """Otherwise two drills within an hour would page as QuorateFailsOverTooOften."""
+    told.sites = Sites({"pg1": site_of_pg1, "pg2": "west", "edge1": "east"}, active="west")
+    command = RecoverGroup(4, RECOVERED, None, "o1", keeps_lease=False)
+    told.turn()
+    told.orders = (OpenOrder(Order(OrderRequest(OrderKind.RECOVER, "pg2", assume_down), 4, identity="o1"), 9, told.clock.now()),)
+    told.turn(None, command)
+    told.orders = ()
+    told.end(command)
+    told.leads(promotes())
+    (entry,) = await told.history()
+    assert (entry.reason, contradictions((replace(entry, epoch=1), entry))) == (reason, ())

@@ -27,7 +27,9 @@ def test_check_prints_one_line_for_a_right_file() -> None:
 def test_every_file_that_quorate_ships_is_right_without_a_caution(file: Path) -> None:
     result = runner.invoke(app, ["check", str(file)])
     assert (result.exit_code, result.stderr) == (0, "")
-    assert result.stdout.startswith(f"{file} is valid")
+    *site_losses, verdict = result.stdout.splitlines()
+    assert verdict.startswith(f"{file} is valid")
+    assert bool(site_losses) == file.parent.name.endswith("-sites")
 
 
 @pytest.mark.parametrize("command", ["check", "show"])

@@ -68,7 +68,8 @@ def test_version(quorate: Run) -> None:
     [
         (["bogus"], "No such command 'bogus'"),
         (["status", "--bogus"], "No such option"),
-        (["switchover"], "Missing argument 'GROUP'. (see: quorate switchover --help)"),
+        (["switchover"], "expected GROUP, or --site for all groups (see: quorate switchover --help)"),
+        (["pause"], "Missing argument 'GROUP'. (see: quorate pause --help)"),
         (["status", "--output", "xml"], "quorate status --help"),
     ],
 )

@@ -105,6 +105,7 @@ class Sampler:
         self._plan = plan
         self._samples = samples
         self._takes = dict.fromkeys(plan.members, False)
+        samples.writelines(f"ended {name} {now_ns()}\n" for name in plan.members)  # a sampler whose host lost power could not say so
         self._next_ns = now_ns()
 
     @property

@@ -92,8 +92,8 @@ def read_samples(text: str) -> Samples:
         match line.split():
             case ["took", name, sent, answered]:
                 runs.setdefault(name, _Run()).took(int(sent), int(answered))
-            case ["ended", name, _]:
-                runs.setdefault(name, _Run()).is_open = False
+            case ["ended", name, _] if name in runs:
+                runs[name].is_open = False
             case ["late", by_ns, at_ns]:
                 late.append((int(by_ns), int(at_ns)))
     return Samples({name: run.spans for name, run in runs.items()}, late)

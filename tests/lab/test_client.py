@@ -162,6 +162,14 @@ def test_a_standby_is_not_writable_and_leaves_no_errors_in_its_log(tmp_path: Pat
         assert "ERROR" not in server.log()
 
 
+def test_a_member_is_not_writable_while_its_sampler_has_no_power(tmp_path: Path, postgres_bin: Path) -> None:
+    (tmp_path / "samples").write_text("took a 1 2\n")
+    with stand_alone(postgres_bin) as server, client(tmp_path, Plan(str(tmp_path), members={"a": local(server)})) as running:
+        eventually(lambda: running.text("samples").count("took a") > 1, 10, "a sample after the boot")
+        running.stop()
+    assert running.samples().spans["a"][0] == measures.Span(1, 2, 1, 2)
+
+
 def test_a_sampler_that_was_late_says_so(tmp_path: Path, postgres_bin: Path) -> None:
     with stand_alone(postgres_bin) as server, client(tmp_path, Plan(str(tmp_path), members={"a": local(server)})) as running:
         eventually(lambda: running.text("samples").count("took") > 5, 10, "samples")

@@ -19,7 +19,7 @@ EVERY_S = 0.01
 
 def main() -> int:
     _, name, address, file = sys.argv
-    stood = False
+    stood = True  # it may have, when the host lost power
     with Path(file).open("a", encoding="utf-8", buffering=1) as samples:
         while True:
             asked_ns = now_ns()

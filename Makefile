@@ -28,7 +28,7 @@ test: install  ## run the default tests, with failovers of real Postgres and Red
 test-all: install  ## run all tests, including end-to-end; asks before installing system packages (YES=1 confirms)
 	@$(VENV)/python -m tests.run all
 
-walks: install  ## run the end-to-end tests: installation, reboots, containers, pipx, uv, migration from other tools; needs root, 25 minutes
+walks: install  ## run the end-to-end tests: installation, reboots, containers, pipx, uv, migration from other tools, sites; needs root, 50 minutes
 	@$(VENV)/python -m tests.install.needs
 	@$(VENV)/python -m pytest -m walk tests/lab
 

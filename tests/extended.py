@@ -148,6 +148,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "lab/test_client.py",
         "lab/test_drawing.py",
         "lab/test_failures.py::test_further_scenario",
+        "lab/test_failures.py::test_scenario_with_sites",
         "lab/test_failures.py::test_a_",
         "lab/test_failures.py::test_an_",
         "lab/test_failures.py::test_the_watchdog",

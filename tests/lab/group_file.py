@@ -15,6 +15,8 @@ from tests.lab.scenario import FOLLOWERS, GROUP, Scenario
 API_PORT = 8480
 CONSUL_PORT = 8500
 INTERFACE = "eth0"
+CALM_CHECK: Tree = {"every": "2s", "timeout": "2s", "fall": 3}
+"""For `other_groups`: no fault is aimed at their services, and frequent checks would overload a small machine."""
 
 
 def configuration(
@@ -48,7 +50,7 @@ def configuration(
     for name, its_keys in (other_keys or {}).items():
         other = scenario.other_groups[name]
         groups[name] = merged(_group(scenario, other.engine, its_keys, _site_followers(name, other.vips, dns)), other.group)
-        checks |= its_keys.checks
+        checks |= {check: merged(each, CALM_CHECK) if isinstance(each, dict) else each for check, each in its_keys.checks.items()}
     secrets = places["secrets"]
     return {
         "state_dir": str(places["state"]),

@@ -158,7 +158,8 @@ class Lab:
         self.progress("the group")
         self._wait(self.is_whole, WHOLE_S, "the group is whole", pause_s=0.2)
         if self.engine.named_by is not LeaderIsNamedBy.SENTINEL:
-            self._wait(lambda: all(host.is_trusted for host in self.hosts.values()), PATIENCE_S, "every agent gives promises")
+            voters = [self.hosts[name] for name in self.scenario.consul_cluster_of(self.leader())]
+            self._wait(lambda: all(host.is_trusted for host in voters), PATIENCE_S, "every voter gives promises")
         self._wait(lambda: self.signposts.point_to(self.leader()), PATIENCE_S, "the names point to the leader")
 
     def start_client(self) -> None:

@@ -55,14 +55,22 @@ obey() {
 # refused COMMAND...: whether a quorate command is refused.
 refused() { prints refused json outcome < <("$@" --output json < /dev/null); }
 
-# rebuild_until_healthy [GROUP...]: for `eventually`, where chance decides whether a member that returns has extra writes.
-rebuild_until_healthy() {
+# members_are_healthy: in all groups. Unlike `status --check`, it accepts an active site with one member, where no failover is possible.
+members_are_healthy() {
+    quorate status --output json | prints True json "all(each['healthy'] and not each['diverged'] for g in groups for each in g['members'])"
+}
+
+# rebuild GROUP...: for `eventually`, where chance decides whether a member that returns has extra writes.
+rebuild() {
     local GROUP
-    for GROUP in "${@:-main}"; do
+    for GROUP; do
         if advises 'quorate reinit *'; then obey "$ADVICE" --accept-data-loss || exit; fi
     done
-    quorate status --check > /dev/null
+    members_are_healthy
 }
+
+# rebuild_until_healthy: the same for `main`, until `status` has no warning.
+rebuild_until_healthy() { rebuild main && quorate status --check > /dev/null; }
 
 # drill OUTCOME KIND [OPTION...]: run a drill, and expect that outcome. Its report is left in $LAB/KIND.drill.json.
 drill() {
@@ -86,9 +94,11 @@ job() { quorate job list main --output json | json "eval('''$1''', (open + repor
 
 # led_by PATTERN GROUP...: whether the leader of each group matches the pattern and accepts writes.
 led_by() {
-    local GROUP
-    for GROUP in "${@:2}"; do
-        [[ $(status "leader if writes['taken'] else ''") == $1 ]] || return
+    local group document leader
+    document=$(quorate status --output json) || return
+    for group in "${@:2}"; do
+        leader=$(json "next(g['leader'] if g['writes']['taken'] else '' for g in groups if g['name'] == '$group')" <<< "$document")
+        [[ $leader == $1 ]] || return
     done
 }
 

@@ -32,8 +32,15 @@ IN_MAKE_TEST_ALL = (
     *("drills", "redis_drills", "traefik_drills", "sentinel_drill", "drill_guards", "drill_name_server_frozen", "drill_fixed_address"),
 )
 """Each covers something that no other test does. `make lab` runs all scenarios, and also checks their durations."""
+WITH_SITES = (
+    *("three_sites_sync", "three_sites_standby_restarted"),
+    *("two_sites_link_cut", "two_sites_standby_lost"),
+)
+"""They run one at a time, because each has up to five hosts or three groups. Only `make lab` runs the ten minutes of `three_sites_idle`."""
 RUN_S = 600
 """The longest lasts 140 s on a quiet machine."""
+SITES_RUN_S = 1200
+"""The longest lasts 450 s."""
 
 pytestmark = pytest.mark.slow
 
@@ -49,12 +56,13 @@ def clean_machine() -> Iterator[None]:
     assert not list(Path("/tmp").glob(f"{FOLDER_PREFIX}{os.getpid()}-*"))
 
 
-def run(name: str) -> None:
+def run(name: str, timeout_s: float = RUN_S) -> None:
     """Run it by its command line, as a person does; AssertionError with the timeline and the logs' ends when it is not ok."""
     file = SCENARIOS / f"{name}.yaml"
     scenario = load(file)
-    if (missing := lab.what_is_missing(scenario.engine)) is not None:
-        left_out(*missing)
+    for engine in (scenario.engine, *(group.engine for group in scenario.other_groups.values())):
+        if (missing := lab.what_is_missing(engine)) is not None:
+            left_out(*missing)
     if scenario.steps_clocks:
         require_part(needs.FAKETIME)
     if scenario.followers.dns is not None:
@@ -64,7 +72,7 @@ def run(name: str) -> None:
     command = [sys.executable, "-m", "tests.lab", "run", str(file), "--untimed", "--output", "json"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
         try:
-            output, progress = process.communicate(timeout=RUN_S)
+            output, progress = process.communicate(timeout=timeout_s)
         finally:
             process.terminate()
     assert process.returncode in {0, 1}, progress
@@ -84,6 +92,13 @@ def test_what_happens_is_what_the_scenario_expects(name: str) -> None:
 @pytest.mark.parametrize("name", IN_MAKE_TEST_ALL)
 def test_further_scenario(name: str) -> None:
     run(name)
+
+
+@pytest.mark.walk
+@pytest.mark.timeout(SITES_RUN_S + 20)
+@pytest.mark.parametrize("name", WITH_SITES)
+def test_scenario_with_sites(name: str) -> None:
+    run(name, SITES_RUN_S)
 
 
 def test_the_watchdog_fences_on_a_busy_host() -> None:

@@ -96,7 +96,7 @@ class BindServer(OneProcess):
         role = f"""type primary; file "zone"; allow-transfer {{ any; }}; notify explicit; notify-delay 0; also-notify {{ {notified} }};
             update-policy {{
                 grant quorate name db.{ZONE} A AAAA CNAME; grant quorate name app.{ZONE} A AAAA CNAME; grant quorate name rw.{ZONE} A AAAA;
-                grant quorate wildcard *.any.{ZONE} A CNAME; grant quorate zonesub TXT;
+                grant quorate name proxy.{ZONE} A; grant quorate wildcard *.any.{ZONE} A CNAME; grant quorate zonesub TXT;
             }};"""
         if self._primary is not None:
             primaries = f"primaries {{ {self._primary.address} port {self._primary.port}; }};"

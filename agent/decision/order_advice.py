@@ -79,9 +79,8 @@ def _site_command(ctx: Context, request: OrderRequest) -> str:
 
 
 def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
-    local = {name: each for name, each in ctx.group.members.items() if not each.is_in_standby_site}
-    record, best = ctx.record, _best_member(ctx, local) or _best_member(ctx, ctx.group.members)
-    if best is None or (ctx.never_formed and not undecided(ctx)):
+    record, best = ctx.record, _best_for_the_group(ctx)
+    if best is None or _bootstraps_by_itself(ctx):
         return None
     silent = _silent(ctx)
     recover = OrderRequest(OrderKind.RECOVER, best, silent)
@@ -107,6 +106,19 @@ def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
     if not order_checks.failover_refusal(ctx, best):
         return f"If no eligible member can be brought back, promote {best} and accept the loss", OrderRequest(OrderKind.FAILOVER, best)
     return if_lost if silent else f"If {record.holder} cannot be repaired, promote {best}", recover
+
+
+def _bootstraps_by_itself(ctx: Context) -> bool:
+    return ctx.never_formed and not undecided(ctx) and not ctx.view.coordination.went_back
+
+
+def _best_for_the_group(ctx: Context) -> str | None:
+    """A member of the active site, unless that site may have lost data that the standby site still has."""
+    holder = None if ctx.record is None else reachable(ctx).get(ctx.record.holder)
+    may_have_lost = ctx.engine.has_data and (not ctx.engine.survives_a_crash or (holder is not None and bool(holder.problem)))
+    local = {name: each for name, each in ctx.group.members.items() if not each.is_in_standby_site}
+    best_local = None if may_have_lost and sites.is_reachable(ctx.view, ctx.now) else _best_member(ctx, local)
+    return best_local or _best_member(ctx, ctx.group.members)
 
 
 def _is_stuck(ctx: Context, record: LeaseRecord) -> bool:

@@ -276,6 +276,8 @@ class GroupLoop:
                 name = f"quorate-{self._knowledge.group.name}-{self._knowledge.node}"
                 await self._recognise_store()
                 self._knowledge.session = await self._coordinator.open_session(name)
+            elif self._knowledge.store is None:  # the group has moved back to a site in which this node still has its session
+                await self._recognise_store()
         self._session_seen = asked
 
     async def _recognise_store(self) -> None:

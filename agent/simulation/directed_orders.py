@@ -382,6 +382,17 @@ def _redis(plan_of: Callable[[int], Plan]) -> Callable[[int], Plan]:
     return lambda seed: replace(turned(plan_of(seed), EngineName.REDIS), saves_every_s=None, appends=False)
 
 
+def consul_replaced_before_bootstrap(stage: Stage) -> Moves:
+    """The agents have met one Consul, and find another before the last member is up."""
+    late = stage.world.members[-1]
+    stage.isolate(late)
+    yield 4.0
+    stage.strike("wipe_consul", late)
+    stage.join(late.name, stage.world.hosts)
+    stage.world.operator.attend(20.0)
+    yield from stage.somebody_leads("status names no command that bootstraps the group in the new coordinator")
+
+
 def _schedule(name: str, sentence: str, moves: Callable[[Stage], Moves], plan: Callable[[int], Plan]) -> Directed:
     return Directed(name, sentence, "orders", moves, plan)
 
@@ -448,5 +459,6 @@ SCHEDULES: tuple[Directed, ...] = (
     ),
     _schedule("restore-installed", "A point-in-time restore is installed.", partial(restored_data, forks=True), usual()),
     _schedule("restore-looks-ahead", "Restored data seems to continue the others' history.", partial(restored_data, forks=False), usual()),
+    _schedule("consul-replaced-early", "Consul is replaced before the first lease.", consul_replaced_before_bootstrap, usual()),
     _schedule("reinit-too-late", "A reinit arrives after the leader has changed.", reinit_after_a_failover, usual(48.0)),
 )

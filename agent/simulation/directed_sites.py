@@ -150,6 +150,29 @@ def there_and_back(stage: Stage) -> Moves:
     yield from _leads_in(stage, EAST)
 
 
+def recovery_after_a_failback(stage: Stage) -> Moves:
+    """The nodes still have their sessions in the coordinator to which they return."""
+    yield from _started(stage)
+    for site in (WEST, EAST):
+        stage.world.operator.move(stage.rng.choice(stage.world.voters))
+        yield from _leads_in(stage, site)
+        yield from stage.led()
+        yield 3.0
+    stage.strike("overwrite_key", _leader(stage))
+    yield from stage.until(lambda: stage.world.primary() is None)
+    stage.world.operator.attend(20.0)
+    yield from _leads_in(stage, EAST)
+
+
+def active_site_restarts_empty(stage: Stage) -> Moves:
+    """Every Redis there loses its data at once, so `status` must name the member in the other site."""
+    yield from _started(stage)
+    yield 2.0
+    for host in hosts_in(stage.world, EAST):
+        host.kill_service("its storage stalled")
+    yield from _recover_west(stage)
+
+
 def old_site_boots(stage: Stage) -> Moves:
     """East comes back while the link is still down."""
     yield from _lose_east_and_recover(stage)
@@ -288,6 +311,10 @@ def _two(lasts_s: float, spec: GroupSpec = WITH_WITNESS, engine: EngineName = En
     return lambda seed: replace(turned(in_two_sites(plan_of(seed, spec, lasts_s=lasts_s), 1), engine), runs_everywhere=False)
 
 
+def _without_persistence(seed: int) -> Plan:
+    return replace(_two(80.0, engine=EngineName.REDIS)(seed), saves_every_s=None, appends=False)
+
+
 def _schedule(name: str, sentence: str, moves: Callable[[Stage], Moves], plan: Callable[[int], Plan]) -> Directed:
     return Directed(name, sentence, "sites", moves, plan)
 
@@ -306,6 +333,8 @@ SCHEDULES: tuple[Directed, ...] = (
     ),
     _schedule("sync-standby-returns", "The preferred synchronous standby restarts.", sync_standby_returns, _three(62.0, SYNC)),
     _schedule("there-and-back", "The group moves to the other site and back.", there_and_back, _two(55.0)),
+    _schedule("recovery-after-failback", "A recovery follows a move there and back.", recovery_after_a_failback, _two(70.0)),
+    _schedule("active-site-empty", "Only the standby site still has the data.", active_site_restarts_empty, _without_persistence),
     _schedule("old-site-boots", "The lost site boots while the link is down.", old_site_boots, _two(105.0)),
     _schedule(
         "standby-consul-wiped",

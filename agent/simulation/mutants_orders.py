@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any
 
-from agent.decision import candidate, divergence, order_checks, order_plan, order_rules
+from agent.decision import candidate, divergence, order_advice, order_checks, order_plan, order_rules
 from agent.decision.context import Context
 from agent.decision.lease import LeaseRecord
 from agent.decision.order import Divergence, OpenOrder, Order
@@ -245,6 +245,13 @@ MUTANTS: tuple[Mutant, ...] = (
         PROGRESS,
         does_nothing(order_commands.adopt_recovered_store),
         "survivor-reboots",
+    ),
+    _mutant(
+        "no-advice-before-bootstrap",
+        "Before the first lease, status never names a command.",
+        PROGRESS,
+        lambda: everywhere(order_advice._bootstraps_by_itself, lambda ctx: ctx.never_formed),
+        "consul-replaced-early",
     ),
     _mutant(
         "recovery-epoch-by-count",

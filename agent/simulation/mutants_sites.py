@@ -5,13 +5,14 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
-from agent.decision import candidate, conditions, durability, order_plan, safeguards, sites, succession
+from agent.decision import candidate, conditions, durability, order_advice, order_plan, safeguards, sites, succession
 from agent.decision.context import Context
 from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord
 from agent.decision.order import OrderRequest
 from agent.decision.view import MemberView, View
 from agent.group.disk.persistent_state import PersistentGroupState
+from agent.group.loop import GroupLoop
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_orders import PROGRESS, returns
 from agent.simulation.patching import Bend, everywhere, member
@@ -36,6 +37,16 @@ def ranks_without_sites() -> AbstractContextManager[None]:
 
 def settles_after(seconds: float) -> Bend:
     return lambda: member(durability, "SETTLED_S", seconds)  # type: ignore[arg-type]
+
+
+def identifies_only_with_a_new_session() -> AbstractContextManager[None]:
+    real = GroupLoop._recognise_store
+
+    async def recognise_store(loop: GroupLoop) -> None:
+        if loop.tools.knowledge.session is None:
+            await real(loop)
+
+    return member(GroupLoop, "_recognise_store", recognise_store)
 
 
 def believes_the_first_reading() -> AbstractContextManager[None]:
@@ -193,6 +204,20 @@ MUTANTS: tuple[Mutant, ...] = (
         PROGRESS,
         returns(sites.must_move, value=False),
         "there-and-back",
+    ),
+    _mutant(
+        "advice-stays-in-the-site",
+        "Status names a member of the active site although that site has lost the data.",
+        PROGRESS,
+        returns(order_advice._best_for_the_group, value="h1"),
+        "active-site-empty",
+    ),
+    _mutant(
+        "old-coordinator-not-identified",
+        "A node that returns to a coordinator does not identify it again.",
+        PROGRESS,
+        identifies_only_with_a_new_session,
+        "recovery-after-failback",
     ),
     _mutant(
         "sites-share-an-epoch",

@@ -26,6 +26,7 @@ from agent.simulation.life import AgentProcess
 from agent.simulation.network import Network
 from agent.simulation.operator import Operator
 from agent.simulation.plan import CALM_S, GROUP, FaultEvent, Plan
+from agent.simulation.redis import Server
 from agent.simulation.store import Image
 
 STEP_S = 0.1
@@ -304,12 +305,19 @@ class World:
     def _is_lost(self) -> bool:
         """The key is gone, and nobody who held it is left to make it anew; or no member has any data left, and none may be chosen.
 
-        Or restored disks have left no eligible member with all acknowledged writes.
+        Or restored disks have left no eligible member with all acknowledged writes, or only the standby site still has the data.
         """
         is_blank = all(host.database.is_blank for host in self.members)
         is_destroyed = self.has_restored_disk and not self.invariants.has_complete_candidate()
-        self.needs_person = self.needs_person or is_blank or is_destroyed or lease_key(GROUP) not in self.consul.store.entries
+        is_keyless = lease_key(GROUP) not in self.consul.store.entries
+        self.needs_person = self.needs_person or is_blank or is_destroyed or is_keyless or self._is_only_in_the_standby_site()
         return self.needs_person
+
+    def _is_only_in_the_standby_site(self) -> bool:
+        """Every Redis in the active site has restarted with less data than a member of the other site has."""
+        servers = [host for host in self.members if isinstance(host.database, Server)]
+        active = [host for host in servers if self.consuls.get(host.site, self.consul) is self.consul]
+        return bool(active) and max(host.database.position for host in active) < max(host.database.position for host in servers)
 
     def say(self, host: str, what: str, sentence: str) -> None:
         if self.keeps_trace:

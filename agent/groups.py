@@ -83,6 +83,10 @@ class Groups:
         """The coordinator that has the group's keys. It follows the group to another site."""
         return self._loops[group].tools.coordinator if group in self._loops else self._coordinator
 
+    def active_site(self, group: str) -> str | None:
+        """None unless each of the group's two sites has its own coordinator."""
+        return self._loops[group].tools.knowledge.group.active_site if group in self._loops else None
+
     async def history(self, group: str) -> tuple[HistoryEntry, ...]:
         """With two sites, each coordinator has the epochs in which its site was active. One that is unreachable is left out."""
         coordinators = self._reachable_coordinators(group)
@@ -97,8 +101,12 @@ class Groups:
         return loop.tools.coordinators[0 if sites.has_answered(view.coordination, view.group, now) else 1 :]
 
     def open_job(self, group: str) -> JobMarker | None:
-        reading = self._loops[group].tools.knowledge.reading
-        return None if reading is None else marker_in(group, reading.entries)
+        """A job stays in the site in which it began, which may be the standby site by now."""
+        knowledge, view = self._loops[group].tools.knowledge, self._loops[group].view
+        readings = [knowledge.reading]
+        if knowledge.standby_site is not None and view is not None and sites.is_reachable(view, self._clock.now()):
+            readings.append(knowledge.standby_site.reading)
+        return next(filter(None, (marker_in(group, reading.entries) for reading in readings if reading is not None)), None)
 
     def is_primary_here(self, group: str, *, or_unresponsive: bool = False) -> bool:
         """Whether this node holds the group's lease and runs its primary."""

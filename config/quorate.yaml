@@ -594,6 +594,7 @@ groups:                                # failover groups, each with one lease an
                                        # it they query the node's agent
       #published_port: 18090           # as for postgres
       #health: [scheduler-ready]       # checks; the leader releases the lease when one is unhealthy and another member is healthy
+      failover_after: 0s               # how long the leader must be unhealthy without a break before it releases the lease
       rest: 1m                         # with runs: leader, how long a member is ineligible after it was unhealthy
       preempt: false                   # true: fail back automatically to a member with a higher priority
       preempt_after: 30s               # how long that member must be healthy before the failback

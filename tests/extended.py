@@ -102,6 +102,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
     ),
     "most end-to-end tests with several agents on one host": (
         "integration/test_agent_with_consul.py",
+        "integration/test_cloudspace_traffic.py",
         "integration/test_drill_schedules.py",
         "integration/test_drills.py::test_the_service_is_killed_at_most_once",
         "integration/test_faults.py::test_primary_started_by_hand",
@@ -134,6 +135,8 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_signposts.py",
     ),
     "groups in two sites": (
+        "integration/test_site_drill.py",
+        "integration/test_site_jobs.py",
         "integration/test_sites.py::test_the_standby_site_is_recovered",
         "integration/test_sites.py::test_a_switchover_to_a_site",
     ),

@@ -1,4 +1,4 @@
-"""`quorate drill`: run a switchover, kill or restore drill, and print its measurements."""
+"""`quorate drill`: run a switchover, kill, restore or site drill, and print its measurements."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ import typer
 
 from agent.cli.job_progress import JobCommand, client_for
 from agent.cli.operator_commands import DetachOption, ReasonOption, YesOption, agrees
-from agent.cli.options import Asked, GroupArgument, Refused, asking
+from agent.cli.options import Asked, GroupOrAllArgument, Refused, asking, refuse_with_site
+from agent.cli.site_drill import SiteDrill
 from agent.toolkit.errors import UsageError
 
 app = typer.Typer()
@@ -29,11 +30,14 @@ APPLIES_TO = {"now": (Drill.SWITCHOVER, Drill.KILL), "allow_data_loss": (Drill.K
 
 @asking(app)
 def drill(
-    group: GroupArgument,
-    kind: Annotated[Drill, typer.Argument(metavar="DRILL", help="switchover, kill or restore.", show_default=False)],
+    group: GroupOrAllArgument = None,
+    kind: Annotated[Drill | None, typer.Argument(metavar="[DRILL]", help="switchover, kill or restore.", show_default=False)] = None,
     reason: ReasonOption = "",
     *,
     asked: Asked,
+    site: Annotated[
+        str | None, typer.Option("--site", metavar="SITE", help="In place of DRILL: move to this site and back.", show_default=False)
+    ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show the guards and the steps; exit 0 if it could start.")] = False,
     yes: YesOption = False,
     now: Annotated[bool, typer.Option("--now", help="Start although the leader has changed within the last hour.")] = False,
@@ -46,11 +50,21 @@ def drill(
     """Run a drill, and compare the measured RTO and RPO with the objectives.
 
     switchover and kill interrupt the service and measure the outage as a client. restore restores the newest backup into a temporary
-    directory, and does not disturb the group.
+    directory, and does not disturb the group. --site moves GROUP, or all groups that have `sites`, to that site and back.
 
     Example: quorate drill pg-main kill --dry-run
     """
     parameters = {name: value for name, value in {"now": now, "allow_data_loss": allow_data_loss, "repo": repo}.items() if value}
+    if site is not None:
+        refuse_with_site({"DRILL": kind, "--allow-data-loss": allow_data_loss, "--repo": repo})
+        site_drill = SiteDrill.of(asked, site, group, parameters)
+        if dry_run:
+            site_drill.dry_run()
+        else:
+            site_drill.run(reason, yes=yes, detach=detach)
+        return
+    if group is None or kind is None:
+        raise UsageError("expected GROUP and DRILL (switchover, kill or restore), or --site (see: quorate drill --help)")
     for name in parameters:
         if kind not in APPLIES_TO[name]:
             raise UsageError(f"--{name.replace('_', '-')} does not apply to the {kind} drill")

@@ -14,7 +14,7 @@ from pydantic import AfterValidator, Field, model_validator
 from agent.configuration.address import docker_address
 from agent.configuration.model import Host, HostPort, Text
 from agent.configuration.section import Name, Secret, Section
-from agent.toolkit.option_types import AbsolutePath, Duration
+from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrZero
 from agent.toolkit.tls_options import PostgresTls, TlsOptions
 
 Port = Annotated[int, Field(ge=1, le=65535)]
@@ -192,7 +192,9 @@ class Service(Instance):
     port: Port | None = None
     """TCP port for clients. If `runs` is leader, other nodes probe it to see whether the instance is active."""
     health: tuple[Name, ...] = ()
-    """Names of checks. The leader releases the lease as soon as one of them is unhealthy and another member is healthy."""
+    """Names of checks. The leader releases the lease when one of them is unhealthy and another member is healthy."""
+    failover_after: DurationOrZero = 0.0
+    """How long the leader must be unhealthy without a break before it releases the lease. Other members are ineligible at once."""
     rest: Duration = 60.0
     """If `runs` is leader: how long a member is ineligible after it was unhealthy, since a stopped instance cannot be checked."""
     preempt: bool = False

@@ -57,6 +57,8 @@ class Plan(Generic[R]):
     """Jobs with the same turn run one after the other, even for different subjects."""
     is_disruptive: bool = False
     """The job interrupts the service on purpose, so remediations wait for it."""
+    moves_group: bool = False
+    """The job continues when its group moves to a site with another coordinator. Other jobs are then aborted."""
 
 
 class JobContext(Protocol[R]):

@@ -22,6 +22,7 @@ from agent.jobs.kinds import KINDS
 from agent.jobs.record import Job
 from agent.jobs.status import job_status, kind_statuses
 from agent.jobs.store import JobStore, Slot
+from agent.jobs.stores import JobStores
 from agent.reporting.events import EventLog
 from agent.reporting.job_status import JobList, JobOutcome, JobPlanStatus, JobRequest, JobStatus
 from agent.toolkit.codec import to_json
@@ -59,8 +60,8 @@ def note_end(audit: EventLog, report: Job) -> None:
 class JobControl:
     """Implements web.source.JobSource. `changed` tells this node's runner to read the open jobs."""
 
-    def __init__(self, host: Host, store: JobStore, changed: Callable[[], None]) -> None:
-        self._host, self._store, self._changed = host, store, changed
+    def __init__(self, host: Host, stores: JobStores, changed: Callable[[], None]) -> None:
+        self._host, self._stores, self._changed = host, stores, changed
         self.next_times: Mapping[tuple[str, str], float] = {}
         """The next scheduled time, by subject and kind."""
 
@@ -73,7 +74,7 @@ class JobControl:
 
     async def _plan(self, request: JobRequest, slot: Slot | None) -> tuple[Kind[Any, Any], Plan[Any]]:
         kind = await kind_of(self._host, request.subject, request.kind, request.parameters)
-        others = [each.job for each in (await self._store.open_jobs()).values()]
+        others = await self._stores.open_jobs()
         if others:
             self._changed()
         _refuse_beside(job for job in others if job.subject == request.subject)
@@ -88,9 +89,13 @@ class JobControl:
         return kind, plan
 
     async def start(self, request: JobRequest, slot: Slot | None = None) -> JobStatus:
-        if (known := await self._same_request(request)) is not None:
+        store, loop = self._stores.of(request.subject) if slot is None else slot.store, self._host.loops.get(request.subject)
+        epoch = 0 if loop is None else loop.tools.knowledge.high.epoch
+        if (known := await _same_request(store, request)) is not None:
             return job_status(known)
         kind, plan = await self._plan(request, slot)
+        if store is not self._stores.of(request.subject):
+            raise JobRefused(f"{request.subject} has just moved to the other site. Try again")
         job = Job(
             *(request.identity, request.subject, request.kind, request.who, request.why, self._host.clock.wall_s()),
             parameters=kind.parameters.model_dump(mode="json", exclude_unset=True),
@@ -99,24 +104,20 @@ class JobControl:
             undo=plan.undo,
             turn=plan.turn,
             is_disruptive=plan.is_disruptive,
+            moves_group=plan.moves_group,
+            epoch=epoch,
             confirmed_by=request.who if request.is_confirmed else "",
             results=cast("dict[str, object]", to_json(plan.results)),
         )
         try:
-            is_stored = await self._store.open(job, slot)
+            is_stored = await store.open(job, slot)
         finally:
             self._changed()
-        if not is_stored and await self._same_request(request) is None:
+        if not is_stored and await _same_request(store, request) is None:
             raise JobRefused("another job has just started. See: quorate job list")
         sentence = f"{job.kind} {job.identity} started by {job.who}{f': {job.why}' if job.why else ''}"
         self._host.audit.note(EventKind.JOB_STARTED, job.subject, None, sentence, job=job.identity)
         return job_status(job)
-
-    async def _same_request(self, request: JobRequest) -> Job | None:
-        known = await self._store.find(request.identity)
-        if known is not None and (known.subject, known.kind) != (request.subject, request.kind):
-            raise JobRefused(f"another job has the ID {request.identity}")
-        return known
 
     async def abort(self, identity: str, who: str, why: str, *, is_forced: bool) -> JobStatus | None:
         def change(job: Job) -> Job:
@@ -136,21 +137,22 @@ class JobControl:
 
     async def _change(self, identity: str, change: Callable[[Job], Job]) -> JobStatus | None:
         """None if the job is unknown."""
-        for _ in range(WRITE_ATTEMPTS):
-            found = next((each for each in (await self._store.open_jobs()).values() if each.job.identity == identity), None)
+        if (known := await self._stores.find(identity)) is None:
+            return None
+        store, _ = known
+        for _attempt in range(WRITE_ATTEMPTS):
+            found = next((each for each in (await store.open_jobs()).values() if each.job.identity == identity), None)
             if found is None:
-                if await self._store.find(identity) is not None:
-                    raise JobRefused(f"job {identity} has already ended")
-                return None
+                raise JobRefused(f"job {identity} has already ended")
             changed = change(found.job)
-            if changed == found.job or await self._store.write(changed, found.index) is not None:
+            if changed == found.job or await store.write(changed, found.index) is not None:
                 self._changed()
                 return job_status(changed)
         raise JobRefused("the job was changed concurrently. Try again")
 
     async def find(self, identity: str) -> JobStatus | None:
-        job = await self._store.find(identity)
-        return None if job is None else job_status(job)
+        found = await self._stores.find(identity)
+        return None if found is None else job_status(found[1])
 
     async def listing(self, subject: str, kind: str, limit: int) -> JobList:
         """An empty `subject` or `kind` selects all, and the kind `drill` selects all drills."""
@@ -158,15 +160,25 @@ class JobControl:
         def is_selected(of_subject: str, of_kind: str) -> bool:
             return subject in ("", of_subject) and (kind in ("", of_kind) or (kind == "drill" and of_kind.endswith("-drill")))
 
-        open_jobs = [each.job for _, each in sorted((await self._store.open_jobs()).items())]
-        summaries = {key: summary for key, summary in (await self._store.summaries()).items() if is_selected(*key)}
-        reports = [job for key in (summaries if limit else ()) for job in await self._store.reports(*key)]
+        async def reports_in(store: JobStore) -> list[Job]:
+            return [job for key in (summaries if limit else ()) for job in await store.reports(*key)]
+
+        open_jobs = await self._stores.open_jobs()
+        summaries = {key: summary for key, summary in (await self._stores.summaries()).items() if is_selected(*key)}
+        reports = [job for found in await self._stores.read(reports_in) for job in found]
         reports.sort(key=lambda job: -(job.ended_wall_s or 0))
         return JobList(
             tuple(job_status(job) for job in open_jobs if is_selected(job.subject, job.kind)),
             kind_statuses(summaries, {key: wall_s for key, wall_s in self.next_times.items() if is_selected(*key)}),
             tuple(job_status(replace(job, events=())) for job in reports[:limit]),
         )
+
+
+async def _same_request(store: JobStore, request: JobRequest) -> Job | None:
+    known = await store.find(request.identity)
+    if known is not None and (known.subject, known.kind) != (request.subject, request.kind):
+        raise JobRefused(f"another job has the ID {request.identity}")
+    return known
 
 
 def _refuse_beside(others: Iterable[Job]) -> None:

@@ -21,6 +21,9 @@ KINDS: Mapping[tuple[str, str], str] = {
     ("kill-drill", "postgres"): "agent.jobs.drills.failover:KillDrill",
     ("kill-drill", "redis"): "agent.jobs.drills.failover:KillDrill",
     ("kill-drill", "service"): "agent.jobs.drills.failover:KillDrill",
+    ("site-drill", "postgres"): "agent.jobs.drills.site:SiteDrill",
+    ("site-drill", "redis"): "agent.jobs.drills.site:SiteDrill",
+    ("site-drill", "service"): "agent.jobs.drills.site:SiteDrill",
     # Redis
     ("backup", "redis"): "agent.jobs.redis.backup:RedisBackup",
     ("restore", "redis"): "agent.jobs.redis.restore:RedisRestore",

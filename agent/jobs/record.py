@@ -75,6 +75,9 @@ class Job:
     turn: str = ""
     """No two open jobs have the same turn, whatever their subjects."""
     is_disruptive: bool = False
+    moves_group: bool = False
+    epoch: int = 0
+    """The highest epoch of the group that the agent knew when it started the job."""
     step: int = 0
     """Index into `steps`, or into `undo` once `outcome` is set."""
     attempt: int = 0

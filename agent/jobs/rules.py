@@ -5,6 +5,7 @@ Every change is written with compare-and-set, so of several agents that make the
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from agent.jobs.record import Job, Place, Runner, Step, Summary
@@ -130,6 +131,13 @@ def abort_refusal(job: Job, *, is_forced: bool) -> str:
     return ""
 
 
+def after_move(job: Job, site: str) -> Job:
+    """The record once the group has moved to `site`, which has another coordinator. With an empty `site` it is unchanged."""
+    if not site or job.moves_group or job.aborted_by or abort_refusal(job, is_forced=False):
+        return job
+    return replace(job, aborted_by=f"the move to site {site}")
+
+
 def with_slot(summary: Summary, schedule: str, slot: int) -> Summary:
     """Mark a scheduled time as used."""
     others = [(name, slots) for name, slots in summary.slots.items() if name != schedule][1 - KEPT_SCHEDULES :]
@@ -147,3 +155,29 @@ def with_report(summary: Summary, report: Job) -> tuple[Summary, tuple[str, ...]
     surplus = tuple(identity for identity in reports[:-KEPT_REPORTS] if identity != summary.success_identity)
     last = summary.last if report.outcome in NOT_RUN else replace(report, events=())
     return replace(summary, last=last, reports=tuple(identity for identity in reports if identity not in surplus)), surplus
+
+
+def merged_summaries(by_store: Sequence[Mapping[tuple[str, str], Summary]]) -> Mapping[tuple[str, str], Summary]:
+    """One summary for each subject and kind, of those in the coordinators of two sites. It is for reading only."""
+    return {key: merged([each[key] for each in by_store if key in each]) for summaries in by_store for key in summaries}
+
+
+def merged(summaries: Sequence[Summary]) -> Summary:
+    """A success in one site clears the earlier failures and missed times of the other."""
+    best, *others = sorted(summaries, key=lambda summary: -(summary.success_wall_s or 0))
+    success_wall_s = best.success_wall_s or 0
+    for other in others:
+        later = sum(slot > success_wall_s for slots in other.slots.values() for slot in slots)
+        best = replace(
+            best,
+            last=max(best.last, other.last, key=_ended_wall_s),
+            has_failed=best.has_failed or (other.has_failed and _ended_wall_s(other.last) > success_wall_s),
+            missed=best.missed + min(other.missed, later),
+            reports=(*best.reports, *other.reports),
+            slots={name: (*best.slots.get(name, ()), *other.slots.get(name, ())) for name in {*best.slots, *other.slots}},
+        )
+    return best
+
+
+def _ended_wall_s(report: Job | None) -> float:
+    return 0.0 if report is None else report.ended_wall_s or 0.0

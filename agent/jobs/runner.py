@@ -6,7 +6,8 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Callable, Coroutine, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import structlog
@@ -21,6 +22,7 @@ from agent.jobs.record import Job, Runner, Summary
 from agent.jobs.scheduler import JobScheduler
 from agent.jobs.status import job_status, kind_statuses
 from agent.jobs.store import OPEN, TIMEOUT_S, JobStore, OpenJob, open_jobs_in
+from agent.jobs.stores import JobStores
 from agent.jobs.workspace import Workspace, earlier_workspaces
 from agent.reporting.job_status import JobsStatus
 from agent.toolkit.errors import CoordinationError
@@ -43,19 +45,30 @@ class _Sighting:
     unchanged_s: float = 0.0
 
 
+@dataclass(slots=True)
+class _Watch:
+    """What was last read from one store."""
+
+    store: JobStore
+    bell: asyncio.Event = field(default_factory=asyncio.Event)
+    open: dict[str, OpenJob] = field(default_factory=dict)
+    summaries: Mapping[tuple[str, str], Summary] = field(default_factory=dict)
+    sightings: dict[str, _Sighting] = field(default_factory=dict)
+    answered: Instant | None = None
+    is_read: bool = False
+    """Until then, a workspace of the previous agent process may belong to a job that is open in this store."""
+
+
 class JobRunner:
     """The jobs of one node."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self.store = JobStore(host.coordinator)
-        self._bell, self._schedules_bell = asyncio.Event(), asyncio.Event()
-        self.control = JobControl(host, self.store, self._bell.set)
-        self._scheduler = JobScheduler(host, self.store, self.control)
-        self._open: dict[str, OpenJob] = {}
-        self._summaries: Mapping[tuple[str, str], Summary] = {}
-        self._sightings: dict[str, _Sighting] = {}
-        self._answered: Instant | None = None
+        self._stores = JobStores(host)
+        self._watches = tuple(_Watch(store) for store in self._stores.all)
+        self._schedules_bell = asyncio.Event()
+        self.control = JobControl(host, self._stores, self.wake)
+        self._scheduler = JobScheduler(host, self._stores, self.control)
         self._executions: dict[str, tuple[Execution, asyncio.Task[None]]] = {}
         self._workspaces: dict[str, Workspace] = {}
         self._perhaps_closed: dict[str, Job] = {}
@@ -63,15 +76,18 @@ class JobRunner:
         self._spawn(self._start())
 
     def wake(self) -> None:
-        self._bell.set()
+        for watch in self._watches:
+            watch.bell.set()
 
     def reconfigure(self) -> None:
-        self._bell.set()
+        self.wake()
         self._schedules_bell.set()
 
     def status(self) -> JobsStatus:
-        mine = {key: summary for key, summary in self._summaries.items() if self._host.groups.has(key[0])}
-        open_jobs = tuple(job_status(each.job) for subject, each in sorted(self._open.items()) if self._host.groups.has(subject))
+        summaries = rules.merged_summaries([watch.summaries for watch in self._watches])
+        mine = {key: summary for key, summary in summaries.items() if self._host.groups.has(key[0])}
+        jobs = sorted((each.job for watch in self._watches for each in watch.open.values()), key=lambda job: job.subject)
+        open_jobs = tuple(job_status(job) for job in jobs if self._host.groups.has(job.subject))
         return JobsStatus(open_jobs, kind_statuses(mine, self.control.next_times))
 
     async def stop(self) -> None:
@@ -101,53 +117,64 @@ class JobRunner:
                 await asyncio.sleep(REFRESH_S)
 
         self._workspaces = await asyncio.to_thread(earlier_workspaces, self._host.directory / "jobs")
-        await asyncio.gather(keep_running(self._watch), keep_running(self._schedule))
+        await asyncio.gather(*(keep_running(partial(self._watch, watch)) for watch in self._watches), keep_running(self._schedule))
 
     async def _schedule(self) -> None:
         while True:
             await wait_for_event(self._schedules_bell, min(REFRESH_S, max(0.05, await self._scheduler.start_due())))
             self._schedules_bell.clear()
             if self.control.next_times:  # another agent may have skipped a time
-                self._bell.set()
+                self.wake()
 
-    async def _watch(self) -> None:
-        coordinator, index = self._host.coordinator, 0
+    async def _watch(self, watch: _Watch) -> None:
+        coordinator, index = watch.store.coordinator, 0
         while True:
-            self._bell.clear()
+            watch.bell.clear()
             try:
-                snapshot = await (coordinator.wait(OPEN, index, WATCH_S) if self._open else coordinator.read(OPEN, TIMEOUT_S))
+                snapshot = await (coordinator.wait(OPEN, index, WATCH_S) if watch.open else coordinator.read(OPEN, TIMEOUT_S))
                 index = snapshot.index
-                await self._take(snapshot)
+                await self._take(watch, snapshot)
             except CoordinationError:
-                self._sightings.clear()
+                watch.sightings.clear()
+                self._give_up_left_jobs(watch)
                 await asyncio.sleep(WATCH_S)
                 continue
-            if not self._open:
-                await (wait_for_event(self._bell, SENTINEL_POLL_S) if self._has_sentinel_drills() else self._bell.wait())
+            if not watch.open:
+                await (wait_for_event(watch.bell, SENTINEL_POLL_S) if self._has_sentinel_drills() else watch.bell.wait())
+
+    def _give_up_left_jobs(self, watch: _Watch) -> None:
+        """The store of a site that a group has left may never answer again. If it does, the jobs are ended there."""
+        if watch.answered is not None and observer_elapsed_s(watch.answered, self._host.clock.now()) >= rules.ORPHANED_S:
+            left = (s for s, each in watch.open.items() if self._stores.left_for(each.job, watch.store) and not each.job.is_past_return)
+            for subject in tuple(left):
+                self._clean_up(watch.open.pop(subject).job.identity)
 
     def _has_sentinel_drills(self) -> bool:
         groups = self._host.configuration.groups.items()
         return any(group.is_led_elsewhere and group.drills is not None and self._host.groups.has(name) for name, group in groups)
 
-    async def _take(self, snapshot: Snapshot) -> None:
+    async def _take(self, watch: _Watch, snapshot: Snapshot) -> None:
         host, now = self._host, self._host.clock.now()
         # A long gap between two answers may be a pause of this process or of the coordinator, in which no runner could write.
-        elapsed_s = min(2 * WATCH_S, math.inf if self._answered is None else observer_elapsed_s(self._answered, now))
+        elapsed_s = min(2 * WATCH_S, math.inf if watch.answered is None else observer_elapsed_s(watch.answered, now))
         found = {s: each for s, each in open_jobs_in(snapshot).items() if host.groups.has(s) or s not in host.configuration.groups}
         identities = {each.job.identity for each in found.values()}
         sightings = {}
         for each in found.values():
-            seen = self._sightings.get(each.job.identity)
+            seen = watch.sightings.get(each.job.identity)
             is_unchanged = seen is not None and seen.index == each.index
             sightings[each.job.identity] = _Sighting(each.index, seen.unchanged_s + elapsed_s if seen and is_unchanged else 0.0)
-        self._sightings, self._answered = sightings, now
-        if not found or identities != {each.job.identity for each in self._open.values()}:
-            self._summaries = await self.store.summaries()
-        self._open = found
-        for identity in (self._workspaces.keys() | self._perhaps_closed.keys()) - identities:
-            self._clean_up(identity)
+        watch.sightings, watch.answered = sightings, now
+        if not found or identities != {each.job.identity for each in watch.open.values()}:
+            watch.summaries = await watch.store.summaries()
+        watch.open = found
+        watch.is_read = True
+        if all(each.is_read for each in self._watches if each.store in self._stores.reachable()):
+            still_open = {each.job.identity for other in self._watches for each in other.open.values()}
+            for identity in (self._workspaces.keys() | self._perhaps_closed.keys()) - still_open:
+                self._clean_up(identity)
         for each in found.values():
-            await self._look_at(each)
+            await self._look_at(watch, each)
 
     def _clean_up(self, identity: str) -> None:
         async def remove(task: asyncio.Task[None] | None, workspace: Workspace) -> None:
@@ -161,8 +188,11 @@ class JobRunner:
         if (workspace := self._workspaces.pop(identity, None)) is not None:
             self._spawn(remove(task, workspace))
 
-    async def _look_at(self, found: OpenJob) -> None:
+    async def _look_at(self, watch: _Watch, found: OpenJob) -> None:
         job, host = found.job, self._host
+        if (moved := rules.after_move(job, self._stores.left_for(job, watch.store))) != job:
+            await watch.store.write(moved, found.index)
+            return
         execution, task = self._executions.get(job.identity, (None, None))
         if execution is not None and task is not None and not task.done():
             execution.hear(job)
@@ -176,7 +206,7 @@ class JobRunner:
         observer = rules.Observer(
             Runner(host.node, host.incarnation),
             host.clock.wall_s(),
-            self._sightings[job.identity].unchanged_s,
+            watch.sightings[job.identity].unchanged_s,
             is_member=group is not None and host.node in group.members,
             is_leader=host.groups.is_primary_here(job.subject),
             knows_step=kind is not None,
@@ -187,14 +217,14 @@ class JobRunner:
             return
         if changed.ended_wall_s is not None:
             self._perhaps_closed[job.identity] = changed
-            if not await self.store.close(changed, found.index):
+            if not await watch.store.close(changed, found.index):
                 del self._perhaps_closed[job.identity]
         elif kind is not None and changed.runner == observer.runner:
             workspace = self._workspaces.setdefault(job.identity, Workspace(host.directory / "jobs" / f"{job.identity}.json"))
-            execution = Execution(kind, self.store, workspace, changed, found.index)
+            execution = Execution(kind, watch.store, workspace, changed, found.index)
             self._executions[job.identity] = execution, self._spawn(execution.run())
         else:
-            await self.store.write(changed, found.index)
+            await watch.store.write(changed, found.index)
 
     async def _kind_for(self, job: Job) -> Kind[Any, Any] | None:
         """None unless the current step is free and this agent knows it. A node that cannot run it imports nothing."""

@@ -9,8 +9,10 @@ from agent.jobs.contract import JobRefused
 from agent.jobs.control import JobControl, note_end
 from agent.jobs.host import Host
 from agent.jobs.record import Job, Summary
+from agent.jobs.rules import merged
 from agent.jobs.schedules import Schedule, schedules_of
-from agent.jobs.store import JobStore, Slot
+from agent.jobs.store import Slot
+from agent.jobs.stores import JobStores
 from agent.reporting.job_status import JobOutcome, JobRequest
 from agent.toolkit.errors import CoordinationError
 
@@ -31,8 +33,8 @@ class _Period:
 class JobScheduler:
     """The schedules of one node."""
 
-    def __init__(self, host: Host, store: JobStore, control: JobControl) -> None:
-        self._host, self._store, self._control = host, store, control
+    def __init__(self, host: Host, stores: JobStores, control: JobControl) -> None:
+        self._host, self._stores, self._control = host, stores, control
         self._periods: dict[Schedule, _Period] = {}
 
     async def start_due(self) -> float:
@@ -58,17 +60,20 @@ class JobScheduler:
             period.is_settled = await self._settle(schedule, period, is_late=wall_s - period.slot > schedule.within_s)
 
     async def _settle(self, schedule: Schedule, period: _Period, *, is_late: bool) -> bool:
-        """Try to use the period's time. Returns whether it has been used, by any agent."""
-        stored = await self._store.summary(schedule.subject, schedule.kind)
-        slot, used = Slot(stored, schedule.name, period.slot), stored.summary.slots.get(schedule.name)
+        """Try to use the period's time. Returns whether it has been used, by any agent in either site."""
+        store = self._stores.of(schedule.subject)
+        slot = Slot(store, await store.summary(schedule.subject, schedule.kind), schedule.name, period.slot)
+        elsewhere = [await other.summary(schedule.subject, schedule.kind) for other in self._stores.reachable() if other is not store]
+        summary = merged([slot.stored.summary, *(each.summary for each in elsewhere)])
+        used = summary.slots.get(schedule.name)
         if used is None:  # a new schedule begins with its next time
-            return await self._store.pass_over(slot, None)
+            return await store.pass_over(slot, None)
         if period.slot in used:
             return True
         if is_late:
             return await self._skip(schedule, slot, period.reason)
         try:
-            self._refuse_unfit(schedule, stored.summary)
+            self._refuse_unfit(schedule, summary)
             request = JobRequest(self._host.clock.nonce()[:8], schedule.subject, schedule.kind, schedule.parameters, WHO)
             await self._control.start(request, slot)
         except JobRefused as refusal:
@@ -91,7 +96,7 @@ class JobScheduler:
             sentence=reason,
             ended_wall_s=clock.wall_s(),
         )
-        is_stored = await self._store.pass_over(slot, report)
+        is_stored = await slot.store.pass_over(slot, report)
         if is_stored:
             note_end(self._host.audit, report)
         return is_stored

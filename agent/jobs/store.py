@@ -50,8 +50,9 @@ class StoredSummary:
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """A scheduled time that was unused when `stored` was read."""
+    """A scheduled time that was unused when `stored` was read from `store`."""
 
+    store: JobStore
     stored: StoredSummary
     schedule: str
     wall_s: int
@@ -88,10 +89,10 @@ class JobStore:
     """Reads and transactions. A write returns False or None if another agent was faster."""
 
     def __init__(self, coordinator: Coordinator) -> None:
-        self._coordinator = coordinator
+        self.coordinator = coordinator
 
     async def open_jobs(self) -> dict[str, OpenJob]:
-        return open_jobs_in(await self._coordinator.read(OPEN, TIMEOUT_S))
+        return open_jobs_in(await self.coordinator.read(OPEN, TIMEOUT_S))
 
     async def summary(self, subject: str, kind: str) -> StoredSummary:
         entry = await self._entry(f"{SUMMARIES}{subject}/{kind}")
@@ -100,7 +101,7 @@ class JobStore:
     async def summaries(self) -> Mapping[tuple[str, str], Summary]:
         """By subject and kind."""
         found = {}
-        for key, entry in (await self._coordinator.read(SUMMARIES, TIMEOUT_S)).entries.items():
+        for key, entry in (await self.coordinator.read(SUMMARIES, TIMEOUT_S)).entries.items():
             subject, _, kind = key.removeprefix(SUMMARIES).partition("/")
             found[subject, kind] = _decode(Summary, entry) or Summary()
         return found
@@ -116,7 +117,7 @@ class JobStore:
         return None
 
     async def reports(self, subject: str, kind: str) -> list[Job]:
-        entries = (await self._coordinator.read(_report_key(subject, kind, ""), TIMEOUT_S)).entries.values()
+        entries = (await self.coordinator.read(_report_key(subject, kind, ""), TIMEOUT_S)).entries.values()
         return await asyncio.to_thread(lambda: [job for entry in entries if (job := _decode(Job, entry)) is not None])
 
     async def open(self, job: Job, slot: Slot | None) -> bool:
@@ -156,8 +157,8 @@ class JobStore:
         return [Operation(Verb.DELETE_CAS, key, index=entry.index) for key in keys if (entry := await self._entry(key)) is not None]
 
     async def _entry(self, key: str) -> Entry | None:
-        return (await self._coordinator.read(key, TIMEOUT_S)).entries.get(key)
+        return (await self.coordinator.read(key, TIMEOUT_S)).entries.get(key)
 
     async def _commit(self, *operations: Operation) -> int | None:
-        outcome = await self._coordinator.transact(operations, TIMEOUT_S)
+        outcome = await self.coordinator.transact(operations, TIMEOUT_S)
         return outcome.index if isinstance(outcome, Committed) else None

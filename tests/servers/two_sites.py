@@ -59,8 +59,10 @@ class TwoSites:
 
 
 @asynccontextmanager
-async def two_sites(postgres_bin: Path, edit: Callable[[dict], object] = lambda _: None) -> AsyncIterator[TwoSites]:
-    """Yields the group when all its members stream. `edit` changes the configuration first."""
+async def two_sites(
+    postgres_bin: Path, edit: Callable[[dict], object] = lambda _: None, adjust: Callable[[Cluster], object] = lambda _: None
+) -> AsyncIterator[TwoSites]:
+    """Yields the group when all its members stream. `edit` changes the configuration first, and `adjust` the stopped servers."""
     with ExitStack() as stack:
         consuls = {site: stack.enter_context(loopback_cluster(require_part("Consul"), servers=1)) for site in SITES}
         cluster = Cluster(postgres_bin, lambda _: None)
@@ -78,6 +80,7 @@ async def two_sites(postgres_bin: Path, edit: Callable[[dict], object] = lambda 
             del tree["groups"][GROUP]["lease"]  # the default one withstands a busy machine
             tree["groups"][GROUP] |= {"sites": {"first": "east"}, "fence": ["seal", "watchdog"]}
             edit(tree)
+            adjust(cluster)
             cluster.config_file.write_text(yaml.safe_dump(tree, sort_keys=False))
             cluster.start()
             await client.wait_for_group(cluster.api, PATIENCE_S)

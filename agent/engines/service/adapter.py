@@ -90,7 +90,7 @@ class ServiceAdapter:
         self._children: list[subprocess.Popen[bytes]] = []
         """What this life began and has not reaped: the last one may run."""
         only_there = not self._is_everywhere
-        self._health = Health(section.health, only_there, section.start_timeout, section.rest)
+        self._health = Health(section.health, only_there, section.start_timeout, section.rest, section.failover_after)
 
     # ------------------------------------------------------------------ facts
 

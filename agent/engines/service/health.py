@@ -28,6 +28,9 @@ class Health:
     only_active: bool = False
     settle_s: float = 0.0
     rest_s: float = 0.0
+    failover_after_s: float = 0.0
+    """The active instance counts as healthy until its checks have failed for this long."""
+    _unhealthy_since: Instant | None = None
     _unhealthy: dict[str, str] = field(default_factory=dict)
     _healthy: set[str] = field(default_factory=set)
     _started: Instant | None = None
@@ -65,6 +68,9 @@ class Health:
         """Why another member had better lead; empty: nothing."""
         is_young = self._started is not None and observer_elapsed_s(self._started, now) < YOUNG_S
         said = "" if is_young else "; ".join(f"{name}: {self._unhealthy[name]}" for name in self.checks if name in self._unhealthy)
+        self._unhealthy_since = (self._unhealthy_since or now) if said and (is_active or not self.only_active) else None
+        if is_active and self._unhealthy_since is not None and observer_elapsed_s(self._unhealthy_since, now) < self.failover_after_s:
+            said = ""
         if not self.only_active:
             return said
         if is_active:

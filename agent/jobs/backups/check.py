@@ -37,7 +37,7 @@ class BackupCheck:
 
     def __init__(self, host: Host, group: str, control: Callable[[], Awaitable[JobControl]], jobs: Callable[[], JobsStatus]) -> None:
         self._host, self._group, self._control, self._jobs = host, group, control, jobs
-        self._board = Board(group, host.coordinator, host.clock)
+        self._board = Board(group, host.groups.coordinator_of(group), host.clock)
         self._report = MemberReport()
         self._problem: str | None = None
         self._logged = Status.UNKNOWN.value
@@ -60,7 +60,9 @@ class BackupCheck:
     async def start(self) -> None:
         await self._cancel()
         host = self._host
-        loops: list[Callable[[], Coroutine[None, None, None]]] = [self._board.watch]
+        loops: list[Callable[[], Coroutine[None, None, None]]] = [
+            self._board.watch if host.groups.active_site(self._group) is None else self._watch_active_site
+        ]
         if host.node in host.configuration.groups[self._group].members:
             tool = await asyncio.to_thread(backup_tool_of, host.configuration, self._group, host.node)
             loops += [lambda: self._follow_role(tool), lambda: self._inspect(tool), lambda: self._serve(tool)]
@@ -73,6 +75,17 @@ class BackupCheck:
     async def _cancel(self) -> None:
         tasks, self._tasks = self._tasks, []
         await _end(*tasks)
+
+    async def _watch_active_site(self) -> None:
+        """Watch the board until the group moves, and then begin again: a wait in the former site's coordinator would see no change."""
+        while True:
+            site, task = self._host.groups.active_site(self._group), asyncio.create_task(self._board.watch())
+            try:
+                while self._host.groups.active_site(self._group) == site:
+                    if (await asyncio.wait({task}, timeout=POLL_S))[0]:
+                        return task.result()
+            finally:
+                await _end(task)
 
     def _tell_service(self, newest_timeline: int | None) -> None:
         service = self._host.loops[self._group].tools.service

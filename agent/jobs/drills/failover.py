@@ -16,7 +16,7 @@ from actions.workload.writer import Writer
 from agent.configuration.drills import Drills
 from agent.configuration.engine_section import postgres_of, service_of
 from agent.configuration.model import Group
-from agent.coordination.history import LED_ANEW, HistoryEntry, HistoryReason, read_history
+from agent.coordination.history import LED_ANEW, HistoryEntry, HistoryReason
 from agent.decision.command import IntentOutcome
 from agent.decision.view import IntentKind
 from agent.engines.contract import HasOwnTarget
@@ -55,9 +55,9 @@ class Parameters(BaseModel):
 
 
 class FailoverDrill(Kind[Parameters, Results]):
-    """What both drills share. They differ in how they interrupt the service."""
+    """What the drills share. They differ in how they interrupt the service."""
 
-    parameters_type = Parameters
+    parameters_type: type[Parameters] = Parameters
     results_type = Results
     is_kill: ClassVar[bool]
 
@@ -141,7 +141,7 @@ class FailoverDrill(Kind[Parameters, Results]):
 
     async def _history(self) -> tuple[HistoryEntry, ...] | None:
         try:
-            return await read_history(self.host.coordinator, self.subject, REQUEST_TIMEOUT_S)
+            return await self.host.groups.history(self.subject)
         except CoordinationError:
             return None
 
@@ -150,14 +150,17 @@ class FailoverDrill(Kind[Parameters, Results]):
         group = document.group(self.subject)
         if group is None:
             raise JobRefused(f"the agent on {self.host.node} has not evaluated {self.subject} yet. Try again")
-        conditions = guards.Conditions(
+        return group, guards.evaluate(document, group, history, self._conditions(group))
+
+    def _conditions(self, group: GroupStatus) -> guards.Conditions:
+        del group
+        return guards.Conditions(
             gate=self._settings.only_while,
             has_backups=self._section.backups is not None,
             ignores_recent_change=self.parameters.now,
             is_kill=self.is_kill,
             allows_data_loss=self.parameters.allow_data_loss or self._settings.kill.allow_data_loss,
         )
-        return group, guards.evaluate(document, group, history, conditions)
 
     async def _wait_for_guards(self, history: tuple[HistoryEntry, ...] | None) -> None:
         for _ in range(round(GUARD_GRACE_S / POLL_S)):
@@ -188,7 +191,7 @@ class FailoverDrill(Kind[Parameters, Results]):
         except (ActionError, ConfigurationError) as error:
             raise JobRefused(f"the drill's client on {self.host.node} cannot write: {error}") from None
         writing = asyncio.create_task(writer.run(), name=f"drill client {self.subject}")
-        context.resources.push_async_callback(_stop, writing)
+        context.resources.push_async_callback(stop_client, writing)
         ledger, end_s = writer.ledger, writer.now_s() + WARM_UP_S
         await context.wait_until(lambda: ledger.failures > 0 or ledger.last_s >= end_s, "the end of the warm-up")
         if ledger.failures:
@@ -229,19 +232,27 @@ class FailoverDrill(Kind[Parameters, Results]):
         member = self.host.loops[self.subject].fresh_view().members.get(node)
         return None if member is None else member.incarnation
 
-    async def watch(self, context: Context) -> None:
+    def _client(self, context: Context) -> tuple[Writer, asyncio.Task[None], float]:
+        """The running client, its task, and the end of its warm-up."""
         match context.local.get(CLIENT):
             case (Writer() as writer, asyncio.Task() as writing, float(warm_s)) if not writing.done():
-                seen = await self._observe(context, writer)
-                await _stop(writing)
+                return writer, writing, warm_s
             case _:
                 raise JobUndecided(f"the agent on {self.host.node} was restarted, so the client's measurements are lost")
+
+    async def watch(self, context: Context) -> None:
+        writer, writing, warm_s = self._client(context)
+        seen = await self._observe(context, writer, context.results.old_leader)
+        await stop_client(writing)
+        await self._judge(context, writer, seen, warm_s)
+
+    async def _judge(self, context: Context, writer: Writer, seen: Observation, warm_s: float) -> None:
         group, ledger = self.host.group(self.subject), writer.ledger
-        has_resumed = seen.silent_s < verdict.STEADY_S
+        has_resumed = seen.has_resumed
         results = replace(
             _with_history(context.results, await self._history() or (), context.job.started_wall_s),
             new_leader=None if group is None or seen.writes_problem else group.leader,
-            rto_s=round(max(ledger.outage_s(min(warm_s, ledger.last_s)), 0.0 if has_resumed else seen.silent_s), 3),
+            rto_s=outage_since(warm_s, writer, seen),
             acknowledged=len(ledger.acknowledged),
             client_error="" if has_resumed else ledger.last_error or "no response",
             group_problem=seen.writes_problem or seen.members_problem,
@@ -259,8 +270,8 @@ class FailoverDrill(Kind[Parameters, Results]):
         if unread:
             raise JobUndecided(unread)
 
-    async def _observe(self, context: Context, writer: Writer) -> Observation:
-        began_s, leader = writer.now_s(), context.results.old_leader
+    async def _observe(self, context: Context, writer: Writer, leader: str) -> Observation:
+        began_s = writer.now_s()
         longest_gap_s = max(1.0, 2 * writer.write_timeout_s)
         while True:
             group, now_s = self.host.group(self.subject), writer.now_s()
@@ -282,22 +293,10 @@ class FailoverDrill(Kind[Parameters, Results]):
             context.progress(f"waiting for {what}")
             await asyncio.sleep(POLL_S)
 
-
-class SwitchoverDrill(FailoverDrill):
-    """Request an ordinary switchover."""
-
-    is_kill = False
-
-    def _action(self, leader: str) -> str:
-        return f"switch over from {leader} to another member"
-
-    def _summary(self, results: Results) -> str:
-        return f"{results.old_leader} handed over to {results.new_leader}, and all members are healthy"
-
-    async def _interrupt(self, context: Context) -> None:
-        job, leader = context.job, context.results.old_leader
+    async def _switch_over(self, context: Context, leader: str, node: str | None) -> None:
+        job = context.job
         try:
-            request = await self.host.groups.submit(IntentKind.SWITCHOVER, self.subject, None, job.who, job.why)
+            request = await self.host.groups.submit(IntentKind.SWITCHOVER, self.subject, node, job.who, job.why)
         except CoordinationRefused as error:
             raise JobFailed(f"the switchover was refused: {error}") from None
         context.progress(f"waiting for {leader} to step down")
@@ -311,6 +310,21 @@ class SwitchoverDrill(FailoverDrill):
             if intent is not None and intent.outcome is not None:
                 raise JobFailed(f"the switchover was {intent.outcome.value}: {intent.sentence}")
             await asyncio.sleep(POLL_S)
+
+
+class SwitchoverDrill(FailoverDrill):
+    """Request an ordinary switchover."""
+
+    is_kill = False
+
+    def _action(self, leader: str) -> str:
+        return f"switch over from {leader} to another member"
+
+    def _summary(self, results: Results) -> str:
+        return f"{results.old_leader} handed over to {results.new_leader}, and all members are healthy"
+
+    async def _interrupt(self, context: Context) -> None:
+        await self._switch_over(context, context.results.old_leader, None)
 
 
 class KillDrill(FailoverDrill):
@@ -351,9 +365,14 @@ class KillDrill(FailoverDrill):
         return Target(str(service.data_dir), service.owner_uid, 0.0, kind=service.guarded_as.value)
 
 
-async def _stop(writing: asyncio.Task[None]) -> None:
+async def stop_client(writing: asyncio.Task[None]) -> None:
     writing.cancel()
     await asyncio.wait({writing}, timeout=REQUEST_TIMEOUT_S)
+
+
+def outage_since(since_s: float, writer: Writer, seen: Observation) -> float:
+    """A lower bound if the writes have not resumed."""
+    return round(max(writer.ledger.outage_s(min(since_s, writer.ledger.last_s)), 0.0 if seen.has_resumed else seen.silent_s), 3)
 
 
 def _with_history(results: Results, history: tuple[HistoryEntry, ...], started_wall_s: float) -> Results:
@@ -365,7 +384,8 @@ def _with_history(results: Results, history: tuple[HistoryEntry, ...], started_w
         or (entry.reason is HistoryReason.BACK and entry.epoch >= results.epoch and entry.ended_wall_s > started_wall_s)
     ]
     losses = [entry.lost_bytes for entry in entries if entry.lost_bytes is not None]
-    return replace(results, failover_s=round(entries[0].duration_s, 3) if entries else None, lost_bytes=sum(losses) if losses else None)
+    outages_s = [round(entry.duration_s, 3) for entry in entries[: 1 if results.visit is None else 2]]
+    return replace(results, failover_s=max(outages_s, default=None), lost_bytes=sum(losses) if losses else None)
 
 
 async def _read_back(results: Results, writer: Writer) -> Results:

@@ -34,6 +34,8 @@ class Conditions:
     ignores_recent_change: bool = False
     is_kill: bool = False
     allows_data_loss: bool = False
+    move_refusal: str | None = None
+    """Only for a site drill: why the group cannot move, or empty. It needs no failover inside the site."""
 
 
 def evaluate(
@@ -44,12 +46,12 @@ def evaluate(
         "coordinator": "" if document.coordination.up and history is not None else "the coordinator is unreachable",
         "writes": writes_problem(group),
         "not paused": f"the group is paused. Run: quorate resume {group.name}" if group.paused else "",
-        "failover": "" if group.failover_possible else "; ".join(group.blocking) or "no failover is possible",
+        **({"failover": _failover_problem(group)} if conditions.move_refusal is None else {"site": conditions.move_refusal}),
         "members": members_problem(group),
         "lag": "; ".join(_lagging(group)),
         "routing": routing_problem(group),
         "versions": _versions_problem(group),
-        "other work": "; ".join(_other_work(document, group)),
+        "other work": "; ".join(_other_work(document, group, is_site_drill=conditions.move_refusal is not None)),
     }
     if not conditions.ignores_recent_change:
         problems["stable leader"] = _recent_change(history, document.wall_s)
@@ -75,6 +77,10 @@ def writes_problem(group: GroupStatus) -> str:
     if writes is not None and writes.taken and group.leader is not None and writes.node == group.leader:
         return ""
     return f"the leader is not known to accept writes{f' ({writes.sentence})' if writes and writes.sentence else ''}"
+
+
+def _failover_problem(group: GroupStatus) -> str:
+    return "" if group.failover_possible else "; ".join(group.blocking) or "no failover is possible"
 
 
 def members_problem(group: GroupStatus) -> str:
@@ -112,7 +118,10 @@ def _versions_problem(group: GroupStatus) -> str:
     return f"the agents must have the same version ({listed})"
 
 
-def _other_work(document: StatusDocument, group: GroupStatus) -> Iterator[str]:
+def _other_work(document: StatusDocument, group: GroupStatus, *, is_site_drill: bool) -> Iterator[str]:
+    """The site drills of several groups run together, so they take no turn as the other failover drills do."""
+    rivals = ("switchover-drill", "kill-drill") if is_site_drill else ("site-drill",)
+    yield from (f"the {job.kind} {job.identity} of {job.subject} is running" for job in document.jobs.open if job.kind in rivals)
     for run in document.remediations.open if document.remediations else ():
         yield f"remediation {run.remediation} is open for {run.node}"
     yield from (f"{intent.who} has requested a {intent.kind}" for intent in group.intents)

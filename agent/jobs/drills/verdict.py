@@ -15,6 +15,20 @@ SHORTEST_PATIENCE_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
+class Visit:
+    """What a site drill has found in the site to which it moved the group."""
+
+    may_grow: ClassVar[bool] = True
+    site: str
+    home_site: str
+    leader: str = ""
+    outage_there_s: float | None = None
+    outage_back_s: float | None = None
+    problem: str = ""
+    """Set if the client or the routing did not follow the group there."""
+
+
+@dataclass(frozen=True, slots=True)
 class Results:
     """The stored results. A measurement is None until it has been made."""
 
@@ -47,6 +61,8 @@ class Results:
     """Set if the client's writes never resumed. `rto_s` is then a lower bound."""
     group_problem: str = ""
     routing_problem: str = ""
+    visit: Visit | None = None
+    """Only for a site drill. `rto_s` is then the longer of its two outages."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +76,10 @@ class Observation:
     writes_problem: str
     members_problem: str
     routing_problem: str
+
+    @property
+    def has_resumed(self) -> bool:
+        return self.silent_s < STEADY_S
 
 
 def waiting_for(seen: Observation, rto_objective_s: float) -> str:
@@ -101,6 +121,8 @@ def _failures(results: Results) -> Iterator[str]:
         yield f"the group has not recovered ({results.group_problem})"
     if results.routing_problem and results.new_leader is not None:
         yield results.routing_problem
+    if results.visit is not None and results.visit.problem:
+        yield f"in site {results.visit.site}, {results.visit.problem}"
 
 
 def _meets_rto(results: Results) -> bool:
@@ -121,7 +143,13 @@ def report(results: Results) -> tuple[str, ...]:
         history = "" if results.lost_bytes is None else f"; history: {size_text(results.lost_bytes)}"
         detail = f"{results.lost} of {results.acknowledged} acknowledged writes lost{history}"
         lines.append(_row("data loss (RPO)", _seconds(results.rpo_s), results.rpo_objective_s, detail, is_met=_meets_rpo(results)))
-    return (*lines, *(f"not tested: {note}" for note in results.notes))
+    return (*outages(results.visit), *lines, *(f"not tested: {note}" for note in results.notes))
+
+
+def outages(visit: Visit | None) -> tuple[str, ...]:
+    """A line for each move of a site drill that has been measured."""
+    moves = {} if visit is None else {f"to {visit.site}": visit.outage_there_s, f"back to {visit.home_site}": visit.outage_back_s}
+    return tuple(f"{name:<15} {_seconds(outage_s):>8}" for name, outage_s in moves.items() if outage_s is not None)
 
 
 def _row(name: str, value: str, objective_s: float, detail: str, *, is_met: bool) -> str:

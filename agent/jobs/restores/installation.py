@@ -17,7 +17,6 @@ from pydantic import AfterValidator, Field
 
 from actions.base import ActionError
 from agent.configuration.section import Name, Section
-from agent.coordination import orders
 from agent.decision.command import IntentOutcome, RejoinMode
 from agent.decision.lease import LeaseRecord
 from agent.decision.order import Order, OrderKind, OrderRequest
@@ -33,7 +32,6 @@ MINUTE_S = 60.0
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
 POLL_S = 0.2
-READ_TIMEOUT_S = 5.0
 ORDER_ATTEMPTS = 3
 
 
@@ -358,7 +356,7 @@ class GroupRestore(Kind[P, R]):
             await asyncio.sleep(POLL_S)
             self._report_rebuild(context)
             try:
-                found = await orders.read(self.host.coordinator, self.subject, order.identity, READ_TIMEOUT_S)
+                found = await self.host.groups.order(self.subject, order.identity)
             except CoordinationError:
                 continue
             order = found or replace(order, outcome=IntentOutcome.EXPIRED, sentence="another order has replaced it")

@@ -66,3 +66,31 @@ def test_the_newest_success_outlives_other_reports() -> None:
     assert (summary.last.identity, summary.success_wall_s, summary.missed, summary.has_failed) == ("0", 7.0, 102, True)
     summary, deleted = rules.with_report(summary, job(identity="new", outcome=JobOutcome.SUCCEEDED))
     assert (deleted, summary.missed, summary.has_failed) == (("good", "2"), 0, False)
+
+
+@pytest.mark.parametrize(
+    ("before", "site", "aborted_by"),
+    [
+        (job(), "west", "the move to site west"),
+        (job(), "", ""),
+        (job(moves_group=True), "west", ""),
+        (job(no_return=True, attempt=1), "west", ""),
+        (job(aborted_by="bob"), "west", "bob"),
+        (job(outcome=JobOutcome.FAILED, step=0), "west", ""),
+    ],
+)
+def test_a_move_to_the_other_site_aborts_a_job_that_can_be_undone(before: Job, site: str, aborted_by: str) -> None:
+    assert rules.after_move(before, site) == replace(before, aborted_by=aborted_by)
+
+
+@pytest.mark.parametrize(("success_wall_s", "has_failed", "missed"), [(150.0, True, 2), (250.0, True, 1), (350.0, False, 0)])
+def test_a_success_in_one_site_clears_only_the_earlier_failures_of_the_other(
+    success_wall_s: float, missed: int, *, has_failed: bool
+) -> None:
+    failure, success = job(identity="e", ended_wall_s=310.0), job(identity="w", ended_wall_s=success_wall_s)
+    east = Summary(failure, "old", 110.0, has_failed=True, missed=2, slots={"hourly": (100, 200, 300)})
+    west = Summary(success, "w", success_wall_s, slots={"hourly": (140,)})
+    for summaries in ([east, west], [west, east]):
+        both = rules.merged(summaries)
+        assert (both.success_identity, both.has_failed, both.missed) == ("w", has_failed, missed)
+        assert (both.last, sorted(both.slots["hourly"])) == (failure if has_failed else success, [100, 140, 200, 300])

@@ -81,3 +81,21 @@ def test_who_is_unwell_again_and_again_rests_longer_each_time() -> None:
     health.hear("a", Status.UNHEALTHY, "its upstream is away")
     assert health.unwell(at(began + 62), is_active=True)
     assert health.unwell(at(began + 122), is_active=False) == "", "it was well for long enough in between"
+
+
+def test_only_the_active_instance_is_given_time_to_recover() -> None:
+    health = Health(("a",), failover_after_s=10)
+    health.hear("a", Status.UNHEALTHY, "refuses")
+    assert [health.unwell(at(second), is_active=True) for second in (0, 9.9)] == ["", ""]
+    health.hear("a", Status.HEALTHY, "serves")
+    assert health.unwell(at(11), is_active=True) == ""
+    health.hear("a", Status.UNHEALTHY, "refuses")
+    assert health.unwell(at(12), is_active=False) == "a: refuses"
+    assert [health.unwell(at(second), is_active=True) for second in (21.9, 22)] == ["", "a: refuses"]
+
+
+def test_the_time_to_recover_begins_when_a_singleton_becomes_active() -> None:
+    health = Health(("a",), only_active=True, failover_after_s=10)
+    health.hear("a", Status.UNHEALTHY, "refuses")
+    assert health.unwell(at(0), is_active=False) == ""
+    assert [health.unwell(at(second), is_active=True) for second in (100, 109.9, 110)] == ["", "", "a: refuses"]

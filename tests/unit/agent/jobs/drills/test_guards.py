@@ -9,6 +9,7 @@ from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.decision.view import EndpointView, VipState
 from agent.jobs.drills.guards import Conditions, evaluate, refusal
 from agent.reporting.backup_status import BackupStatus
+from agent.reporting.job_status import JobsStatus, JobStatus
 from agent.reporting.status import (
     CoordinationStatus,
     GateStatus,
@@ -33,6 +34,11 @@ GATE = GateStatus("ha", "open", 0.0, "")
 BACKUPS = BackupStatus(GROUP.name, "pgbackrest", "pg1", NOW_S, "healthy", "")
 DOCUMENT = StatusDocument("1.0", "pg1", NOW_S, CoordinationStatus("", up=True, answered_age_s=0.1), gates=(GATE,), backups=(BACKUPS,))
 KILL = Conditions(gate="ha", has_backups=True, is_kill=True)
+SITE = Conditions(move_refusal="")
+
+
+def beside(kind: str) -> StatusDocument:
+    return replace(DOCUMENT, jobs=JobsStatus(open=(JobStatus("1", "other", kind, "me", "", NOW_S, ""),)))
 
 
 def with_member(name: str, **changes: Any) -> GroupStatus:
@@ -78,6 +84,12 @@ CASES: list[tuple[dict[str, Any], list[str]]] = [
     ({"group": replace(GROUP, durability="async"), "conditions": replace(KILL, allows_data_loss=True)}, []),
     ({"group": replace(GROUP, durability="async"), "conditions": replace(KILL, is_kill=False)}, []),
     ({"group": replace(GROUP, durability="async", engine="service")}, []),
+    ({"group": replace(GROUP, failover_possible=False), "conditions": SITE}, []),
+    ({"conditions": replace(SITE, move_refusal="w1 cannot be promoted")}, ["site"]),
+    ({"document": beside("site-drill")}, ["other work"]),
+    ({"document": beside("site-drill"), "conditions": SITE}, []),
+    ({"document": beside("kill-drill"), "conditions": SITE}, ["other work"]),
+    ({"document": beside("backup"), "conditions": SITE}, []),
 ]
 
 

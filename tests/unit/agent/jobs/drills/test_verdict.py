@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from agent.jobs.drills.verdict import Observation, Results, failures, report, waiting_for
+from agent.jobs.drills.verdict import Observation, Results, Visit, failures, report, waiting_for
 
 PASSED = Results(30.0, 0.0, "pg1", 3, "1.0", (), new_leader="pg2", rto_s=30.0, rpo_s=0.0, acknowledged=600, lost=0, lost_bytes=0)
 RECOVERED = Observation(elapsed_s=6, silent_s=0.01, is_steady=True, writes_problem="", members_problem="", routing_problem="")
@@ -52,3 +52,10 @@ def test_a_drill_passes_only_if_both_objectives_are_met_and_the_group_has_recove
 )
 def test_the_watch_ends_when_the_result_is_known(changes: dict[str, Any], goes_on: bool) -> None:
     assert bool(waiting_for(replace(RECOVERED, **changes), 30.0)) is goes_on
+
+
+def test_a_site_drill_reports_both_outages_and_fails_if_clients_did_not_follow() -> None:
+    visit = Visit("west", "east", "w1", outage_there_s=2.5, outage_back_s=30.0)
+    assert [line.split()[-3:-1] for line in report(replace(PASSED, visit=visit))[:2]] == [["west", "2.50"], ["east", "30.00"]]
+    assert failures(replace(PASSED, visit=visit)) == ()
+    assert len(failures(replace(PASSED, visit=replace(visit, problem="dns does not point to w1")))) == 1

@@ -1,0 +1,97 @@
+"""`quorate drill --site`: one job for each group, all at the same time. None is started unless the guards of all groups hold."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+import typer
+
+from agent.cli.job_progress import JobCommand, client_for, follow, result_lines
+from agent.cli.main import CANNOT_TELL, NO
+from agent.cli.operator_commands import agrees
+from agent.cli.options import Asked, NobodyAnswered, Output, Refused, note, say, say_json
+from agent.reporting.job_status import JobOutcome, JobStatus
+
+
+@dataclass(frozen=True, slots=True)
+class SiteDrill:
+    """The jobs that one command requests."""
+
+    site: str
+    commands: tuple[JobCommand, ...]
+    output: Output
+
+    @classmethod
+    def of(cls, asked: Asked, site: str, group: str | None, parameters: Mapping[str, object]) -> Self:
+        """For the groups that `quorate switchover --site` would move. Raises UsageError."""
+        from agent.configuration.site_choice import groups_for_site  # noqa: PLC0415 - slow; only when a command runs
+
+        configuration, parameters = asked.configuration(), {**parameters, "site": site}
+        names = groups_for_site(configuration, site, group)
+        return cls(
+            site, tuple(JobCommand(client_for(asked, configuration, name), name, "site-drill", parameters) for name in names), asked.output
+        )
+
+    def dry_run(self) -> None:
+        """The exit code is 1 if any group would be refused."""
+        plans = [command.plan() for command in self.commands]
+        lines = {plan.subject: [*plan.lines, *([f"refused: {plan.refusal}"] if plan.refusal else [])] for plan in plans}
+        self._print({"plans": plans}, lines)
+        if any(plan.refusal for plan in plans):
+            raise typer.Exit(NO)
+
+    def run(self, reason: str, *, yes: bool, detach: bool) -> None:
+        """Raises Refused, and typer.Exit unless all jobs succeed or are left running."""
+        self._refuse_unless_planned()
+        if not yes:
+            self._confirm()
+            self._refuse_unless_planned()
+        jobs = self._start(reason)
+        if not detach:
+            jobs = [self._follow(command, job) for command, job in zip(self.commands, jobs, strict=True)]
+        self._print({"jobs": jobs}, {job.subject: result_lines(job) for job in jobs})
+        if bad := {job.outcome for job in jobs} - {None, JobOutcome.SUCCEEDED}:
+            raise typer.Exit(CANNOT_TELL if bad == {JobOutcome.UNDECIDED} else NO)
+
+    def _refuse_unless_planned(self) -> None:
+        plans = [command.plan() for command in self.commands]
+        if refusals := [f"{plan.subject}: {plan.refusal}" for plan in plans if plan.refusal]:
+            raise Refused(". ".join(("nothing was changed", *refusals)))
+
+    def _confirm(self) -> None:
+        groups = ", ".join(command.subject for command in self.commands)
+        if not sys.stdin.isatty():
+            raise Refused(f"this drill interrupts {groups} twice (clients are disconnected). To run it without a terminal, add --yes")
+        if not agrees(f"Move {groups} to site {self.site} and back? Clients are disconnected twice."):
+            raise Refused("cancelled")
+
+    def _start(self, reason: str) -> list[JobStatus]:
+        jobs: list[JobStatus] = []
+        try:
+            for command in self.commands:
+                jobs.append(command.start(reason))  # noqa: PERF401 - a failure must keep the jobs that have started
+        except (Refused, NobodyAnswered):
+            for job in jobs:
+                note(f"The drill of {job.subject} continues. To stop it: quorate job abort {job.identity}")
+            raise
+        return jobs
+
+    def _follow(self, command: JobCommand, job: JobStatus) -> JobStatus:
+        note(f"{job.subject}:")
+        try:
+            return follow(command.client, job, None)
+        except typer.Exit:
+            if len(self.commands) > 1:
+                note("The drills of the other groups continue too. See: quorate job list")
+            raise
+
+    def _print(self, document: Mapping[str, object], lines: Mapping[str, Sequence[str]]) -> None:
+        if self.output is Output.JSON:
+            say_json({"site": self.site, **document})
+            return
+        for group, of_group in lines.items():
+            for line in (f"{group}:", *(f"  {each}" for each in of_group)):
+                say(line)

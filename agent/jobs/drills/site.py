@@ -1,0 +1,175 @@
+"""The site drill: moves one group to a site and back, as `quorate switchover --site` does. One client writes throughout."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import replace
+
+from pydantic import Field
+
+from agent.configuration.site_choice import groups_for_site, nodes_named
+from agent.decision.command import IntentOutcome
+from agent.decision.order import OrderKind, OrderRequest
+from agent.jobs.contract import JobFailed, JobRefused, Plan
+from agent.jobs.drills import guards, verdict
+from agent.jobs.drills.failover import POLL_S, Context, FailoverDrill, Parameters, outage_since, stop_client
+from agent.jobs.drills.verdict import Results, Visit
+from agent.jobs.record import Step
+from agent.reporting.orders import PlanStatus, plan_status
+from agent.reporting.site_switchover import switchover_plan
+from agent.reporting.status import GroupStatus
+from agent.toolkit.errors import CoordinationError, UsageError
+
+MOVE_S = 180.0
+"""Longer than the agents leave an order or a switchover request open."""
+RETURN_GUARDS_S = 120.0
+RETURN_GUARDS = ("coordinator", "writes", "not paused", "site", "members", "lag")
+"""The others could only keep the group away from its site. Broken routing there is a reason to return."""
+RETURNED = "returned"
+
+
+class SiteParameters(Parameters):
+    """The options of `quorate drill --site`."""
+
+    site: str = Field(max_length=63)
+
+
+class SiteDrill(FailoverDrill):
+    """The site drills of several groups run at the same time, and each group returns by itself."""
+
+    parameters_type = SiteParameters
+    parameters: SiteParameters
+    is_kill = False
+
+    def _action(self, leader: str) -> str:
+        return f"switch over from {leader} to site {self.parameters.site}"
+
+    def _summary(self, results: Results) -> str:
+        visit = _visit(results)
+        there = f"{results.old_leader} handed over to {visit.leader} in site {visit.site}"
+        return f"{there}, {results.new_leader} in site {visit.home_site} is the leader now, and all members are healthy"
+
+    def _site_of(self, node: str | None) -> str:
+        return "" if node not in self.host.configuration.nodes else self.host.configuration.nodes[node].site or ""
+
+    # ------------------------------------------------------------------ planning
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
+        plan = await super().plan(is_scheduled=is_scheduled)
+        visit = Visit(self.parameters.site, self._site_of(plan.results.old_leader))
+        return replace(plan, results=replace(plan.results, visit=visit), turn="", moves_group=True)
+
+    def _refuse_unsupported(self) -> None:
+        try:
+            groups_for_site(self.host.configuration, self.parameters.site, self.subject)
+        except UsageError as error:
+            raise JobRefused(str(error)) from None
+        super()._refuse_unsupported()
+
+    def _untested(self) -> tuple[str, ...]:
+        return ("the loss of a site, which takes longer and can lose the writes that were not replicated", *super()._untested())
+
+    def _steps(self, group: GroupStatus, leader: str) -> tuple[Step, ...]:
+        *before, act, watch = super()._steps(group, leader)
+        home = self._site_of(leader)
+        away = replace(
+            watch, way_back=f"If the group is still in site {self.parameters.site}: quorate switchover {self.subject} --site {home}"
+        )
+        return (
+            *before,
+            replace(act, limit_s=MOVE_S),
+            replace(away, name="stay", title=f"measure until the group has recovered in site {self.parameters.site}"),
+            replace(away, name="come_back", title=f"switch over to site {home} again", limit_s=MOVE_S, once=True),
+            watch,
+        )
+
+    def _conditions(self, group: GroupStatus) -> guards.Conditions:
+        return replace(super()._conditions(group), move_refusal=self._plan_move(group, self.parameters.site).refusal)
+
+    def _plan_move(self, group: GroupStatus, site: str) -> PlanStatus:
+        groups, there = self.host.groups, nodes_named(self.host.configuration, (site,))
+        recovery = plan_status(self.subject, groups.plan(self.subject, OrderRequest(OrderKind.RECOVER, ""), site))
+        if group.leader in there:
+            return replace(recovery, refusal=f"{group.leader} in site {site} is already the leader")
+        return switchover_plan(group, recovery, there, is_order=groups.active_site(self.subject) is not None)
+
+    # ------------------------------------------------------------------ steps
+
+    async def _interrupt(self, context: Context) -> None:
+        await self._move(context, self.parameters.site)
+
+    async def stay(self, context: Context) -> None:
+        writer, _, warm_s = self._client(context)
+        seen = await self._observe(context, writer, context.results.old_leader)
+        leader = self._group().leader or ""
+        unreached = "" if seen.has_resumed else f"the client could not write ({writer.ledger.last_error or 'no response'})"
+        visit = replace(
+            _visit(context.results),
+            leader=leader,
+            outage_there_s=outage_since(warm_s, writer, seen),
+            problem=unreached or seen.routing_problem,
+        )
+        context.record(replace(context.results, visit=visit))
+        context.conclude("", verdict.outages(visit))
+        if problem := seen.writes_problem or seen.members_problem:
+            raise JobFailed(f"the group has not recovered in site {visit.site} ({problem})")
+        if self._site_of(leader) != visit.site:
+            raise JobFailed(f"the group did not stay in site {visit.site}; {leader} is the leader")
+
+    async def come_back(self, context: Context) -> None:
+        writer, _, _ = self._client(context)
+        home, end_s = _visit(context.results).home_site, writer.now_s() + RETURN_GUARDS_S
+        while True:
+            await context.ensure_owner()
+            group = self._group()
+            conditions = guards.Conditions(move_refusal=self._plan_move(group, home).refusal)
+            checked = guards.evaluate(self.host.status(), group, (), conditions)
+            if not (refusal := guards.refusal([guard for guard in checked if guard.name in RETURN_GUARDS])):
+                break
+            if writer.now_s() >= end_s or self._site_of(group.leader) == home:
+                raise JobFailed(f"cannot move back to site {home}: {refusal}")
+            context.progress(f"waiting: {refusal}")
+            await asyncio.sleep(POLL_S)
+        context.local[RETURNED] = writer.now_s()
+        await self._move(context, home)
+
+    async def watch(self, context: Context) -> None:
+        (writer, writing, warm_s), visit, returned_s = self._client(context), _visit(context.results), context.local.get(RETURNED)
+        assert isinstance(returned_s, float)
+        seen = await self._observe(context, writer, visit.leader)
+        await stop_client(writing)
+        context.record(replace(context.results, visit=replace(visit, outage_back_s=outage_since(returned_s, writer, seen))))
+        await self._judge(context, writer, seen, warm_s)
+        if self._site_of(context.results.new_leader) != visit.home_site:
+            raise JobFailed(f"the group did not stay in site {visit.home_site}; {context.results.new_leader} is the leader")
+
+    def _group(self) -> GroupStatus:
+        group = self.host.group(self.subject)
+        if group is None:
+            raise JobFailed(f"the agent on {self.host.node} no longer knows the state of {self.subject}")
+        return group
+
+    async def _move(self, context: Context, site: str) -> None:
+        """The guards have just held, with no wait since, so the plan is the one that they saw."""
+        group, groups, job = self._group(), self.host.groups, context.job
+        plan = self._plan_move(group, site)
+        if plan.refusal or group.leader is None:
+            raise JobFailed(f"cannot move to site {site}: {plan.refusal}")
+        if groups.active_site(self.subject) is None:
+            await self._switch_over(context, group.leader, plan.node)
+            return
+        request, why = OrderRequest(OrderKind.RECOVER, plan.node), job.why or f"site drill {job.identity}"
+        order = await groups.submit_order(self.subject, request, plan.token, job.who, why, accepts_loss=False)
+        context.progress(f"waiting for {plan.node} to take the lease")
+        while order.outcome is None:
+            await asyncio.sleep(POLL_S)
+            with contextlib.suppress(CoordinationError):
+                order = await groups.order(self.subject, order.identity) or order
+        if order.outcome is not IntentOutcome.DONE:
+            raise JobFailed(f"the move to site {site} was {order.outcome.value}: {order.sentence}")
+
+
+def _visit(results: Results) -> Visit:
+    assert results.visit is not None
+    return results.visit

@@ -1,0 +1,89 @@
+"""The job stores of one node. There is one, or one for each of two sites that have their own coordinator.
+
+A job begins in the store of its group's active site, and stays there until it has ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TypeVar
+
+from agent.decision import sites
+from agent.jobs.host import Host
+from agent.jobs.record import Job, Summary
+from agent.jobs.rules import merged_summaries
+from agent.jobs.store import JobStore
+from agent.toolkit.errors import CoordinationError
+
+T = TypeVar("T")
+
+
+class JobStores:
+    """Chooses the store for a write, and combines the stores for a read."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._moving = {name: host.loops[name] for name in host.loops if host.groups.active_site(name) is not None}
+        by_site = next((loop.tools.two_sites.by_site for loop in self._moving.values()), {})
+        self._by_site = {site: JobStore(coordinator) for site, coordinator in by_site.items()}
+        self.all = tuple(self._by_site.values()) or (JobStore(host.coordinator),)
+        self._own = next(store for store in self.all if store.coordinator is host.coordinator)
+
+    def of(self, subject: str) -> JobStore:
+        """The store in which the subject's jobs begin now."""
+        site = self._host.groups.active_site(subject)
+        return self._own if site is None else self._by_site[site]
+
+    def left_for(self, job: Job, store: JobStore) -> str:
+        """The site to which the job's group has moved since it began; empty if none. The epoch tells that from a move not yet seen."""
+        loop = self._moving.get(job.subject)
+        if loop is None or self.of(job.subject) is store or loop.tools.knowledge.high.epoch <= job.epoch:
+            return ""
+        return self._host.groups.active_site(job.subject) or ""
+
+    def reachable(self) -> tuple[JobStore, ...]:
+        """Without the store of a site that does not answer, for which every request would wait. All, if none answers."""
+        now, answering = self._host.clock.now(), set()
+        for view in (loop.view for loop in self._moving.values() if loop.view is not None):
+            if sites.has_answered(view.coordination, view.group, now):
+                answering.add(view.group.active_site)
+            if view.standby_site is not None and sites.is_reachable(view, now):
+                answering.add(view.standby_site.name)
+        return tuple(store for site, store in self._by_site.items() if site in answering) or self.all
+
+    async def read(self, request: Callable[[JobStore], Awaitable[T]]) -> list[T]:
+        """The answers of the stores that give one. Raises CoordinationError if none does."""
+        errors: list[CoordinationError] = []
+
+        async def attempt(store: JobStore) -> list[T]:
+            try:
+                return [await request(store)]
+            except CoordinationError as error:
+                errors.append(error)
+                return []
+
+        answers = [answer for found in await asyncio.gather(*map(attempt, self.reachable())) for answer in found]
+        if not answers:
+            raise errors[0]
+        return answers
+
+    async def open_jobs(self) -> list[Job]:
+        found = (each.job for jobs in await self.read(JobStore.open_jobs) for each in jobs.values())
+        return sorted(found, key=lambda job: job.subject)
+
+    async def summaries(self) -> Mapping[tuple[str, str], Summary]:
+        return merged_summaries(await self.read(JobStore.summaries))
+
+    async def find(self, identity: str) -> tuple[JobStore, Job] | None:
+        """An open job or a report, and its store. Raises CoordinationError if only a store that does not answer can have it."""
+        reachable, failure = self.reachable(), None
+        for store in sorted(self.all, key=lambda store: store not in reachable):
+            try:
+                if (job := await store.find(identity)) is not None:
+                    return store, job
+            except CoordinationError as error:
+                failure = error
+        if failure is not None:
+            raise failure
+        return None

@@ -1,0 +1,139 @@
+"""The example that routes traffic to the healthy one of two cloudspaces, with its five agents, Consul and BIND."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import sys
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+import yaml
+from aiohttp import web
+
+from agent.demo import client
+from agent.demo.supervisor import Program, Supervisor
+from agent.demo.throwaway_postgres import free_port
+from agent.reporting.status import GroupStatus
+from tests.lab.servers.consul.consul import loopback_cluster
+from tests.plugins.left_out import require_part
+from tests.polling import eventually_async
+from tests.servers.name_servers import ZONE, BindServer, answers
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+EXAMPLE = Path(__file__).parents[2] / "config/examples/cloudspace-traffic/quorate.yaml"
+EAST, WEST = {"east1", "east2"}, {"west1", "west2"}
+
+
+class Traffic:
+    """The example on loopback. Its checks are faster and `failover_after` is longer, so that an outage is short on a busy machine too."""
+
+    def __init__(self, folder: Path, bind: BindServer) -> None:
+        self.folder, self.bind, self.supervisor = folder, bind, Supervisor()
+        self.tree = yaml.safe_load(EXAMPLE.read_text(encoding="utf-8").replace(" on:", " 'on':"))  # YAML 1.1 would read true
+        self.down: set[str] = set()
+        self.targets: list[str] = []
+        """What the name has pointed to, in order."""
+
+    async def answer(self, request: web.BaseRequest) -> web.Response:
+        """Both load balancers."""
+        return web.Response(status=503 if request.path.strip("/") in self.down else 200)
+
+    def start(self, consul_urls: list[str], balancer_port: int) -> None:
+        tree, key, file = self.tree, self.folder / "peer.key", self.folder / "quorate.yaml"
+        key.touch(0o600)
+        key.write_text("00112233445566778899aabbccddeeff")
+        tree |= {"state_dir": str(self.folder / "state"), "coordination": {"consul": {"url": consul_urls}}}
+        tree["defaults"] |= {"every": "1s", "fall": 2, "rise": 1}
+        tree["groups"]["traffic"]["service"]["failover_after"] = "30s"
+        tree["api"] = {"peer_key_file": str(key)}
+        for node in tree["nodes"].values():
+            node |= {"address": "127.0.0.1", "api": f"127.0.0.1:{free_port()}"}
+        for site in ("east", "west"):
+            tree["checks"][f"{site}-serves"]["url"] = f"http://127.0.0.1:{balancer_port}/{site}"
+        dns = tree["groups"]["traffic"]["follows_leader"][0]["dns"]
+        dns |= {"server": f"127.0.0.1:{self.bind.port}", "tsig_file": str(self.bind.key_file)}
+        file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
+        for node in tree["nodes"]:
+            command = [sys.executable, "-m", "agent", "agent", "--config", str(file), "--node", node]
+            self.supervisor.start(Program(node, command, self.folder / f"{node}.log"))
+
+    async def until(self, condition: Callable[[GroupStatus], object]) -> GroupStatus:
+        """Wait until the group, as the witness reports it, meets the condition. The name is resolved at every poll."""
+
+        async def status() -> GroupStatus | None:
+            document = await client.ask_status(self.tree["nodes"]["witness"]["api"])
+            for target in await asyncio.to_thread(answers, self.bind.address, self.bind.port, f"app.{ZONE}", "CNAME", 30):
+                self.targets += [target] * (self.targets[-1:] != [target])
+            return document.groups[0] if document is not None and document.groups and condition(document.groups[0]) else None
+
+        return await eventually_async(status)
+
+    async def until_settled(self, unhealthy: set[str]) -> GroupStatus:
+        """Wait until exactly these members have a problem, and the leader has verified the name."""
+
+        def is_settled(group: GroupStatus) -> bool:
+            is_routed = any(each.here for member in group.members if member.name == group.leader for each in member.signposts)
+            return is_routed and {member.name for member in group.members if not member.healthy} == unhealthy
+
+        return await self.until(is_settled)
+
+
+@pytest.fixture
+async def traffic(tmp_path: Path) -> AsyncIterator[Traffic]:
+    async with AsyncExitStack() as stack:
+        consul = stack.enter_context(loopback_cluster(require_part("Consul"), servers=1))
+        bind = stack.enter_context(BindServer(require_part("BIND")))
+        secondary = stack.enter_context(BindServer(require_part("BIND"), bind))
+        bind.start(also_notify=[secondary])
+        secondary.start()
+        secondary.wait()
+        traffic = Traffic(tmp_path, bind)
+        balancers = web.ServerRunner(web.Server(traffic.answer))
+        await balancers.setup()
+        stack.push_async_callback(balancers.cleanup)
+        await web.TCPSite(balancers, "127.0.0.1", 0).start()
+        stack.push_async_callback(traffic.supervisor.close)
+        traffic.start(list(consul.urls), balancers.addresses[0][1])
+        yield traffic
+
+
+def unhealthy_in(group: GroupStatus) -> set[str]:
+    return {member.name for member in group.members if not member.healthy}
+
+
+async def test_the_name_follows_the_healthy_cloudspace_and_moves_only_once(traffic: Traffic) -> None:
+    east, west = "lb-east.example.net.", "lb-west.example.net."
+    await traffic.until_settled(set())
+    assert traffic.targets == [east]
+
+    traffic.down = {"east"}  # a short outage, which ends as soon as an agent has reported it
+    await traffic.until(unhealthy_in)
+    traffic.down = set()
+    await traffic.until_settled(set())
+    assert traffic.targets == [east]
+
+    traffic.down = {"east"}  # both fail, and west's checks notice it later
+    await traffic.until(unhealthy_in)
+    traffic.down = {"east", "west"}
+    await traffic.until_settled(EAST | WEST)
+    assert traffic.targets == [east]
+
+    traffic.down = {"west"}
+    await traffic.until_settled(WEST)
+    traffic.down = set()
+    await traffic.until_settled(set())
+    traffic.down = {"east"}
+    await traffic.until(lambda _: west in traffic.targets)
+    for down, unhealthy in (({"east"}, EAST), (set(), set()), ({"east"}, EAST), (set(), set())):  # east flaps
+        traffic.down = down
+        group = await traffic.until_settled(unhealthy)
+    assert traffic.targets == [east, west]
+
+    assert group.leader is not None
+    await traffic.supervisor.stop(group.leader, signal.SIGKILL)
+    after = await traffic.until(lambda now: now.leader not in (None, group.leader))
+    await traffic.until_settled({group.leader})
+    assert ({group.leader, after.leader}, traffic.targets) == (WEST, [east, west])

@@ -25,6 +25,8 @@ class AofPosition(NamedTuple):
     bytes: int
     timeline: int
     offset: int
+    is_final: bool = False
+    """The primary was stopped cleanly there, so the file holds nothing more."""
 
 
 def newest_file(config_file: Path, data_dir: Path) -> Path | None:
@@ -36,15 +38,16 @@ def newest_file(config_file: Path, data_dir: Path) -> Path | None:
     return max(parts)[1] if parts else single if single.is_file() else None
 
 
-def note_date(config_file: Path, data_dir: Path, timeline: int, offset: int, unwritten_bytes: int) -> None:
+def note_date(config_file: Path, data_dir: Path, timeline: int, offset: int, unwritten_bytes: int, *, is_final: bool = False) -> None:
     """Note that all up to `offset` is in the file once it has `unwritten_bytes` more than now. Durable."""
     file = newest_file(config_file, data_dir)
     if file is None:
         return
     now = file.stat()
-    date = AofPosition(now.st_ino, now.st_size + unwritten_bytes, timeline, offset)
+    date = AofPosition(now.st_ino, now.st_size + unwritten_bytes, timeline, offset, is_final)
     still_true = [each for each in _read(data_dir) if each.inode == date.inode and each.bytes <= date.bytes and each[1:] != date[1:]]
-    files.replace(data_dir / DATES_FILE, json.dumps([*still_true, date][-KEPT_DATES:]), durable=True)
+    rows = [each if each.is_final else each[:-1] for each in [*still_true, date][-KEPT_DATES:]]  # as earlier versions read them
+    files.replace(data_dir / DATES_FILE, json.dumps(rows), durable=True)
 
 
 def last_date(config_file: Path, data_dir: Path) -> AofPosition | None:
@@ -54,13 +57,19 @@ def last_date(config_file: Path, data_dir: Path) -> AofPosition | None:
         now = None if file is None else file.stat()
     except (OSError, ActionError):
         return None
-    dates = reversed(_read(data_dir))
-    return None if now is None else next((date for date in dates if date.inode == now.st_ino and date.bytes <= now.st_size), None)
+    for date in reversed(_read(data_dir)):
+        if now is not None and date.inode == now.st_ino and date.bytes <= now.st_size:
+            return date._replace(is_final=date.is_final and date.bytes == now.st_size)
+    return None
 
 
 def _read(data_dir: Path) -> tuple[AofPosition, ...]:
     """Nothing when there is no such note or it makes no sense."""
     try:
-        return tuple(AofPosition(*(int(number) for number in each)) for each in json.loads(files.read(data_dir / DATES_FILE)))
+        return tuple(_date_of(*each) for each in json.loads(files.read(data_dir / DATES_FILE)))
     except (ActionError, ValueError, TypeError):
         return ()
+
+
+def _date_of(inode: int, size: int, timeline: int, offset: int, *more: object) -> AofPosition:
+    return AofPosition(int(inode), int(size), int(timeline), int(offset), more == (True,))

@@ -97,7 +97,7 @@ def _compared(view: View, leader: MemberView) -> Divergence | None:
     if extra:
         where = f"LSN {format_lsn(fork.lsn)} on timeline {fork.timeline}" if own.system_identifier else f"replication offset {fork.lsn}"
         return Divergence(f"it has {size_text(extra)} of writes after {where} that {leader.name} lacks", fork, extra)
-    if own.is_reloaded and was_primary(view.service):
+    if own.is_reloaded and not view.service.is_position_final and was_primary(view.service):
         return Divergence(f"it was the primary, and may have writes that {leader.name} lacks", fork)  # its position is a lower bound
     return None
 

@@ -221,11 +221,16 @@ def cannot_lead(ctx: Context) -> str:
         return "promotion keeps failing"
     if missing_before_promotion(ctx):
         return f"required fencing is not available: {', '.join(missing_before_promotion(ctx))}"
-    if ctx.loss is not None and not ctx.loss.may_pass:
+    if ctx.loss is not None and not ctx.loss.may_pass and not _may_reload_first(ctx):
         return ctx.loss.sentence
     if took_no_writes_for_too_long(ctx):
         return f"the service did not accept writes for {ctx.group.restart_timeout_s:g} s"
     return ""
+
+
+def _may_reload_first(ctx: Context) -> bool:
+    """What a server that is down has saved is known only once it runs. That is worth waiting for before the lead leaves the site."""
+    return ctx.state is ServiceState.DOWN and not ctx.engine.survives_a_crash and would_leave_the_site(ctx)
 
 
 def tries_for_s(ctx: Context) -> float:

@@ -161,6 +161,8 @@ class ServiceView:
     """The stream within which alone `position` can be compared while its timeline is 0; empty: there is no such stream, or no data."""
     is_reloaded: bool = False
     """It started from its own file of all writes: it has all but the last moment, and at least what `position` says."""
+    is_position_final: bool = False
+    """It is reloaded, but was a primary that stopped cleanly, so it has no more than `position` says."""
     took_writes: bool = False
     """It was found taking writes before the group had its first lease: it has what clients wrote last."""
     replays_late: bool = False

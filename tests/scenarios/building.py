@@ -274,6 +274,7 @@ class Builder:
             must_restart=words.take("must_restart", ""),
             replication_id=words.take("replication_id", ""),
             is_reloaded=words.take("is_reloaded", default=False),
+            is_position_final=words.take("is_position_final", default=False),
             took_writes=words.take("took_writes", default=False),
             archived_timeline=words.take("archived_timeline", 0),
             is_busy=words.take("is_busy", default=False),

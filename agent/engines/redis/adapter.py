@@ -148,10 +148,12 @@ class RedisAdapter:
         return await self._stop(Stop(self._instance, self._observed.values(), must_save=True), guard)
 
     async def _stop(self, action: Stop, guard: Guard) -> Position | None:
-        before = (await self.read(self._instance.query_timeout_s)).position
-        offset = await action.apply(guard)
-        self._reader.ended_at = None if offset is None or before is None else replace(before, lsn=max(before.lsn, offset))
-        return self._reader.ended_at
+        seen = await self.read(self._instance.query_timeout_s)
+        before, offset = seen.position, await action.apply(guard)
+        ended_at = self._reader.ended_at = None if offset is None or before is None else replace(before, lsn=max(before.lsn, offset))
+        if ended_at is not None and ended_at.timeline and seen.state is ServiceState.PRIMARY and not seen.is_reloaded:
+            await self._reader.note_end(ended_at)
+        return ended_at
 
     async def fence(self, guard: Guard) -> None:
         await Fence(self._instance, self._fence_budget_s).apply(guard)

@@ -72,6 +72,11 @@ class RedisReader:
         self._copies = FullSyncTracker()
         self._received: tuple[Process, float] | None = None
 
+    async def note_end(self, position: Position) -> None:
+        """Record where a primary was stopped cleanly, if it has an append-only file."""
+        note = partial(note_date, self._instance.config_file, self._instance.data_dir, position.timeline, position.lsn, 0, is_final=True)
+        await self._dates.end(note)
+
     async def read(self, timeout_s: float) -> ServiceView:
         """The facts of this moment."""
         life = await asyncio.to_thread(self._life)
@@ -102,6 +107,7 @@ class RedisReader:
         seen = self._view_of(facts, known, members)
         is_reloaded = known is None and facts.has_keys and facts.unappended_bytes is not None
         position = (await self._dates.position(life, facts) if is_reloaded else None) or seen.position
+        seen = replace(seen, is_position_final=is_reloaded and self._dates.is_final)
         unwell = await self._rights.refusal(life, timeout_s) or in_vain
         cause, refuses = await refused_writes(self._connection.ask, facts, timeout_s)
         seen = replace(seen, last_write_wall_s=self._last_received_wall_s(life, facts))

@@ -66,3 +66,13 @@ def test_a_damaged_note_is_none(config: Path, tmp_path: Path, text: str) -> None
         note_date(config, tmp_path, 3, offset, 0)
     assert last_date(config, tmp_path) == AofPosition((tmp_path / "all.aof").stat().st_ino, 100, 3, 2 * KEPT_DATES - 1)
     assert (tmp_path / DATES_FILE).read_text().count("[") == 1 + KEPT_DATES
+
+
+def test_the_position_after_a_clean_stop_is_final_until_the_file_changes(config: Path, tmp_path: Path) -> None:
+    file = tmp_path / "all.aof"
+    grow(file, 100)
+    note_date(config, tmp_path, 3, 80, 0)
+    note_date(config, tmp_path, 3, 90, 0, is_final=True)
+    assert last_date(config, tmp_path) == AofPosition(file.stat().st_ino, 100, 3, 90, is_final=True)
+    grow(file, 101)
+    assert last_date(config, tmp_path) == AofPosition(file.stat().st_ino, 100, 3, 90, is_final=False)

@@ -4,6 +4,8 @@ import asyncio
 import threading
 from dataclasses import dataclass, field, replace
 
+import pytest
+
 from actions.redis.aof_position import AofPosition
 from agent.decision.lease import Position
 from agent.engines.redis.aof_position import NOTED_EVERY_S, AofTracker
@@ -66,3 +68,15 @@ async def test_what_was_loaded_is_found_once() -> None:
     assert hand.reads == 1
     hand.date = None
     assert await dates.position(LIFE, replace(FACTS, replication_id="other")) is None
+
+
+async def test_the_end_is_noted_last_and_only_for_a_server_that_appends(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agent.engines.redis.aof_position.END_WITHIN_S", 60.0)
+    hand = Hand()
+    dates = AofTracker(hand.note, hand.last, hand)  # type: ignore[arg-type]
+    hand.hangs.set()
+    dates.keep(parse_info(INFO), 3)
+    await dates.end(lambda: hand.note(3, 400, 0))
+    dates.keep(FACTS, 3)
+    await dates.end(lambda: hand.note(3, 600, 0))
+    assert hand.noted == [(3, 500, 7), (3, 600, 0)]

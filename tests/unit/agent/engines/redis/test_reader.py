@@ -158,7 +158,10 @@ async def test_what_it_loads_from_its_append_only_file_is_as_old_as_the_note_say
     await eventually_async(lambda: server.noted == [(3, 500, 0)], 5, "it is noted")
     server.answer, server.life, server.date = appends.replace("replid:aa", "replid:zz"), (8, 80), AofPosition(1, 100, 3, 490)
     seen = await server.reader.read(1.0)
-    assert (seen.position, seen.is_reloaded) == (Position(3, 490), True)
+    assert (seen.position, seen.is_reloaded, seen.is_position_final) == (Position(3, 490), True, False)
+    server.life, server.date = (8, 85), AofPosition(1, 100, 3, 495, is_final=True)
+    seen = await server.reader.read(1.0)
+    assert (seen.position, seen.is_reloaded, seen.is_position_final) == (Position(3, 495), True, True)
     server.life, server.date = (9, 90), None
     seen = await server.reader.read(1.0)
     assert (seen.position, seen.is_reloaded) == (Position(0, 500), True)

@@ -33,8 +33,8 @@ IN_MAKE_TEST_ALL = (
 )
 """Each covers something that no other test does. `make lab` runs all scenarios, and also checks their durations."""
 WITH_SITES = (
-    *("three_sites_sync", "three_sites_standby_restarted"),
-    *("two_sites_link_cut", "two_sites_standby_lost"),
+    *("three_sites_async", "three_sites_sync", "three_sites_standby_restarted"),
+    *("two_sites_active_lost", "two_sites_link_cut", "two_sites_standby_lost"),
 )
 """They run one at a time, because each has up to five hosts or three groups. Only `make lab` runs the ten minutes of `three_sites_idle`."""
 RUN_S = 600

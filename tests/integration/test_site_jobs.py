@@ -70,7 +70,7 @@ async def test_a_schedule_runs_only_in_the_active_site(postgres_bin: Path) -> No
         in_east = await backed_up_in(sites, "east")
         assert await stored_backups(sites, "west") == {}
 
-        await move(sites, "west")
+        await move(sites, "pg3", "switchover", "--site", "west")
         in_west = await backed_up_in(sites, "west")
         ((east,), (west,)) = [(await stored_backups(sites, site))["slots"].values() for site in ("east", "west")]
         assert max(east) < min(west)
@@ -104,7 +104,7 @@ def copies(sites: TwoSites) -> list[Path]:
 async def test_a_move_aborts_the_open_job(postgres_bin: Path) -> None:
     async with backed_up(postgres_bin) as sites:
         identity = await stage_a_restore(sites)
-        await move(sites, "west")
+        await move(sites, "pg3", "switchover", "--site", "west")
 
         async def report() -> Any:
             job = await ask(sites, "pg3", f"jobs/{identity}")
@@ -119,7 +119,7 @@ async def test_a_job_in_a_lost_site_does_not_block_the_other(postgres_bin: Path)
     async with backed_up(postgres_bin) as sites:
         await stage_a_restore(sites)
         await sites.power_off("east")
-        await move(sites, "west", "east")
+        await move(sites, "pg3", "recover", "--site", "west", "--assume-down", "east", "--accept-data-loss")
 
         async def backs_up() -> bool:
             return (await sites.quorate("pg3", "backup", "run", GROUP))[0] == 0

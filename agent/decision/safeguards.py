@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import cast
 
 from agent.decision.candidate import has_replay_backlog
-from agent.decision.command import FenceService, StopService
+from agent.decision.command import FenceService, StartService, StopService
 from agent.decision.context import Context
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import LeaseState
@@ -230,7 +230,13 @@ def cannot_lead(ctx: Context) -> str:
 
 def _may_reload_first(ctx: Context) -> bool:
     """What a server that is down has saved is known only once it runs. That is worth waiting for before the lead leaves the site."""
-    return ctx.state is ServiceState.DOWN and not ctx.engine.survives_a_crash and would_leave_the_site(ctx)
+    return ctx.state is ServiceState.DOWN and not ctx.engine.survives_a_crash and would_leave_the_site(ctx) and not _was_restarted(ctx)
+
+
+def _was_restarted(ctx: Context) -> bool:
+    """The service has been started in this outage, and was stopped again."""
+    start, since = ctx.view.outcomes.get(StartService.stored_as), ctx.memory.unwritable_since
+    return start is not None and start.ok and since is not None and observer_elapsed_s(since, start.ended) >= 0
 
 
 def tries_for_s(ctx: Context) -> float:

@@ -83,6 +83,30 @@ def crash_stays_in_the_site(stage: Stage) -> Moves:
     yield from _leads_in(stage, EAST)
 
 
+def _leads_alone_in_its_site(stage: Stage) -> Moves:
+    yield from stage.led()
+    leader = _leader(stage)
+    next(host for host in stage.world.members if host.site == EAST and host is not leader).power_off()
+    yield 6.0
+
+
+def redis_reloads_in_its_site(stage: Stage) -> Moves:
+    """The leader's site is cut off briefly, and its append-only file has writes that the other site lacks."""
+    yield from _leads_alone_in_its_site(stage)
+    _cut_off(stage, EAST)
+    yield 12.0
+    _reconnect(stage)
+    yield from _leads_in(stage, EAST, 12.0)
+
+
+def redis_reloads_only_once(stage: Stage) -> Moves:
+    """The leader crashes while it takes writes, so its file is not known to have all that the other site has."""
+    yield from _leads_alone_in_its_site(stage)
+    _leader(stage).kill_service("it crashed")
+    yield from stage.until(stage.world.primary, 6.0)
+    stage.expect(stage.world.primary(), PROGRESS, "the leader restarts its service again and again")
+
+
 def switchover_stays_in_the_site(stage: Stage) -> Moves:
     yield from stage.led()
     leader = _leader(stage)
@@ -315,6 +339,10 @@ def _without_persistence(seed: int) -> Plan:
     return replace(_two(80.0, engine=EngineName.REDIS)(seed), saves_every_s=None, appends=False)
 
 
+def _with_appendonly(seed: int) -> Plan:
+    return replace(turned(_three(45.0, ASYNC)(seed), EngineName.REDIS), appends=True, runs_everywhere=False)
+
+
 def _schedule(name: str, sentence: str, moves: Callable[[Stage], Moves], plan: Callable[[int], Plan]) -> Directed:
     return Directed(name, sentence, "sites", moves, plan)
 
@@ -331,6 +359,8 @@ SCHEDULES: tuple[Directed, ...] = (
     _schedule(
         "site-switchover", "A switchover names nobody, and the other site is ahead.", switchover_stays_in_the_site, _three(32.0, ASYNC)
     ),
+    _schedule("site-redis-reloads", "Redis is fenced, and every candidate is elsewhere.", redis_reloads_in_its_site, _with_appendonly),
+    _schedule("site-redis-crash", "Redis crashes, and comes back with less data.", redis_reloads_only_once, _with_appendonly),
     _schedule("sync-standby-returns", "The preferred synchronous standby restarts.", sync_standby_returns, _three(62.0, SYNC)),
     _schedule("there-and-back", "The group moves to the other site and back.", there_and_back, _two(55.0)),
     _schedule("recovery-after-failback", "A recovery follows a move there and back.", recovery_after_a_failback, _two(70.0)),

@@ -116,6 +116,20 @@ MUTANTS: tuple[Mutant, ...] = (
         "site-crash",
     ),
     _mutant(
+        "redis-leaves-before-reload",
+        "A Redis that is down gives the lead to another site before it has loaded its file.",
+        PROGRESS,
+        returns(safeguards._may_reload_first, value=False),
+        "site-redis-reloads",
+    ),
+    _mutant(
+        "redis-reloads-for-ever",
+        "A Redis that has come back with less data is restarted again, in order to keep the lead in its site.",
+        PROGRESS,
+        returns(safeguards._was_restarted, value=False),
+        "site-redis-crash",
+    ),
+    _mutant(
         "crash-leaves-the-site",
         "A crash moves the lead to another site.",
         PROGRESS,

@@ -119,12 +119,12 @@ def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Ite
     few = f"no failover quorum (votes needed from nodes other than the leader: {record.votes_needed}, available: {len(voters)})"
     seen = "; ".join(f"{veto.node} still accepts writes without a lease, as seen by {', '.join(veto.witnesses)}" for veto in ctx.vetoes)
     of_site = "" if ctx.group.active_site is None else f" of site {ctx.group.active_site}"
+    distrust = "the coordinator's data went back in time, as after a restore"
+    if ctx.view.standby_site is not None and ctx.recovery is not None:  # sites.for_decision distrusts the record meanwhile
+        distrust = "a recovery or a move between the sites is in progress"
     rows = (
         (ctx.is_blind, Reason(Blocker.BLIND, f"{ctx.view.node} cannot reach the coordinator{of_site}")),
-        (
-            ctx.is_restored,
-            Reason(Blocker.WENT_BACK, "the coordinator's data went back in time, as after a restore"),
-        ),
+        (ctx.is_restored, Reason(Blocker.WENT_BACK, distrust)),
         (record.paused, Reason(Blocker.PAUSED, PAUSED)),
         (awaits_site(ctx), Reason(Blocker.AWAITING_SITE, Situation.AWAITING_SITE.sentence)),
         (not heirs, Reason(Blocker.NO_HEIR, _nobody(ranking))),

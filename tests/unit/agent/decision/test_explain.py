@@ -45,6 +45,10 @@ def test_a_group_whose_data_nobody_can_date_says_what_to_do() -> None:
     [
         ({"answered": "4s ago"}, "pg2 cannot reach the coordinator"),
         ({"went_back": True}, "went back"),
+        (
+            {"went_back": True, "group": {"sites": {"active": "east"}}, "standby_site": {}, "orders": [{"kind": "recover"}]},
+            "a move between",
+        ),
         ({"lease": {"paused": True}}, "the group is paused"),
         (
             {"lease": {"sync_set": []}},

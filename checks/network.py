@@ -171,7 +171,7 @@ class Progress:
 
 def abort(transport: asyncio.WriteTransport) -> None:
     """End a connection at once, also one that is gone already."""
-    with contextlib.suppress(AttributeError):  # before Python 3.11.4 that of a TLS transport raises one then
+    with contextlib.suppress(AttributeError):  # Python 3.11 raises one if close() has finished in the meantime
         transport.abort()
 
 

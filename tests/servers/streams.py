@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
+from checks.network import abort
+
 Handle = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 ACCEPT_TURNS = 3
 """Turns of the loop from an accepted socket to its handler: a server that is closed between them forgets the socket, open."""
@@ -39,7 +41,7 @@ async def serving(handle: Handle) -> AsyncIterator[int]:
             await asyncio.sleep(0)
         server.close()
         for writer in writers:
-            writer.transport.abort()
+            abort(writer.transport)
         if running:
             await asyncio.wait(running, timeout=END_S)
         await asyncio.sleep(0)  # their transports close in the next turn

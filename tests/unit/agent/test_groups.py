@@ -46,7 +46,7 @@ class Followed:
 
 def groups(store: object, situation: Situation = Situation.LEADING, job: JobMarker | None = None, **followed: Followed) -> Groups:
     reading = SimpleNamespace(entries={} if job is None else {marker_key("pg-main"): Entry(encode(job), 1)})
-    tools = SimpleNamespace(knowledge=SimpleNamespace(reading=reading), coordinator=store)
+    tools = SimpleNamespace(knowledge=SimpleNamespace(reading=reading, standby_site=None), coordinator=store)
     loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation), tools=tools)
     audit = EventLog(ShiftedClock(), structlog.get_logger())
     return Groups(ShiftedClock(), store, audit, {"pg-main": loop}, followed)  # type: ignore[arg-type, dict-item]

@@ -29,7 +29,7 @@ def test_every_file_that_quorate_ships_is_right_without_a_caution(file: Path) ->
     assert (result.exit_code, result.stderr) == (0, "")
     *site_losses, verdict = result.stdout.splitlines()
     assert verdict.startswith(f"{file} is valid")
-    assert bool(site_losses) == file.parent.name.endswith("-sites")
+    assert bool(site_losses) == (file.parent.name in ("two-sites", "three-sites", "cloudspace-traffic"))
 
 
 @pytest.mark.parametrize("command", ["check", "show"])

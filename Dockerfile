@@ -17,7 +17,7 @@ FROM ${PYTHON_IMAGE}
 ARG USER_ID=999
 RUN groupadd --non-unique --gid "$USER_ID" quorate \
  && useradd --non-unique --uid "$USER_ID" --gid quorate --home-dir /var/lib/quorate quorate \
- && install -d -o quorate -g quorate /var/lib/quorate /etc/quorate/secrets
+ && install -d -o quorate -g quorate /var/lib/quorate /var/lib/quorate-proxy /etc/quorate/secrets
 COPY --from=build /opt/quorate /opt/quorate
 ENV PATH=/opt/quorate/bin:$PATH
 USER $USER_ID:$USER_ID

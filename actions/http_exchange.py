@@ -109,6 +109,12 @@ async def _failures_named(whom: str, timeout_s: float) -> AsyncIterator[None]:
         raise ActionError(f"the request to {whom} failed ({type(error).__name__})") from None
 
 
+async def read_headers(path: Path | None, timeout_s: float) -> Mapping[str, str]:
+    """Like `headers_of`, without blocking the event loop."""
+    async with _failures_named(f"the disk of {path}", timeout_s):
+        return {} if path is None else await in_thread(lambda: headers_of(path), "file")
+
+
 def headers_of(path: Path | None) -> Mapping[str, str]:
     """The headers that a file names. Raises ActionError without a word of what it holds."""
     if path is None:

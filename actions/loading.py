@@ -1,6 +1,7 @@
 """Find client routing types by name and import each only on demand, so that unused ones cost nothing.
 
-A type is a class that declares its `kind`, in a module of `proxies/` (keys of `follows_leader`) or `dns/` (providers of `dns`).
+A type is a class that declares its `kind`, in a module of `proxies/` (keys of `follows_leader`), `dns/` (providers of `dns`) or
+`weights/` (keys of a traffic split).
 """
 
 from __future__ import annotations
@@ -11,8 +12,7 @@ import re
 from collections.abc import Mapping
 from enum import StrEnum
 from pathlib import Path
-
-from actions.endpoint import AnyEndpoint, LeaderEndpoint
+from typing import Any
 
 _NAMES_ITSELF = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILINE)
 
@@ -22,6 +22,7 @@ class Folder(StrEnum):
 
     PROXIES = "proxies"
     DNS = "dns"
+    WEIGHTS = "weights"
 
 
 @functools.cache
@@ -32,9 +33,9 @@ def known_kinds(folder: Folder) -> Mapping[str, str]:
     return dict(sorted(found.items()))
 
 
-def load_kind(folder: Folder, kind: str) -> type[AnyEndpoint]:
-    """The class of one of the known kinds; imports its file only."""
+def load_kind(folder: Folder, kind: str) -> type[Any]:
+    """The class of one of the known kinds: a `LeaderEndpoint`, or a `WeightedProxy`. Imports its file only."""
     for value in vars(importlib.import_module(known_kinds(folder)[kind])).values():
-        if isinstance(value, type) and issubclass(value, LeaderEndpoint) and getattr(value, "kind", "") == kind:
+        if isinstance(value, type) and vars(value).get("kind") == kind:
             return value
     raise LookupError(f"{known_kinds(folder)[kind]} defines no client routing type {kind}")

@@ -83,6 +83,7 @@ from agent.toolkit.errors import ConfigurationError, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.machine import boot_id, machine_id
 from agent.toolkit.memory import give_back
+from agent.traffic.service import Tools, Traffic
 from agent.wiring import build_remote_fencer, hooks_of, open_coordinator, peers_of, tokens_of
 from checks.loading import is_plugin
 
@@ -145,12 +146,14 @@ class Parts:
     gates: GateKeeper = field(init=False)
     remediations: Remediations = field(init=False)
     notifications: Notifications = field(init=False)
+    traffic: Traffic = field(init=False)
 
     def __post_init__(self) -> None:
         self.gates = GateKeeper(self.node, self.clock, self.coordinator, self.scheduler, self.audit)
         known = (self.node, self.clock, self.coordinator, self.gates, self.audit)
         self.remediations = Remediations(*known, self.groups, self.sentinel_groups)
         self.notifications = Notifications(*known, self.metrics, self.folder.path)
+        self.traffic = Traffic(Tools(*known, self.folder.path))
 
     def drill_note(self, group: str) -> str:
         return "" if self.jobs is None else self.jobs.status.drill_note(group)
@@ -348,7 +351,8 @@ class App:
         face = StatusService(parts.node, parts.clock, parts.coordinator, parts.groups, *told)
         groups = Groups(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
         known = (parts.node, parts.incarnation, parts.clock, parts.coordinator, parts.audit, parts.folder.path, parts.configuration)
-        parts.jobs = face.job_service = Jobs(Host(*known, groups, parts.groups, face.status, face.group))
+        parts.jobs = face.job_service = Jobs(Host(*known, groups, parts.groups, face.status, face.group, parts.traffic.splits))
+        face.traffic = parts.traffic
         parts.scheduler.subscribe(partial(note_change, parts.audit))
         if needs_workers(parts.configuration, parts.node):  # imported in a thread, so that no renewal waits for it
             parts.workers = (await asyncio.to_thread(import_module, "agent.monitoring.worker.pool")).WorkerPool(parts.clock)
@@ -404,6 +408,7 @@ class App:
             [CheckKey(c.name, c.check.kind, c.check.level.value) for c in catalogue], {*parts.groups, *parts.sentinel_groups}
         )
         await parts.gates.take(parts.configuration)
+        await parts.traffic.take(parts.configuration)
         await asyncio.gather(parts.remediations.take(parts.configuration), parts.notifications.take(parts.configuration))
         if parts.jobs is not None:
             await parts.jobs.take(parts.configuration)
@@ -493,7 +498,7 @@ class App:
         if self._serving is not None:
             await self._serving.close()
         await asyncio.gather(parts.remediations.stop(), parts.notifications.stop(), *([] if parts.jobs is None else [parts.jobs.stop()]))
-        await parts.gates.stop()
+        await asyncio.gather(parts.traffic.stop(), parts.gates.stop())
         await asyncio.gather(parts.scheduler.close(), parts.history_file.close())
         if parts.workers is not None:
             await parts.workers.close()

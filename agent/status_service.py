@@ -62,6 +62,8 @@ if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
     from agent.jobs.control import JobControl
     from agent.jobs.service import Jobs
+    from agent.traffic.service import Traffic
+    from agent.traffic.split import TrafficSplit
 
 HEARD_WITHIN_S = 10.0
 """An agent that has not heard its coordinator for so long is not ready (for three renew periods, if those are longer)."""
@@ -110,6 +112,7 @@ class StatusService:
             gates.overviews.own = self._own_overview
         self._began = clock.now()
         self.job_service: Jobs | None = None
+        self.traffic: Traffic | None = None
 
     def status(self) -> StatusDocument:
         """Everything this node has to say, as of now."""
@@ -138,6 +141,7 @@ class StatusService:
             measurements=descriptions_of(self._scheduler.states().values()),
             jobs=JobsStatus() if self.job_service is None else self.job_service.status,
             backups=() if self.job_service is None else self.job_service.backups,
+            traffic=() if self.traffic is None else self.traffic.status,
         )
         document = with_hosts(document, {} if self._gates is None else self._gates.addresses)
         return replace(document, check_verdicts=check_verdicts(document))
@@ -164,6 +168,9 @@ class StatusService:
 
     def has_group(self, name: str) -> bool:
         return self._asked.has(name)
+
+    def split(self, name: str) -> TrafficSplit | None:
+        return None if self.traffic is None else self.traffic.splits.get(name)
 
     def _is_up(self, age_s: float | None) -> bool:
         """A node without groups asks nothing of its coordinator. In one in which nothing happens a group hears once in a renew period."""

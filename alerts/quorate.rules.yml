@@ -599,6 +599,17 @@ groups:
           description: "Run `quorate job list {{ $labels.subject }}` to see why."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratejoboverdue
 
+  - name: quorate-traffic
+    rules:
+      - alert: QuorateTrafficDiffers
+        expr: max by (traffic, proxy) (quorate_traffic_differs) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.traffic }}: the proxy on {{ $labels.proxy }} may not have the wanted weights"
+          description: "It may send clients to the wrong side. Run `quorate traffic {{ $labels.traffic }}` to see why."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratetrafficdiffers
+
   - name: quorate-agents
     rules:
       - alert: QuorateAgentDown

@@ -638,6 +638,55 @@ gates:                                 # conditions that a deployment, a CI job 
   #secondary: west
   #gate: runners                       # the gate that decides whether both can be used
 
+#traffic:                               # blue-green and canary rollouts, or weights that follow health (docs/rollouts.md)
+  #shop:
+    #on: [pg1, pg2]                     # the nodes that have a proxy; default: all
+    #sides:                             # exactly two, each with the checks that it needs, as in a gate
+      #blue: {needs: [web]}
+      #green: {needs: [gateway]}
+    #start: blue                        # the active side until the first rollout; default: the first
+    #traefik_file:                      # set exactly one of traefik_file, haproxy and nginx
+      #path: /etc/traefik/dynamic/shop.yaml   # a dedicated file in a watched directory
+      #service: shop                    # routers refer to it as shop@file
+      #services: {blue: blue@docker, green: green@docker}
+      #api: http://127.0.0.1:8080
+      #metrics: http://127.0.0.1:8080/metrics
+      #headers_file: /etc/quorate/traefik.headers   # `Name: value` lines for these requests, such as Authorization
+      #ca: /etc/quorate/tls/ca.pem      # and the other TLS keys, as for the http check
+      #sticky: false                    # true: a cookie keeps each client on one side
+      #timeout: 5s                      # for each request to the proxy, and for it to apply a change
+    #haproxy:
+      #socket: /run/haproxy/admin.sock  # or HOST:PORT; with `level admin`
+      #backend: shop
+      #servers: {blue: [b1, b2], green: [g1, g2]}
+      #timeout: 5s
+    #nginx:
+      #path: /etc/nginx/quorate/shop.conf   # a dedicated file that the http block includes
+      #upstream: shop
+      #servers: {blue: ["192.0.2.21:80"], green: ["192.0.2.22:80"]}
+      #listen: 127.0.0.1:8479           # a free port on which nginx reports the loaded weights
+      #reload: [/usr/sbin/nginx, -s, reload]
+      #settings: {}                     # additional directives for the upstream, such as {keepalive: "16"}
+      #timeout: 5s
+    #rollout:
+      #steps: [5, 25, 50, 100]          # the new side's percentage in each step; [100] is blue-green
+      #hold: 5m                         # minimum duration of each step
+      #patience: 1h                     # maximum duration; the rollout is then undone as undecided
+      #drain: 30s                       # the wait for the old side's open requests
+      #more_errors: 1%                  # allowed excess over the old side's error rate, in percentage points
+      #slow: 300ms                      # Traefik: a longer request is slow; must be a bucket of its histogram
+      #more_slow: 5%                    # allowed excess of slow requests
+    #counts:                            # default: the proxy's counters; `none` judges by the checks alone
+      #prometheus: http://192.0.2.41:9090
+      #requests: sum(increase(http_requests_total{side="{side}"}[{window}]))
+      #errors: sum(increase(http_requests_total{side="{side}", code=~"5.."}[{window}])) or vector(0)
+      #slow: sum(increase(slow_requests_total{side="{side}"}[{window}]))
+      #headers_file: /etc/quorate/prometheus.headers
+      #ca: /etc/quorate/tls/ca.pem      # and the other TLS keys, as for the http check
+    #balance:                           # instead of start, rollout and counts
+      #by: health                       # or nodes: in proportion to the available nodes of each side's cloudspace
+      #hold: 1m                         # a side that has recovered returns in three steps, this far apart
+
 #alerts:                                # Alertmanager sends alerts to POST /api/v1/alerts, with a token of the role `alerts`
   #alertmanagers: ["http://192.0.2.41:9093"]   # queried before each step to confirm the alert; a URL in an alert is never used
   #headers_file: /etc/quorate/alertmanager.headers   # `Name: value` lines for these queries, such as Authorization
@@ -677,7 +726,7 @@ gates:                                 # conditions that a deployment, a CI job 
       #headers_file: /etc/quorate/ops.headers   # `Name: value` lines
       #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check
     #proxy: http://proxy.example.test:3128   # HTTP proxy for this channel; can contain USER:PASSWORD@
-    #events: [group.*, leader.changed, check.changed, gate.changed, remediation.asks, remediation.ended, job.failed, notification.failed]
+    #events: [group.*, leader.changed, check.changed, job.failed]   # docs/notifications.md lists the default
     #after: 10s                         # report a write outage after this long, and other conditions after six times as long
     #repeat: 4h                         # interval between reminders while a condition lasts
     #at_most: {messages: 20, within: 1h}   # rate limit per node; notifications over it are combined into one

@@ -22,6 +22,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_page_checks.py",
         "integration/test_page_of_a_group.py",
         "integration/test_page_of_backups.py",
+        "integration/test_page_of_traffic.py",
     ),
     "Docker, Kubernetes, systemd, Prometheus and Alertmanager": (
         "contract/test_service.py::*[service in a container",
@@ -133,6 +134,19 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_seen_to_fail.py",
         "integration/test_sentinel_vip.py",
         "integration/test_signposts.py",
+    ),
+    "rollouts with each proxy, their faults, and the simulation of their statistics": (
+        "integration/test_balance.py",
+        "integration/test_rollout_faults.py",
+        "integration/test_rollouts.py::*[traefik",
+        "integration/test_rollouts.py::*[nginx",
+        "integration/test_rollouts.py::test_a_bad_version*-refuses",
+        "integration/test_rollouts.py::test_a_bad_version*-hangs",
+        "integration/test_rollouts.py::test_with_",
+        "integration/test_rollouts.py::test_without_",
+        "unit/actions/weights/test_nginx.py",
+        "unit/actions/weights/test_traefik.py",
+        "unit/agent/decision/test_rollout.py::test_simulated",
     ),
     "groups in two sites": (
         "integration/test_site_drill.py",

@@ -104,40 +104,33 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
         await turn_all(self._turn(socket, leader, guard) for socket in self._options.sockets)
 
     async def _look(self, socket: str, leader: Leader) -> EndpointState:
-        async with asking(_named(socket), self._options.timeout):
-            return self._judge(socket, await self._servers(socket), self._server_of(leader))
+        async with asking(named(socket), self._options.timeout):
+            return self._judge(socket, await read_servers(socket, self._options.backend), self._server_of(leader))
 
     async def _turn(self, socket: str, leader: Leader, guard: Guard) -> None:
-        async with asking(_named(socket), self._options.timeout):
+        async with asking(named(socket), self._options.timeout):
             server = self._server_of(leader)
-            commands = tuple(self._commands(await self._servers(socket), server))
+            commands = tuple(self._commands(await read_servers(socket, self._options.backend), server))
             if not commands:
                 return
             guard.permit()
-            if refusal := clean(await _ask(socket, *commands)):
-                raise ActionError(f"{_named(socket)} rejected the command: {refusal}")
-            now = self._judge(socket, await self._servers(socket), server)
+            if refusal := clean(await ask(socket, *commands)):
+                raise ActionError(f"{named(socket)} rejected the command: {refusal}")
+            now = self._judge(socket, await read_servers(socket, self._options.backend), server)
             if not now.here:
                 raise ActionError(f"{now.sentence} even after the update")
 
     def _server_of(self, leader: Leader) -> str:
         return self._options.servers.get(leader.node, leader.node)
 
-    async def _servers(self, socket: str) -> tuple[Server, ...]:
-        answer = await _ask(socket, f"show servers state {self._options.backend}")
-        try:
-            return parse_servers(answer)
-        except (ValueError, KeyError):
-            raise ActionError(f"{_named(socket)} did not return the state of backend {self._options.backend}: {clean(answer)}") from None
-
     def _judge(self, socket: str, servers: Sequence[Server], wanted: str) -> EndpointState:
         """Where this one HAProxy sends clients."""
         ready = [server.name for server in servers if server.is_ready and server.weight]
         if any(self._commands(servers, wanted)):
-            return EndpointState(here=False, sentence=f"{_named(socket)} routes clients to {', '.join(ready) or 'no server'}")
+            return EndpointState(here=False, sentence=f"{named(socket)} routes clients to {', '.join(ready) or 'no server'}")
         down = any(server.name == wanted and not server.running for server in servers)
         return EndpointState(
-            here=True, sentence=f"{_named(socket)} has {wanted} ready{', but its health check reports DOWN' if down else ''}"
+            here=True, sentence=f"{named(socket)} has {wanted} ready{', but its health check reports DOWN' if down else ''}"
         )
 
     def _commands(self, servers: Sequence[Server], wanted: str) -> Iterator[str]:
@@ -159,6 +152,14 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
                     yield f"shutdown sessions server {options.backend}/{server.name}"
 
 
+async def read_servers(socket: str, backend: str) -> tuple[Server, ...]:
+    answer = await ask(socket, f"show servers state {backend}")
+    try:
+        return parse_servers(answer)
+    except (ValueError, KeyError):
+        raise ActionError(f"{named(socket)} did not return the state of backend {backend}: {clean(answer)}") from None
+
+
 def parse_servers(answer: str) -> tuple[Server, ...]:
     """The servers that `show servers state` tells of, by the names of its columns. ValueError or KeyError for anything else."""
     version, header, *lines = answer.strip().splitlines()
@@ -178,11 +179,11 @@ def parse_servers(answer: str) -> tuple[Server, ...]:
     )
 
 
-def _named(socket: str) -> str:
+def named(socket: str) -> str:
     return f"HAProxy at {socket}"
 
 
-async def _ask(socket: str, *commands: str) -> str:
+async def ask(socket: str, *commands: str) -> str:
     """What HAProxy says to one line of commands; nothing but blank lines when it did them all. OSError when it cannot be reached."""
     if socket.startswith("/"):
         reader, writer = await asyncio.open_unix_connection(socket)

@@ -35,6 +35,7 @@ from agent.toolkit.words import clean
 
 ANSWER_LIMIT_BYTES = 4096
 POLL_S = 0.05
+RELOAD = ("/usr/sbin/nginx", "-s", "reload")
 _HTTP_ONLY = frozenset({"ip_hash", "ntlm", "queue", "sticky"})
 
 
@@ -63,22 +64,27 @@ def _two(places: tuple[str, ...]) -> tuple[str, ...]:
     return places
 
 
+OwnAddress = Annotated[str, AfterValidator(_own_address)]
+UpstreamName = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+$")]
+Settings = Mapping[Annotated[str, Field(pattern=r"^[a-z_]+$")], Annotated[str, Field(pattern=r"^[A-Za-z0-9_. =:-]+$")]]
+
+
 class NginxOptions(EndpointOptions):
     """Options for an nginx upstream, defined in a file on the leader's host."""
 
-    upstream: Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+$")]
+    upstream: UpstreamName
     """The name of the upstream, as used in `proxy_pass`."""
     path: AbsolutePath
     """A dedicated file that nginx includes; it must contain nothing else. The agent's user needs write access to its directory."""
     block: Block = Block.STREAM
     """The block that includes the file: stream or http."""
-    listen: Annotated[tuple[Annotated[str, AfterValidator(_own_address)], ...], AfterValidator(_two)]
+    listen: Annotated[tuple[OwnAddress, ...], AfterValidator(_two)]
     """Two free IP:PORT addresses on this host. nginx reports the loaded file on one of them, alternating with each change."""
-    reload: Command = ("/usr/sbin/nginx", "-s", "reload")
+    reload: Command = RELOAD
     """The command that reloads nginx. The agent's user must be permitted to run it."""
     port: Port | None = None
     """The leader's port. Defaults to the port of the group's service."""
-    settings: Mapping[Annotated[str, Field(pattern=r"^[a-z_]+$")], Annotated[str, Field(pattern=r"^[A-Za-z0-9_. =:-]+$")]] = {}
+    settings: Settings = Field(default={})
     """Additional directives for the upstream, such as `keepalive: 16` with `block: http`."""
 
     @model_validator(mode="after")
@@ -216,27 +222,31 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
 
     async def _ask(self, listen: str) -> LoadedUpstream | None:
         """None: nobody listens there. ActionError: somebody else does, or nobody answers in time."""
-        found = bytearray()
-        async with asking(f"nginx at {listen}", self._options.timeout):
-            try:
-                reader, writer = await asyncio.open_connection(*_reached(listen))
-            except ConnectionRefusedError:
-                return None
-            try:
-                if self._options.block is Block.HTTP:
-                    writer.write(b"GET / HTTP/1.0\r\n\r\n")
-                while len(found) < ANSWER_LIMIT_BYTES and (part := await reader.read(ANSWER_LIMIT_BYTES)):
-                    found += part
-            except ConnectionResetError:
-                found.clear()
-            finally:
-                writer.transport.abort()
-        said = found.decode("utf-8", "replace").rpartition("\n")[2]
-        if found and not said.startswith(self._begin):
+        said = await ask(listen, "GET / HTTP/1.0\r\n\r\n" * (self._options.block is Block.HTTP), self._options.timeout)
+        if said is None:
+            return None
+        if said and not said.startswith(self._begin):
             raise ActionError(f"`listen` needs free ports, but another server responds on {listen}: {clean(said)}")
-        return LoadedUpstream(
-            said, Mark.read(said.removeprefix(self._begin).rpartition(" ")[0])
-        )  # an empty one: of a worker that just leaves
+        return LoadedUpstream(said, Mark.read(said.removeprefix(self._begin).rpartition(" ")[0]))
+
+
+async def ask(listen: str, request: str, timeout_s: float) -> str | None:
+    """The last line of the response. It is empty from a worker that is exiting, and None if nothing is listening."""
+    found = bytearray()
+    async with asking(f"nginx at {listen}", timeout_s):
+        try:
+            reader, writer = await asyncio.open_connection(*_reached(listen))
+        except ConnectionRefusedError:
+            return None
+        try:
+            writer.write(request.encode())
+            while len(found) < ANSWER_LIMIT_BYTES and (part := await reader.read(ANSWER_LIMIT_BYTES)):
+                found += part
+        except ConnectionResetError:
+            found.clear()
+        finally:
+            writer.transport.abort()
+    return found.decode("utf-8", "replace").rstrip().rpartition("\n")[2]
 
 
 def _reached(listen: str) -> tuple[str, int]:

@@ -161,10 +161,13 @@ def _yaml(path: Path) -> Path:
     return path
 
 
+YamlPath = Annotated[AbsolutePath, AfterValidator(_yaml)]
+
+
 class TraefikFileOptions(RouteOptions):
     """Options for Traefik's file provider, with a file on the leader's host (reached through a VIP) or in a shared directory."""
 
-    path: Annotated[AbsolutePath, AfterValidator(_yaml)]
+    path: YamlPath
     """A dedicated .yaml file in the directory that Traefik's file provider watches. It must contain nothing else."""
     load_balancer: Mapping[str, JsonValue] = {}
     """Additional load balancer settings for this service, such as healthCheck, as in Traefik's documentation."""

@@ -1,4 +1,4 @@
-"""`quorate job`: list, show, abort and confirm backups, restores, drills and restarts."""
+"""`quorate job`: list, show, abort and confirm backups, restores, drills, restarts and rollouts."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 import typer
 
-from agent.cli.job_progress import ask_operator, client_for, follow, report, result_lines
+from agent.cli.job_progress import ask_operator, client_for, follow, report, result_lines, split_client
 from agent.cli.operator_commands import DetachOption, ReasonOption, who
 from agent.cli.options import Asked, Output, Refused, asking, say, say_json
 from agent.reporting.job_status import JobList, JobOutcome, JobStatus
@@ -19,14 +19,16 @@ from agent.toolkit.errors import UsageError
 if TYPE_CHECKING:
     from agent.cli.api_client import ApiClient
 
-app = typer.Typer(help="List, follow and abort backups, restores, drills and restarts.", no_args_is_help=True)
+app = typer.Typer(help="List, follow and abort backups, restores, drills, restarts and rollouts.", no_args_is_help=True)
 
 JobArgument = Annotated[str, typer.Argument(metavar="ID", help="ID of the job, as in `quorate job list`.", show_default=False)]
 
 
 @asking(app, "list")
 def list_jobs(
-    group: Annotated[str | None, typer.Argument(metavar="[GROUP]", help="Only this group's jobs.", show_default=False)] = None,
+    group: Annotated[
+        str | None, typer.Argument(metavar="[GROUP]", help="Only the jobs of this group or traffic split.", show_default=False)
+    ] = None,
     kind: Annotated[str, typer.Option("--kind", metavar="KIND", help="Only this kind, such as backup or drill.", show_default=False)] = "",
     limit: Annotated[int, typer.Option("--limit", metavar="N", min=0, max=500, help="Number of ended jobs to list.")] = 20,
     *,
@@ -37,7 +39,8 @@ def list_jobs(
     Example: quorate job list pg-main --kind drill
     """
     configuration = asked.configuration()
-    client = asked.client(configuration) if group is None else client_for(asked, configuration, group)
+    choose = split_client if group in configuration.traffic else client_for
+    client = asked.client(configuration) if group is None else choose(asked, configuration, group)
     jobs = client.read(JobList, f"/api/v1/jobs?{urlencode({'subject': group or '', 'kind': kind, 'limit': limit})}")
     if asked.output is Output.JSON:
         say_json(jobs)

@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 POLL_S = 0.25
 QUIET_S = 2.0
 """The least time between two lines of progress within a step."""
+ROLLOUT_QUIET_S = 10.0
+"""The counts of a rollout change all the time, and end up in the log of a CI job."""
 SILENT_S = 120.0
 """How long a command keeps asking while no agent answers."""
 
@@ -35,6 +37,15 @@ def client_for(asked: Asked, configuration: Configuration, group: str) -> ApiCli
     """A client for the members and witnesses of the group. Raises UsageError if it is unknown."""
     refuse_unknown("group", group, configuration.groups)
     return asked.client(configuration).among((*configuration.groups[group].members, *configuration.groups[group].witnesses))
+
+
+def split_client(asked: Asked, configuration: Configuration, split: str) -> ApiClient:
+    """A client for the nodes that share a coordinator with the split's proxies. Raises UsageError if it is unknown."""
+    from agent.configuration.group_spec import nodes_sharing_coordinator  # noqa: PLC0415 - slow; only when a command runs
+    from agent.configuration.traffic_references import proxy_nodes  # noqa: PLC0415 - the same
+
+    refuse_unknown("traffic split", split, configuration.traffic)
+    return asked.client(configuration).among(nodes_sharing_coordinator(configuration, proxy_nodes(configuration, split)[0]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +157,8 @@ class _Follower:
             self._print(job.activity.removeprefix(f"{job.step}: "))
 
     def _print(self, line: str) -> None:
-        if line != self._line and observer_elapsed_s(self._printed, self._clock.now()) >= QUIET_S:
+        quiet_s = ROLLOUT_QUIET_S if self.job.kind == "rollout" else QUIET_S
+        if line != self._line and observer_elapsed_s(self._printed, self._clock.now()) >= quiet_s:
             note(f"    {line}")
             self._line, self._printed = line, self._clock.now()
 

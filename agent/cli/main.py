@@ -23,6 +23,7 @@ from agent.toolkit.words import without_controls
 COMMANDS: Mapping[str, tuple[str, ...]] = {
     "status_commands": ("status", "explain", "history"),
     "gate_command": ("gate", "ha-status"),
+    "traffic_commands": ("rollout", "traffic"),
     "operator_commands": ("switchover", "pause", "resume", "restart", "leave"),
     "override_commands": ("failover", "recover", "reinit"),
     "backup_commands": ("backup",),

@@ -10,6 +10,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from agent.cli.traffic_view import traffic_lines
 from agent.coordination.history import LED_ANEW, PAUSES, WITHOUT_DOWNTIME, HistoryEntry, HistoryReason
 from agent.decision.explain import NO_CANDIDATE, PAUSED, Blocker
 from agent.decision.group import FenceLayer
@@ -66,6 +67,9 @@ def render(
         pause = _pause((histories or {}).get(group.name, ()), document.wall_s) if group.paused else ""
         parts += [*([Text("")] if parts else []), *_group(group, columns, pause, details=details)]
         parts += [*_backups(document.backups, group.name), *_jobs(document.jobs, group.name, document.wall_s)]
+    for split in document.traffic if only is None else ():
+        parts += [*([Text("")] if parts else []), *(Text(line, "red" if is_problem else "") for line, is_problem in traffic_lines(split))]
+        parts += _jobs(document.jobs, split.name, document.wall_s)
     if only is None and document.gates:
         parts += [*([Text("")] if parts else []), _gates(document)]
     if only is None and document.ha is not None:

@@ -105,7 +105,7 @@ def _with_level(entry: CheckEntry, *, is_acting: bool) -> CheckEntry:
 
 
 def _acting_checks(configuration: Configuration) -> set[str]:
-    """The checks that a service group, a gate or a remediation uses, and all that these require."""
+    """The checks that a service group, a gate, a traffic split or a remediation uses, and all that these require."""
     groups = configuration.groups.values()
     pending = [name for group in groups for node in group.members for name in instance_of(group, node).judged_by]
     pending += [*checks_needed(configuration), *checks_asked(configuration)]

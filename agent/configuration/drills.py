@@ -36,6 +36,9 @@ def _url(url: str) -> str:
     return url
 
 
+Url = Annotated[str, Field(max_length=2048), AfterValidator(_url)]
+
+
 class FailoverObjectives(Section):
     """Objectives for a failover or switchover."""
 
@@ -81,7 +84,7 @@ class DrillClient(Section):
     """Redis: ACL user. Needs +sadd +srem +sscan +del and the key quorate:drill. Default: the default user."""
     password_file: AbsolutePath | None = None
     """Postgres and Redis: file that contains only the password."""
-    url: Annotated[str, Field(max_length=2048), AfterValidator(_url)] | None = None
+    url: Url | None = None
     """Service: URL for GET requests. A status below 400 counts as a success."""
     tls: TlsOptions | None = None
     """Redis and service: TLS settings. For Redis, this key enables TLS."""

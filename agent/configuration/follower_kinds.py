@@ -1,4 +1,4 @@
-"""The `follows_leader` keys whose option models are defined in actions/, next to the class that uses them.
+"""The keys of `follows_leader` and `traffic` whose option models are defined in actions/, next to the class that uses them.
 
 A type is imported when an entry first uses it, or when the schema is generated. Until then only its key is known.
 """
@@ -6,7 +6,7 @@ A type is imported when an entry first uses it, or when the schema is generated.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, TypeVar, Union
 
@@ -53,7 +53,7 @@ class OptionsOf:
         """What it complains of has the place where it stands: pydantic puts the key in front of it."""
         if isinstance(value, BaseModel):
             return value
-        model = load_kind(self.folder, self.kind or _provider(value)).options_model
+        model: type[BaseModel] = load_kind(self.folder, self.kind or _provider(value)).options_model
         return model.model_validate_json(json.dumps(value), strict=True) if info.mode == "json" else model.model_validate(value)
 
 
@@ -82,9 +82,11 @@ Dns = Annotated[DnsOptions, OptionsOf(Folder.DNS)]
 """A DNS name that follows the leader, as its provider takes it."""
 
 
-def with_proxies(model: type[ModelT]) -> type[ModelT]:
-    """The same model with one more key for each kind of actions/proxies."""
-    keys: dict[str, Any] = {
-        kind: (Annotated[BaseModel, OptionsOf(Folder.PROXIES, kind)] | None, None) for kind in known_kinds(Folder.PROXIES)
-    }
-    return create_model(model.__name__, __base__=model, __module__=model.__module__, __doc__=model.__doc__, **keys)
+def with_kinds(folder: Folder) -> Callable[[type[ModelT]], type[ModelT]]:
+    """A decorator that gives a model one more key for each kind of the folder."""
+
+    def extended(model: type[ModelT]) -> type[ModelT]:
+        keys: dict[str, Any] = {kind: (Annotated[BaseModel, OptionsOf(folder, kind)] | None, None) for kind in known_kinds(folder)}
+        return create_model(model.__name__, __base__=model, __module__=model.__module__, __doc__=model.__doc__, **keys)
+
+    return extended

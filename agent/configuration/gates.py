@@ -44,11 +44,16 @@ class Choice(Section):
     """The entries that `at_least` counts."""
 
 
-class Gate(Section):
-    """A condition over several checks. The gate is open while they are healthy, so that deployments and jobs can wait for it."""
+class Condition(Section):
+    """A condition over several checks."""
 
     needs: tuple[Need | Choice, ...]
     """Checks, or CHECK/PART, that must all be healthy. An entry can also be {any: [...]} or {at_least: 2, of: [...]}."""
+
+
+class Gate(Condition):
+    """A condition over several checks. The gate is open while they are healthy, so that deployments and jobs can wait for it."""
+
     hold: Duration = 60.0
     """How long all requirements must be met before the gate opens. It closes immediately."""
     allow_degraded: bool = False
@@ -78,8 +83,14 @@ def check_of(need: str) -> str:
 
 
 def checks_needed(configuration: Configuration) -> frozenset[str]:
-    """The checks that any gate needs."""
-    return frozenset(check_of(need) for gate in configuration.gates.values() for _, need in _named((), gate))
+    """The checks that any gate or side of a traffic split needs."""
+    return frozenset(map(check_of, all_needs(configuration)))
+
+
+def all_needs(configuration: Configuration) -> frozenset[str]:
+    """The checks and components whose results the agents share for gates and traffic splits."""
+    sides = (side for split in configuration.traffic.values() for side in split.sides.values())
+    return frozenset(need for each in (*configuration.gates.values(), *sides) for need in named(each))
 
 
 # ------------------------------------------------------------------ for the core
@@ -96,6 +107,10 @@ def gate_specs(configuration: Configuration, nodes: Collection[str] | None = Non
         GateSpec(name, _needs(configuration, gate.needs, _left_out(configuration, name)), gate.hold, gate.allow_degraded)
         for name, gate in sorted(configuration.gates.items())
     )
+
+
+def needs_of(configuration: Configuration, condition: Condition) -> Needs:
+    return _needs(configuration, condition.needs, None)
 
 
 def _left_out(configuration: Configuration, gate: str) -> str | None:
@@ -136,19 +151,25 @@ def judge_gates(configuration: Configuration, document: Document) -> Iterator[Pr
     """Each mistake of `gates` and `ha` at its place."""
     checks = document.names("checks")
     for name, gate in configuration.gates.items():
-        base: Path = ("gates", name, "needs")
-        yield from _list(base, gate.needs)
-        for path, need in _named(base, gate):
-            if check_of(need) not in checks:
-                yield Problem(path, _unknown(name, need, configuration, checks))
-        for place, each in enumerate(gate.needs):
-            if isinstance(each, Choice):
-                yield from _choice((*base, place), each)
+        yield from condition_problems(("gates", name, "needs"), gate, configuration, checks, name)
     yield from _ha(configuration, checks)
-    if len({need for gate in configuration.gates.values() for _, need in _named((), gate)}) > MOST_COMPONENTS:
-        yield Problem(
-            ("gates",), f"the gates together need more than {MOST_COMPONENTS} different checks and components, which is the limit"
-        )
+    if len(all_needs(configuration)) > MOST_COMPONENTS:
+        whose = "the gates and traffic splits" if configuration.traffic else "the gates"
+        sentence = f"{whose} together need more than {MOST_COMPONENTS} different checks and components, which is the limit"
+        yield Problem(("gates" if configuration.gates else "traffic",), sentence)
+
+
+def condition_problems(
+    base: Path, condition: Condition, configuration: Configuration, checks: tuple[str, ...], gate: str = ""
+) -> Iterator[Problem]:
+    """The mistakes in the `needs` at `base`."""
+    yield from _list(base, condition.needs)
+    for path, need in _named(base, condition):
+        if check_of(need) not in checks:
+            yield Problem(path, _unknown(gate, need, configuration, checks))
+    for place, each in enumerate(condition.needs):
+        if isinstance(each, Choice):
+            yield from _choice((*base, place), each)
 
 
 def _unknown(gate: str, need: str, configuration: Configuration, checks: tuple[str, ...]) -> str:
@@ -159,12 +180,12 @@ def _unknown(gate: str, need: str, configuration: Configuration, checks: tuple[s
     return f"unknown check {check_of(need)}{nearest(check_of(need), checks)}"
 
 
-def named(gate: Gate) -> tuple[str, ...]:
+def named(gate: Condition) -> tuple[str, ...]:
     """Every check and part of one that it names."""
     return tuple(need for _, need in _named((), gate))
 
 
-def _named(base: Path, gate: Gate) -> Iterator[tuple[Path, str]]:
+def _named(base: Path, gate: Condition) -> Iterator[tuple[Path, str]]:
     """Every need with its place."""
     for place, each in enumerate(gate.needs):
         if isinstance(each, str):

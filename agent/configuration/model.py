@@ -22,16 +22,18 @@ from pydantic import (
     WithJsonSchema,
 )
 
+from actions.loading import Folder
 from actions.vip.options import Vip
 from agent.configuration.address import host_and_port
 from agent.configuration.backups import Backups
 from agent.configuration.document import Tree
 from agent.configuration.drills import Drills, Objectives
-from agent.configuration.follower_kinds import Dns, with_proxies
+from agent.configuration.follower_kinds import Dns, with_kinds
 from agent.configuration.gates import Gate, Ha
 from agent.configuration.notifications import Channel
 from agent.configuration.remediations import Alerts, Remediation
 from agent.configuration.section import SHOWN_SECRET, Name, Secret, Section
+from agent.configuration.traffic import Split
 from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash, SyncStandby
 from agent.decision.severity import Severity
 from agent.toolkit.hosts import is_host
@@ -327,7 +329,7 @@ class Hook(Section):
     """A command that takes longer is killed, with its child processes."""
 
 
-@with_proxies
+@with_kinds(Folder.PROXIES)
 class FollowsLeaderEntry(Section):
     """One client routing target or hook that follows the leader. Set exactly one of these keys."""
 
@@ -447,6 +449,8 @@ class Configuration(Section):
     """Failover groups, by name."""
     gates: dict[Name, Gate] = Field(default={})
     """Conditions over several checks, by name. A gate is open while all checks that it needs are healthy."""
+    traffic: Annotated[dict[Name, Split], Field(max_length=20)] = Field(default={})
+    """Traffic splits for blue-green and canary rollouts, or for weights that follow health, by name."""
     alerts: Alerts = Alerts()
     """Handling of alerts that Alertmanager sends to POST /api/v1/alerts."""
     remediations: dict[Name, Remediation] = Field(default={})

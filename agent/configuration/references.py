@@ -23,6 +23,7 @@ from agent.configuration.model import Configuration, ConsulConnection, Group, No
 from agent.configuration.notifications import judge_notifications
 from agent.configuration.remediations import judge_remediations
 from agent.configuration.remote_fence import judge_remote_fences
+from agent.configuration.traffic_references import traffic_problems
 from agent.configuration.wording import nearest, not_yet
 from agent.decision.group import Durability, FenceLayer
 from agent.toolkit.units import format_duration
@@ -56,6 +57,7 @@ def judge(configuration: Configuration, document: Document, *, skip_plugins: boo
         *judge_notifications(configuration),
         *judge_drills(configuration, document),
         *_sites(configuration, document),
+        *traffic_problems(configuration, document),
     ]
 
 

@@ -78,6 +78,9 @@ def parts_of(configuration: Configuration, node: str) -> Iterator[tuple[Place, T
     for name, check in tree["checks"].items():
         if node in (configuration.checks[name].on or configuration.nodes):
             yield ("checks", name), check
+    for name, split in tree["traffic"].items():
+        has_proxy = node in (configuration.traffic[name].on or configuration.nodes)
+        yield ("traffic", name), split if has_proxy else {"counts": split.get("counts")}
     for name, group in tree["groups"].items():
         members = cast("dict[str, dict[str, Tree]]", group.pop("members"))
         if node in members:

@@ -1,4 +1,4 @@
-"""The key among a group's keys that shows that it has an open job. Agents read those keys anyway, so idle jobs cost no request."""
+"""The key that shows that a group or traffic split has an open job. Agents read its other keys anyway, so idle jobs cost no request."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from typing import ClassVar
 from agent.coordination.values import decode
 from agent.decision.lease import group_folder
 from agent.decision.transaction import Entry
+
+TRAFFIC_FOLDER = "_traffic/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,8 +23,8 @@ class JobMarker:
     is_disruptive: bool
 
 
-def marker_key(group: str) -> str:
-    return f"{group_folder(group)}jobs/open"
+def marker_key(subject: str, kind: str = "") -> str:
+    return f"{TRAFFIC_FOLDER}{subject}/job" if kind == "rollout" else f"{group_folder(subject)}jobs/open"
 
 
 def marker_in(group: str, entries: Mapping[str, Entry]) -> JobMarker | None:

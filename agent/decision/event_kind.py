@@ -61,6 +61,8 @@ class EventKind(StrEnum):
     JOB_ENDED = "job.ended"
     JOB_FAILED = "job.failed"
     """Follows `job.ended` if the job has failed, is undecided or was skipped."""
+    TRAFFIC_CHANGED = "traffic.changed"
+    TRAFFIC_FELL_BACK = "traffic.fell_back"
 
 
 class ConditionKind(StrEnum):
@@ -72,5 +74,6 @@ class ConditionKind(StrEnum):
     """It works, and something needs a look by day."""
     CHECK = "check.changed"
     GATE = "gate.changed"
+    TRAFFIC = "traffic.at_risk"
     CHANNEL = "notification.failed"
     """A channel takes no messages; told by the others."""

@@ -142,3 +142,9 @@ def _blocking(one: Component | Needs, components: Mapping[str, ComponentHealth])
     if _judge(one, components).is_well:
         return ()
     return (one.name,) if isinstance(one, Component) else tuple(name for each in one.of for name in _blocking(each, components))
+
+
+def reported_health(needs: Needs, said: HealthByNode) -> ComponentHealth:
+    """Like a gate's requirements, but only the nodes that have a result count, so that the loss of a node does not hide the others'."""
+    known = {each.name: [one for one in said.get(each.name, {}).values() if one.is_well is not None] for each in components_of(needs)}
+    return _judge(needs, {name: combine(majority(len(results)), results) if results else SILENT for name, results in known.items()})

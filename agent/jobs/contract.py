@@ -36,6 +36,12 @@ class JobRefused(JobFailed, RequestRefused):
         self.lines = lines
 
 
+class JobAborted(JobFailed):
+    """An operator has done something that ends the job."""
+
+    outcome = JobOutcome.ABORTED
+
+
 class JobUndecided(JobFailed):
     """The job cannot find out its result."""
 

@@ -18,7 +18,7 @@ from agent.decision.event_kind import EventKind
 from agent.jobs import rules
 from agent.jobs.contract import JobRefused, Kind, Plan
 from agent.jobs.host import Host
-from agent.jobs.kinds import KINDS
+from agent.jobs.kinds import KINDS, TRAFFIC
 from agent.jobs.record import Job
 from agent.jobs.status import job_status, kind_statuses
 from agent.jobs.store import JobStore, Slot
@@ -35,12 +35,13 @@ WRITE_ATTEMPTS = 8
 
 async def kind_of(host: Host, subject: str, name: str, parameters: Mapping[str, object]) -> Kind[Any, Any]:
     """Raises JobRefused if this agent does not know the kind or its parameters."""
-    if not host.groups.has(subject):
+    if not host.has(subject):
         raise JobRefused(f"{host.node} is neither a member nor a witness of {subject}")
-    engine = host.configuration.groups[subject].engine
+    engine = TRAFFIC if subject in host.splits else host.configuration.groups[subject].engine
     module, _, attribute = KINDS.get((name, engine), "").partition(":")
     if not module:
-        raise JobRefused(f"a group with the engine {engine} has no job of the kind {name}")
+        whose = "a traffic split" if engine == TRAFFIC else f"a group with the engine {engine}"
+        raise JobRefused(f"{whose} has no job of the kind {name}")
     kind: type[Kind[Any, Any]] = getattr(await asyncio.to_thread(import_module, module), attribute)
     try:
         return kind(host, subject, kind.parameters_type.model_validate(dict(parameters)))

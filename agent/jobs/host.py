@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
@@ -13,6 +14,9 @@ from agent.groups import Groups
 from agent.reporting.events import EventLog
 from agent.reporting.status import GroupStatus, StatusDocument
 from agent.toolkit.clock import Clock
+
+if TYPE_CHECKING:
+    from agent.traffic.split import TrafficSplit
 
 
 @dataclass(slots=True)
@@ -34,3 +38,11 @@ class Host:
     status: Callable[[], StatusDocument]
     group: Callable[[str], GroupStatus | None]
     """Cheaper than `status`. None if the group is unknown or has not been evaluated yet."""
+    splits: Mapping[str, TrafficSplit] = field(default_factory=dict)
+
+    def has(self, subject: str) -> bool:
+        """Whether this node takes part in the jobs of this group or traffic split."""
+        return self.groups.has(subject) or subject in self.splits
+
+    def knows(self, subject: str) -> bool:
+        return subject in self.configuration.groups or subject in self.configuration.traffic

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+TRAFFIC = "traffic"
+"""Stands in place of the engine for the jobs of a traffic split."""
 KINDS: Mapping[tuple[str, str], str] = {
     ("restart", "postgres"): "agent.jobs.restart:Restart",
     ("restart", "redis"): "agent.jobs.restart:Restart",
     ("restart", "service"): "agent.jobs.restart:Restart",
+    ("rollout", TRAFFIC): "agent.jobs.rollouts.job:Rollout",
     # Backups
     ("backup", "postgres"): "agent.jobs.backups.job:PostgresBackup",
     # Restores

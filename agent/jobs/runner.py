@@ -1,4 +1,4 @@
-"""Watches the open jobs of this node's groups, applies rules.py to each, and cleans up after those that have ended."""
+"""Watches the open jobs of this node's groups and splits, applies rules.py to each, and cleans up after those that have ended."""
 
 from __future__ import annotations
 
@@ -85,9 +85,9 @@ class JobRunner:
 
     def status(self) -> JobsStatus:
         summaries = rules.merged_summaries([watch.summaries for watch in self._watches])
-        mine = {key: summary for key, summary in summaries.items() if self._host.groups.has(key[0])}
+        mine = {key: summary for key, summary in summaries.items() if self._host.has(key[0])}
         jobs = sorted((each.job for watch in self._watches for each in watch.open.values()), key=lambda job: job.subject)
-        open_jobs = tuple(job_status(job) for job in jobs if self._host.groups.has(job.subject))
+        open_jobs = tuple(job_status(job) for job in jobs if self._host.has(job.subject))
         return JobsStatus(open_jobs, kind_statuses(mine, self.control.next_times))
 
     async def stop(self) -> None:
@@ -157,7 +157,7 @@ class JobRunner:
         host, now = self._host, self._host.clock.now()
         # A long gap between two answers may be a pause of this process or of the coordinator, in which no runner could write.
         elapsed_s = min(2 * WATCH_S, math.inf if watch.answered is None else observer_elapsed_s(watch.answered, now))
-        found = {s: each for s, each in open_jobs_in(snapshot).items() if host.groups.has(s) or s not in host.configuration.groups}
+        found = {s: each for s, each in open_jobs_in(snapshot).items() if host.has(s) or not host.knows(s)}
         identities = {each.job.identity for each in found.values()}
         sightings = {}
         for each in found.values():
@@ -210,7 +210,7 @@ class JobRunner:
             is_member=group is not None and host.node in group.members,
             is_leader=host.groups.is_primary_here(job.subject),
             knows_step=kind is not None,
-            knows_subject=group is not None,
+            knows_subject=host.knows(job.subject),
         )
         changed = rules.next_record(job, observer)
         if changed is None:

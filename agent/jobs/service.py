@@ -34,7 +34,11 @@ class Jobs:
         groups = [group for name, group in configuration.groups.items() if self.host.groups.has(name)]
         if self._runner is not None:
             self._runner.reconfigure()
-        elif any(group.backups is not None or group.drills is not None for group in groups) or await asyncio.to_thread(self._has_leftovers):
+        elif (
+            self.host.splits
+            or any(group.backups is not None or group.drills is not None for group in groups)
+            or await asyncio.to_thread(self._has_leftovers)
+        ):
             self._load()
         await self._take_backup_checks([name for name in self.host.loops if configuration.groups[name].backups is not None])
 
@@ -52,9 +56,10 @@ class Jobs:
         return os.access(directory, os.R_OK) and any(directory.glob("*.json"))
 
     def look(self) -> None:
-        """Notice new jobs among the keys that the groups have read."""
+        """Notice new jobs among the keys that the groups and traffic splits have read."""
         markers = (self.host.groups.open_job(name) for name in self.host.loops)
         announced = {marker.identity for marker in markers if marker is not None}
+        announced |= {split.keys.shared.open_job for split in self.host.splits.values() if split.keys is not None} - {""}
         if announced != self._announced:
             self._announced = announced
             self._load()

@@ -124,7 +124,7 @@ class JobStore:
         """Store a new job, take its turn, and use its scheduled time."""
         operations = [
             Operation(Verb.CAS, f"{OPEN}{job.subject}", index=0, value=dumps(job)),
-            Operation(Verb.SET, marker_key(job.subject), value=dumps(JobMarker(job.identity, job.kind, job.is_disruptive))),
+            Operation(Verb.SET, marker_key(job.subject, job.kind), value=dumps(JobMarker(job.identity, job.kind, job.is_disruptive))),
         ]
         operations += [Operation(Verb.CAS, f"{TURNS}{job.turn}", index=0, value=dumps(job.identity))] if job.turn else []
         operations += [] if slot is None else [slot.stored.writing(slot.used)]
@@ -137,7 +137,7 @@ class JobStore:
     async def close(self, report: Job, index: int) -> bool:
         """Replace an open job with its report."""
         stored = await self.summary(report.subject, report.kind)
-        deletions = await self._deleting(marker_key(report.subject), *([f"{TURNS}{report.turn}"] if report.turn else []))
+        deletions = await self._deleting(marker_key(report.subject, report.kind), *([f"{TURNS}{report.turn}"] if report.turn else []))
         deletions.append(Operation(Verb.DELETE_CAS, f"{OPEN}{report.subject}", index=index))
         # Deleting a key that no longer exists succeeds, so the check is needed.
         unchanged = Operation(Verb.CHECK_INDEX, f"{OPEN}{report.subject}", index=index)

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 import agent
-from agent.configuration.gates import Ha, check_of, gate_specs
+from agent.configuration.gates import Ha, all_needs, check_of, gate_specs
 from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
 from agent.configuration.remediations import checks_asked
@@ -25,7 +25,7 @@ from agent.coordination.health_report import (
 )
 from agent.coordination.health_report_exchange import SILENT_AFTER_S, HealthReportExchange, is_current
 from agent.decision.event_kind import EventKind
-from agent.decision.gates import ComponentHealth, GateDecision, GateSpec, components_of, decide_gate
+from agent.decision.gates import ComponentHealth, GateDecision, GateSpec, Needs, components_of, decide_gate, reported_health
 from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.monitoring.cloudspaces import cloudspace_of
 from agent.monitoring.overview_exchange import OverviewExchange
@@ -76,8 +76,12 @@ class GateKeeper:
         self._gates, self._ha = gate_specs(configuration, self._nodes), configuration.ha
         self._decisions = {gate.name: self._decisions[gate.name] for gate in self._gates if before.get(gate.name) == gate}
         cloudspaces = () if self._ha is None else tuple(filter(None, (self._ha.primary, self._ha.secondary)))
-        gated = {each.name for gate in self._gates for each in components_of(gate.needs)}
-        self._needed = tuple(sorted(gated | set(cloudspaces) | checks_asked(configuration)))
+        gated = all_needs(configuration)
+        self._needed = tuple(
+            sorted(
+                gated | set(cloudspaces) | {each for each in map(check_of, gated) if configuration.traffic} | checks_asked(configuration)
+            )
+        )
         self.addresses = {name: node.address for name, node in configuration.nodes.items()}
         scheme = "http" if configuration.api.tls is None else "https"
         counts = Counter(name for check in configuration.checks.values() for name in check.on or self._nodes)
@@ -178,7 +182,9 @@ class GateKeeper:
         checks = self._all_checks(now)
         silent = {node: ComponentHealth(None, self._silent_s(node, now)) for node in self._nodes}
         for gate in self._gates:
-            said = {need: silent | {node: _standing(check, gate) for node, check in of.items()} for need, of in checks.items()}
+            said = {
+                need: silent | {node: _standing(check, gate.allows_degraded) for node, check in of.items()} for need, of in checks.items()
+            }
             before = self._decisions.get(gate.name)
             after = self._decisions[gate.name] = decide_gate(gate, said, before, now)
             if before is None or before.state is not after.state:
@@ -196,6 +202,22 @@ class GateKeeper:
     def said(self) -> Mapping[str, Mapping[str, ReportedCheck]]:
         """By check or part of one that this file asks for, what each node that is heard says now."""
         return self._all_checks(self._clock.now())
+
+    def health(self, needs: Needs) -> tuple[ComponentHealth, str]:
+        """The health of a side of a traffic split, and the message of a check that is not healthy. A degraded side still serves."""
+        checks = self.said()
+        said = {each.name: checks.get(each.name, {}) for each in components_of(needs)}
+        standings = {need: {node: _standing(check, allows_degraded=True) for node, check in of.items()} for need, of in said.items()}
+        problems = (
+            f"{need} on {node}: {c.sentence}" for need, of in said.items() for node, c in of.items() if not standings[need][node].is_well
+        )
+        health = reported_health(needs, standings)
+        return health, "" if health.is_well else next(problems, "no node reports its checks")
+
+    def available_nodes(self, check: str) -> int | None:
+        """Of the Kubernetes cluster that this check probes. None if unknown."""
+        cloudspace = self._cloudspace(check)
+        return None if cloudspace is None else cloudspace.available_nodes
 
     def living(self) -> frozenset[str]:
         """This node, and those that are not known to be silent: an agent that has just begun knows of nobody."""
@@ -236,10 +258,10 @@ class GateKeeper:
                 yield said if is_current(heard, now) else ReportedCloudspace(said.name, said.region, None, said.pools)
 
 
-def _standing(check: ReportedCheck, gate: GateSpec) -> ComponentHealth:
+def _standing(check: ReportedCheck, allows_degraded: bool) -> ComponentHealth:
     if check.status is Status.UNKNOWN:
         return ComponentHealth(None, check.for_s)
-    return ComponentHealth(check.status is Status.HEALTHY or (check.status is Status.DEGRADED and gate.allows_degraded), check.for_s)
+    return ComponentHealth(check.status is Status.HEALTHY or (check.status is Status.DEGRADED and allows_degraded), check.for_s)
 
 
 def _cloudspace(state: CheckState) -> ReportedCloudspace | None:

@@ -17,6 +17,7 @@ from agent.notifications.notices import Notice, Stage
 from agent.reporting.check_verdicts import backup_verdict, check_problems, gate_verdict, silence_verdict
 from agent.reporting.events import Event
 from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict, lasting
+from agent.reporting.traffic_verdict import traffic_verdict
 from checks.base import Status
 
 STATES = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED})
@@ -70,7 +71,7 @@ class AlertCondition:
 def standings_of(document: StatusDocument, places: Mapping[str, frozenset[str]]) -> tuple[AlertCondition, ...]:
     """Everything that may trouble people. `places`: by check, the nodes that run it."""
     groups = (each for group in document.groups for each in _of_group(group))
-    return (*groups, *_of_checks(document, places), *_of_backups(document), *_of_gates(document))
+    return (*groups, *_of_checks(document, places), *_of_backups(document), *_of_gates(document), *_of_traffic(document))
 
 
 def _of_group(group: GroupStatus) -> Iterator[AlertCondition]:
@@ -126,6 +127,11 @@ def _of_gates(document: StatusDocument) -> Iterator[AlertCondition]:
     for gate in document.gates:
         closed = _condition(ConditionKind.GATE, gate.name, f"gate {gate.name} is open again", gate_verdict(gate))
         yield replace(closed, is_ill=None) if gate.state == "unknown" or gate.opens_in_s is not None else closed
+
+
+def _of_traffic(document: StatusDocument) -> Iterator[AlertCondition]:
+    for split in document.traffic:
+        yield _condition(ConditionKind.TRAFFIC, split.name, f"traffic {split.name} has the wanted weights again", traffic_verdict(split))
 
 
 def _condition(event: ConditionKind, subject: str, well: str, verdict: Verdict | None, *, is_down: bool = True) -> AlertCondition:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.status import CheckStatus, GateStatus, Level, OtherCheck, OtherNode, StatusDocument, Step, Verdict, lasting, urgency
+from agent.reporting.traffic_verdict import traffic_verdict
 from agent.toolkit.words import counted
 from checks.base import Status
 
@@ -31,6 +32,7 @@ def check_verdicts(document: StatusDocument) -> tuple[Verdict, ...]:
         *(problem.verdict for problem in check_problems(document).values()),
         *filter(None, map(backup_verdict, document.backups)),
         *filter(None, map(gate_verdict, document.gates)),
+        *filter(None, map(traffic_verdict, document.traffic)),
         *filter(None, map(silence_verdict, document.others)),
     )
     return tuple(sorted(problems, key=lambda verdict: urgency(verdict.level))) or tuple(_without_problems(document))

@@ -434,8 +434,31 @@ TABLE: tuple[Shown | Counted, ...] = (
         (),
         _effective_nodes,
     ),
+    # -------- traffic splits
+    Shown(
+        "quorate_traffic_weight",
+        "Percentage of the traffic that a side should get.",
+        ("traffic", "side"),
+        lambda d: [((split.name, side), weight) for split in d.traffic for side, weight in split.weights.items()],
+    ),
+    Shown(
+        "quorate_traffic_proxy_weight",
+        "Percentage that a side gets from the proxy on one node, as last read back.",
+        ("traffic", "proxy", "side"),
+        lambda d: [
+            ((s.name, proxy.node, side), weight) for s in d.traffic for proxy in s.proxies for side, weight in proxy.weights.items()
+        ],
+    ),
+    Shown(
+        "quorate_traffic_differs",
+        "1 if the proxy on one node does not have the wanted weights, or cannot be read.",
+        ("traffic", "proxy"),
+        lambda d: [((split.name, proxy.node), bool(proxy.problem)) for split in d.traffic for proxy in split.proxies],
+    ),
     # -------- jobs and drills
-    Shown("quorate_job_running", "1 while a job of this kind is open. The subject is a group.", _JOB, job_metrics.running),
+    Shown(
+        "quorate_job_running", "1 while a job of this kind is open. The subject is a group or a traffic split.", _JOB, job_metrics.running
+    ),
     Shown(
         "quorate_job_last_success_timestamp_seconds",
         "Unix time at which a job of this kind last succeeded.",

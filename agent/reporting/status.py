@@ -19,6 +19,7 @@ from agent.decision.order import DataLoss, Divergence
 from agent.decision.view import EndpointView, RebuildProgress, ServiceState, VipState
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
+from agent.reporting.traffic_status import TrafficStatus
 from agent.toolkit.errors import QuorateError
 from checks.measuring import Description, Sample
 
@@ -552,6 +553,7 @@ class StatusDocument:
     """The problems of checks and gates on all nodes, the most urgent first; without any, one verdict that counts the healthy checks."""
     backups: tuple[BackupStatus, ...] = ()
     """One for each of this node's groups that has backups."""
+    traffic: tuple[TrafficStatus, ...] = ()
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:

@@ -21,6 +21,10 @@ def gist(document: StatusDocument) -> tuple[object, ...]:
         ),
         tuple((job.identity, job.step, job.question) for job in document.jobs.open),
         tuple((each.group, each.status) for each in document.backups),
+        tuple(
+            (each.name, tuple(each.weights.items()), *((tuple(p.weights.items()), p.problem) for p in each.proxies))
+            for each in document.traffic
+        ),
         (document.coordination.up, watchdog is None or watchdog.alive, len(document.state_problems)),
     )
 

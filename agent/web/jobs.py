@@ -92,7 +92,7 @@ async def confirm(source: StatusSource, request: web.Request) -> web.Response:
 
 
 def _refuse_unknown(source: StatusSource, subject: str) -> None:
-    if not source.has_group(subject):
+    if not source.has_group(subject) and source.split(subject) is None:
         raise web.HTTPNotFound(text="unknown group")
 
 

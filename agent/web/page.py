@@ -10,7 +10,7 @@ from aiohttp import web
 TYPES = {"html": "text/html", "js": "text/javascript", "css": "text/css", "svg": "image/svg+xml"}
 SCRIPTS = (
     *("status.js", "source.js", "view.js", "parts.js", "format.js", "charts.js", "banner.js"),
-    *("group.js", "topology.js", "changes.js", "order.js", "gates.js", "remediations.js", "protection.js"),
+    *("group.js", "topology.js", "changes.js", "order.js", "gates.js", "remediations.js", "protection.js", "traffic.js"),
     *("overview.js", "checks.js", "check_row.js", "check_report.js", "measurements.js"),
 )
 ICONS = ("good.svg", "fair.svg", "bad.svg", "unknown.svg")

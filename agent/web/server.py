@@ -24,7 +24,7 @@ from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, RequestRefused
 from agent.toolkit.tls import TlsError, server_context
 from agent.toolkit.words import size_text
-from agent.web import alerts, api, gates, jobs, orders, page, probes
+from agent.web import alerts, api, gates, jobs, orders, page, probes, traffic
 from agent.web.access import Access, Need
 from agent.web.connections import Connection
 from agent.web.live import Live
@@ -90,6 +90,10 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
         ("GET", "/api/v1/jobs/{identity}", Need.READ, partial(jobs.read, source)),
         ("POST", "/api/v1/jobs/{identity}/abort", Need.WRITE, partial(jobs.abort, source)),
         ("POST", "/api/v1/jobs/{identity}/confirm", Need.WRITE, partial(jobs.confirm, source)),
+        ("GET", "/api/v1/traffic", Need.READ, partial(edge.status, name="traffic")),
+        ("GET", "/api/v1/traffic/{name}", Need.READ, partial(traffic.read, source)),
+        ("POST", "/api/v1/traffic/{name}", Need.WRITE, partial(traffic.set_weights, source)),
+        ("POST", "/api/v1/traffic/{name}/release", Need.WRITE, partial(traffic.release, source)),
         ("POST", "/api/v1/alerts", Need.ALERT, partial(alerts.alerts, source, asyncio.Semaphore(alerts.AT_ONCE))),
         ("GET", "/api/v1/remediations", Need.READ, partial(alerts.runs, source)),
         ("POST", "/api/v1/remediations/{identity}/approve", Need.WRITE, partial(alerts.approve, source)),

@@ -19,6 +19,7 @@ from agent.reporting.job_status import JobList, JobPlanStatus, JobRequest, JobSt
 from agent.reporting.orders import PlanStatus
 from agent.reporting.serving import ServesAs
 from agent.reporting.status import GateStatus, GroupStatus, HaStatus, OrderStatus, RemediationStatus, StatusDocument
+from agent.reporting.traffic_status import TrafficStatus
 
 
 class JobSource(Protocol):
@@ -35,6 +36,15 @@ class JobSource(Protocol):
     async def abort(self, identity: str, who: str, why: str, *, is_forced: bool) -> JobStatus | None: ...
 
     async def confirm(self, identity: str, who: str) -> JobStatus | None: ...
+
+
+class SplitSource(Protocol):
+    """One traffic split."""
+
+    def status(self) -> TrafficStatus: ...
+
+    async def set_weights(self, given: Mapping[str, int] | None, who: str, why: str, *, is_forced: bool) -> int:
+        """Store the weights, or with None end an override, and return the serial. Raises `RequestRefused` or `CoordinationError`."""
 
 
 class StatusSource(Protocol):
@@ -66,6 +76,9 @@ class StatusSource(Protocol):
 
     def ha(self) -> HaStatus | None:
         """The HA pair of Kubernetes clusters; None if `ha` is not configured."""
+
+    def split(self, name: str) -> SplitSource | None:
+        """None if this node has no such traffic split."""
 
     def audit(self) -> EventLog:
         """The agent's events."""

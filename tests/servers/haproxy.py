@@ -23,7 +23,7 @@ global
 resolvers names
   nameserver none 127.0.0.1:1
 defaults
-  mode tcp
+  mode {mode}
   timeout connect 1s
   timeout client 1h
   timeout server 1h
@@ -44,6 +44,8 @@ class HAProxyServer(OneProcess):
         super().__init__("haproxy")
         self.port, self.admin_port = free_port(), free_port()
         self.servers = servers
+        self.mode, self.backend = "tcp", ""
+        """`backend`: further lines of the backend."""
         self._binary = binary
         self._settings = settings
 
@@ -61,8 +63,8 @@ class HAProxyServer(OneProcess):
         """Start it, and wait until it answers."""
         config = self.directory / "haproxy.cfg"
         lines = "".join(f"  server {name} 127.0.0.1:{port} {self._settings}\n" for name, port in self.servers.items())
-        head = CONFIG.format(folder=self.directory, admin_port=self.admin_port, port=self.port)
-        config.write_text(head + lines, encoding="utf-8")
+        head = CONFIG.format(folder=self.directory, admin_port=self.admin_port, port=self.port, mode=self.mode)
+        config.write_text(head + self.backend + lines, encoding="utf-8")
         self.run(self._binary, "-db", "-f", config)
         eventually(lambda: self.said("show version"), what=f"HAProxy answers; see {self.log_file}")
 

@@ -118,6 +118,7 @@ FLOORS: Mapping[str, str] = {
     "engines": "watchdog toolkit checks actions decision configuration coordination followers reporting",
     "web": "toolkit checks decision configuration coordination monitoring reporting",
     "demo": "toolkit actions reporting",
+    "traffic": "toolkit actions decision configuration coordination monitoring reporting",
     "group": "toolkit watchdog actions decision configuration coordination followers engines",
     "simulation": "toolkit watchdog actions decision coordination followers engines group",
 }

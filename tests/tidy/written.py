@@ -76,6 +76,11 @@ def follower_table() -> str:
     return "| `follows_leader` | what points to the primary |\n| --- | --- |\n" + "".join(f"| `{key}` | {what} |\n" for key, what in rows)
 
 
+def example_files(example: str, *names: str) -> str:
+    texts = {name: (ROOT / "config/examples" / example / name).read_text(encoding="utf-8") for name in names}
+    return "\n".join(f"`{name}`:\n\n```{'yaml' if name.endswith('.yaml') else 'shell'}\n{text}```\n" for name, text in texts.items())
+
+
 def metric_table() -> str:
     rows = (f"| `{metric.name}` | {', '.join(metric.labels)} | {metric.sentence} |\n" for metric in METRICS)
     return "| metric | labels | description |\n| --- | --- | --- |\n" + "".join(rows)
@@ -114,6 +119,7 @@ def files() -> Mapping[str, str]:
         "docs/checks.md": {"checks": table()},
         "docs/check-types.md": {kind.kind: measurement_table(kind) for kind in kinds() if kind.measurements},
         "docs/routing.md": {"followers": follower_table()},
+        "docs/rollouts.md": {"example": example_files("rollout", "compose.yaml", "quorate.yaml", "deploy.sh")},
         "docs/metrics.md": {"metrics": metric_table()},
         "docs/commands.md": {"commands": command_reference()},
     }

@@ -8,6 +8,7 @@ import { showBanner, showLevel, verdictsOf } from "./banner.js";
 import { showChecks } from "./checks.js";
 import { showGates } from "./gates.js";
 import { showGroup } from "./group.js";
+import { showTraffic } from "./traffic.js";
 import { refreshOverview } from "./overview.js";
 import { asking, showRemediations } from "./remediations.js";
 
@@ -61,6 +62,7 @@ function showStatus() {
   arrange(document.getElementById("groups"), cards);
   showRemediations(runs.entries, last.wall_s);
   showChecks(silence ? { ...last, wall_s: last.wall_s + (Date.now() - answeredAt) / 1000 } : last, silence !== "");
+  showTraffic(last);
   showGates(last);
   showNode(last);
   if (!silence) showLevel(verdicts);

@@ -30,7 +30,7 @@ def test_a_kind_says_what_it_turns_and_each_of_its_keys(folder: Folder, kind: st
     assert found.options_model.model_fields.keys() <= sentences(found.options_model).keys()
 
 
-@EACH
+@pytest.mark.parametrize(("folder", "kind"), [each for each in KINDS if each[0] is not Folder.WEIGHTS], ids=str)
 def test_its_example_has_every_key(folder: Folder, kind: str) -> None:
     found = load_kind(folder, kind)
     (entry,) = yaml.safe_load(found.example)

@@ -28,7 +28,7 @@ SHOWN = re.compile(r"^ *\$ (.+)$", re.MULTILINE)
 WITHIN_A_LINE = re.compile(r"`(quorate [a-z-]+[^`]*)`|^ {4}(quorate simulate .*)$", re.MULTILINE)
 GROUPS = {"backup", "job", "config", "notify", "remediation"}
 """Words with commands of their own."""
-LONG = {"job", "agent", "watchdog", "demo", "simulate", "restart", "init", "create", "restore", "drill"}
+LONG = {"job", "agent", "watchdog", "demo", "simulate", "restart", "init", "create", "restore", "drill", "rollout", "traffic"}
 """Daemons, what takes long, and what writes; also any command with --site. Other tests run them; here their options are looked up."""
 STANDS_FOR: Mapping[str, str] = {
     **dict.fromkeys(("GROUP", "main", "cache", "redis-cache"), "pg-main"),

@@ -27,6 +27,7 @@ from agent.configuration.model import (
 )
 from agent.configuration.schema import sentences
 from agent.configuration.section import Section
+from agent.configuration.traffic import Split
 from agent.configuration.wording import known_keys
 from agent.toolkit.tls_options import TlsOptions
 from checks.http import HttpOptions
@@ -38,7 +39,8 @@ SECTIONS = [value for value in vars(model).values() if inspect.isclass(value) an
 @pytest.mark.parametrize("section", SECTIONS, ids=lambda section: str(section.__name__))
 def test_every_section_and_key_has_its_sentence(section: type[Section]) -> None:
     assert section.__doc__
-    elsewhere = set(known_followers(Folder.PROXIES)) if section is FollowsLeaderEntry else set()  # beside their classes
+    folder = {FollowsLeaderEntry: Folder.PROXIES, Split: Folder.WEIGHTS}.get(section)
+    elsewhere = set(known_followers(folder)) if folder else set()  # beside their classes
     assert section.model_fields.keys() - elsewhere <= sentences(section).keys()
 
 

@@ -6,7 +6,7 @@ from agent.configuration.wording import known_keys, nearest, quoted, sentence_of
 
 def test_the_known_keys_are_found_through_names_lists_and_choices() -> None:
     sections = ("alerts", "api", "checks", "coordination", "defaults", "gates", "groups", "ha", "nodes")
-    assert known_keys(Configuration, ()) == (*sections, "notifications", "remediations", "state_dir")
+    assert known_keys(Configuration, ()) == (*sections, "notifications", "remediations", "state_dir", "traffic")
     assert known_keys(Configuration, ("nodes", "any")) == ("address", "api", "listen", "site", "watchdog")
     assert known_keys(Configuration, ("groups", "any", "members", "any")) == ("nofailover", "noloadbalance", "nosync", "priority")
     assert known_keys(Configuration, ("coordination", "local")) == ("path",)

@@ -1,0 +1,1 @@
+"""Weighted routing between the two sides of a traffic split, with one module for each proxy."""

@@ -1,0 +1,95 @@
+"""What a proxy implements to take part in a traffic split. Every method has a deadline, and raises ActionError."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import ClassVar, Generic, TypeVar
+
+from pydantic import BaseModel, ConfigDict
+
+from actions.base import ActionError
+from actions.proxies.parts import WholeFile
+from agent.toolkit.option_types import Duration
+
+Weights = Mapping[str, int]
+"""The percentage of each side."""
+POLL_S = 0.1
+HEADER = "# Written by quorate. To change the weights, use: quorate traffic\n"
+
+
+class WeightOptions(BaseModel):
+    """The options common to all proxies."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
+    sides_key: ClassVar[str]
+    """The option that has an entry for each side."""
+    measures: ClassVar[frozenset[str]] = frozenset()
+    """What `counters` can tell: errors, latency."""
+
+    timeout: Duration = 5.0
+    """Time allowed for each request to the proxy, and for it to apply a change."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProxyState:
+    """The weights that the running proxy uses, which are empty if it has none, and why it does not know a side."""
+
+    weights: Weights = field(default_factory=dict)
+    missing: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Counters:
+    """The counters of one side. They start again from 0 when the proxy is restarted."""
+
+    requests: int = 0
+    errors: int = 0
+    slow: int = 0
+    open_requests: int | None = None
+
+
+Options = TypeVar("Options", bound=WeightOptions)
+
+
+class WeightedProxy(ABC, Generic[Options]):
+    """One service, backend or upstream of the proxy on this host."""
+
+    kind: ClassVar[str]
+    options_model: ClassVar[type[BaseModel]]
+    leads_by: ClassVar[str]
+
+    def __init__(self, options: Options) -> None:
+        self._options = options
+
+    @abstractmethod
+    async def read(self) -> ProxyState:
+        """Ask the running proxy."""
+
+    @abstractmethod
+    async def update(self, weights: Weights) -> None:
+        """Return once the running proxy uses these weights. Idempotent. A side at 0 gets no new request, even from a sticky client."""
+
+    async def counters(self, slow_s: float | None) -> Mapping[str, Counters]:  # noqa: ARG002 - for the proxies that count
+        """By side. A request is slow if it took longer than `slow_s`."""
+        raise ActionError(f"{self.kind} has no counters")
+
+
+def percentages(shares: Mapping[str, int]) -> Weights:
+    total = sum(shares.values())
+    return {side: round(100 * share / total) for side, share in shares.items()} if total else {}
+
+
+def server_weights(weights: Weights, servers: Mapping[str, tuple[str, ...]]) -> Mapping[str, int]:
+    """The weight of each server, so that each side gets its share however many servers it has."""
+    (first, ones), (second, others) = servers.items()
+    return {**dict.fromkeys(ones, weights[first] * len(others)), **dict.fromkeys(others, weights[second] * len(ones))}
+
+
+async def read_own(file: WholeFile) -> str:
+    """The text of a file that quorate may replace. Raises ActionError for any other."""
+    text = await file.read()
+    if text.strip() and not text.startswith(HEADER):
+        raise ActionError(f"{file.path} was not written by quorate. Configure a dedicated file, which does not have to exist yet")
+    return text

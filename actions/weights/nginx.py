@@ -1,0 +1,110 @@
+"""nginx: an upstream with weighted servers, in a file that its http block includes, applied by a reload. nginx has no counters.
+
+A successful reload command does not prove that the file was loaded. So the file has a second `server`, on loopback, which returns the
+weights and a digest of the upstream. A side at 0 is left out, because nginx rejects an unknown host name even if it is `down`.
+"""
+
+from __future__ import annotations
+
+import json
+from hashlib import sha256
+from typing import Annotated, ClassVar, Self
+
+from pydantic import BaseModel, Field, TypeAdapter, ValidationError, model_validator
+
+from actions.base import ActionError
+from actions.command import ended_badly, kept_environment, run_command
+from actions.proxies.nginx import RELOAD, OwnAddress, Settings, UpstreamName, ask
+from actions.proxies.options import Command
+from actions.proxies.parts import WholeFile, look_until
+from actions.weights.base import HEADER, POLL_S, ProxyState, WeightedProxy, WeightOptions, Weights, read_own, server_weights
+from agent.toolkit.option_types import AbsolutePath
+
+ServerAddress = Annotated[str, Field(pattern=r"^([A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}$|^unix:/[A-Za-z0-9_./-]+$")]
+_ANSWER = TypeAdapter(tuple[dict[str, int], str])
+
+
+class NginxWeightOptions(WeightOptions):
+    """Options for one upstream of nginx."""
+
+    sides_key: ClassVar[str] = "servers"
+
+    path: AbsolutePath
+    """A dedicated file that nginx includes in its http block. The agent's user needs write access to its directory."""
+    upstream: UpstreamName
+    """The name of the upstream, as used in `proxy_pass`."""
+    servers: dict[str, Annotated[tuple[ServerAddress, ...], Field(min_length=1, max_length=64)]]
+    """The servers of each side, as HOST:PORT or unix:PATH."""
+    listen: OwnAddress = "127.0.0.1:8479"
+    """A free IP:PORT on this host, on which nginx reports the weights that it has loaded. Several splits can share it."""
+    reload: Command = RELOAD
+    """The command that reloads nginx. The agent's user must be permitted to run it."""
+    settings: Settings = Field(default={})
+    """Additional directives for the upstream, such as `keepalive: 16`."""
+
+    @model_validator(mode="after")
+    def _no_server_in_settings(self) -> Self:
+        if "server" in self.settings:
+            raise ValueError("expected no server in settings; list it in `servers`")
+        return self
+
+
+class NginxWeights(WeightedProxy[NginxWeightOptions]):
+    """One upstream of this host's nginx."""
+
+    kind: ClassVar[str] = "nginx"
+    options_model: ClassVar[type[BaseModel]] = NginxWeightOptions
+    leads_by: ClassVar[str] = "the server weights of an nginx upstream, in an included file"
+
+    def __init__(self, options: NginxWeightOptions) -> None:
+        super().__init__(options)
+        self._file = WholeFile(options.path, options.timeout)
+        self._host = f"q{sha256(options.upstream.encode()).hexdigest()[:12]}"  # short enough for any server_names_hash_bucket_size
+        self._reloaded_for = ""
+
+    async def read(self) -> ProxyState:
+        answer = await self._answer()
+        if answer is None:
+            options = self._options
+            raise ActionError(f"nothing is listening on {options.listen}: nginx is not running, or does not include {options.path}")
+        try:
+            return ProxyState(_ANSWER.validate_json(answer)[0])
+        except ValidationError:
+            return ProxyState()
+
+    async def update(self, weights: Weights) -> None:
+        options, (text, answer) = self._options, self._text(weights)
+        before = await read_own(self._file)
+        if before != text:
+            await self._file.write(text)
+        elif await self._answer() == answer:
+            return
+        if before != text or self._reloaded_for != text:  # each reload leaves workers behind, so one that has no effect is not repeated
+            await self._reload(before)
+            self._reloaded_for = text
+        if await look_until(self._answer, lambda found: found == answer, options.timeout, POLL_S) != answer:
+            raise ActionError(f"nginx has not loaded {options.path}. Check that its http block includes the file, and see its error log")
+
+    async def _reload(self, before: str) -> None:
+        """A file that nginx rejects would keep it from starting, so it is restored. A stopped nginx will start with the new one."""
+        what = "the nginx reload command"
+        ended = await run_command(what, self._options.reload, kept_environment(), self._options.timeout)
+        if ended.code == 0:
+            return
+        if "[emerg]" in ended.last_words or await self._answer() is not None:
+            await self._file.write(before)
+        raise ended_badly(what, ended)
+
+    def _text(self, weights: Weights) -> tuple[str, str]:
+        """The file, and what nginx answers once it has loaded it."""
+        options = self._options
+        lines = [f"server {name} weight={weight}" for name, weight in server_weights(weights, options.servers).items() if weight]
+        lines += [f"{name} {value}".strip() for name, value in options.settings.items()]
+        upstream = "".join((f"upstream {options.upstream} {{\n", *(f"    {line};\n" for line in lines), "}\n"))
+        answer = json.dumps([{side: weights[side] for side in options.servers}, sha256(upstream.encode()).hexdigest()[:16]])
+        report = (f"listen {options.listen}", f"server_name {self._host}", "access_log off", f"return 200 '{answer}'")
+        server = "".join(("server {\n", *(f"    {line};\n" for line in report), "}\n"))
+        return f"{HEADER}{upstream}{server}", answer
+
+    async def _answer(self) -> str | None:
+        return await ask(self._options.listen, f"GET / HTTP/1.0\r\nHost: {self._host}\r\n\r\n", self._options.timeout)

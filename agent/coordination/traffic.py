@@ -1,0 +1,82 @@
+"""The keys of a traffic split: the wanted weights, the marker of its open rollout, and one report from each node that has a proxy."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+from agent.coordination.coordinator import Committed, Coordinator, Snapshot
+from agent.coordination.job_marker import TRAFFIC_FOLDER, JobMarker, marker_key
+from agent.coordination.values import decode, encode
+from agent.decision.canary import Counts
+from agent.decision.traffic import Shared, TrafficRecord, Weights
+from agent.decision.transaction import Operation, Verb
+
+TIMEOUT_S = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class ProxyReport:
+    """The state of one node's proxy. It is written when it changes, and every second during a rollout."""
+
+    may_grow: ClassVar[bool] = True
+    serial: int = 0
+    """Of the record that the node follows."""
+    wanted: Weights = field(default_factory=dict)
+    actual: Weights = field(default_factory=dict)
+    """Empty if unknown."""
+    problem: str = ""
+    """Why the proxy is not known to have the wanted weights."""
+    missing: Mapping[str, str] = field(default_factory=dict)
+    """For each side that the proxy does not know, the reason."""
+    abandoned_job: str = ""
+    beat: int = 0
+    counts: Mapping[str, Counts] = field(default_factory=dict)
+    """By side, since the proxy got this record's weights. Empty if nothing was counted."""
+    counts_problem: str = ""
+    open_requests: Mapping[str, int] = field(default_factory=dict)
+    """By side, if the proxy knows them."""
+
+
+@dataclass(frozen=True, slots=True)
+class SplitKeys:
+    """All keys of one split at one moment. `index` is that of the record's key, or 0."""
+
+    shared: Shared
+    index: int
+    reports: Mapping[str, ProxyReport]
+
+
+def keys_in(split: str, snapshot: Snapshot) -> SplitKeys:
+    entries, proxies = snapshot.entries, f"{TRAFFIC_FOLDER}{split}/proxies/"
+    decoded = ((key.removeprefix(proxies), decode(ProxyReport, entry.value)) for key, entry in entries.items() if key.startswith(proxies))
+    reports = {node: report for node, report in decoded if report is not None}
+    wanted, job = entries.get(f"{TRAFFIC_FOLDER}{split}/wanted"), entries.get(marker_key(split, "rollout"))
+    marker = None if job is None else decode(JobMarker, job.value)
+    shared = Shared(
+        None if wanted is None else decode(TrafficRecord, wanted.value),
+        "" if marker is None else marker.identity,
+        max((report.serial for report in reports.values()), default=0),
+    )
+    return SplitKeys(shared, 0 if wanted is None else wanted.index, reports)
+
+
+class SplitStore:
+    """Every method raises `CoordinationError` if the outcome is unknown."""
+
+    def __init__(self, coordinator: Coordinator, split: str) -> None:
+        self._coordinator, self._split = coordinator, split
+
+    async def read(self) -> SplitKeys:
+        return keys_in(self._split, await self._coordinator.read(f"{TRAFFIC_FOLDER}{self._split}/", TIMEOUT_S))
+
+    async def write(self, record: TrafficRecord, index: int) -> bool:
+        """False if the record has changed since it had this index."""
+        operation = Operation(Verb.CAS, f"{TRAFFIC_FOLDER}{self._split}/wanted", index=index, value=encode(record))
+        return isinstance(await self._coordinator.transact((operation,), TIMEOUT_S), Committed)
+
+    async def report(self, node: str, report: ProxyReport) -> None:
+        await self._coordinator.transact(
+            (Operation(Verb.SET, f"{TRAFFIC_FOLDER}{self._split}/proxies/{node}", value=encode(report)),), TIMEOUT_S
+        )

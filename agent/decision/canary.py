@@ -1,0 +1,129 @@
+"""The statistical tests that compare the new side of a rollout with the old side. Pure.
+
+A fixed success rate would roll back good versions of a service that always has some errors, and would pass bad ones at low traffic. So the
+new side is compared with the old one over the same time. Rolling back needs strong evidence that it is worse, because the test is repeated
+every second. Receiving all traffic needs evidence that it is not.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from dataclasses import dataclass
+from typing import ClassVar
+
+MIN_BAD = 5
+"""Fewer errors, or slow requests, never cause a rollback."""
+SIGNIFICANCE = 0.0001
+Z = 1.645
+"""For a one-sided confidence of 95 %."""
+MAX_NEEDED = 1_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Counts:
+    """The finished requests of one side. `slow` is 0 if latency is not measured."""
+
+    may_grow: ClassVar[bool] = True
+    requests: int = 0
+    errors: int = 0
+    slow: int = 0
+
+    def __add__(self, other: Counts) -> Counts:
+        return Counts(self.requests + other.requests, self.errors + other.errors, self.slow + other.slow)
+
+    def since(self, before: Counts) -> Counts:
+        """The increase. It is zero across a reset of the counters."""
+        increase = (self.requests - before.requests, self.errors - before.errors, self.slow - before.slow)
+        return Counts() if min(increase) < 0 else Counts(*increase)
+
+
+@dataclass(frozen=True, slots=True)
+class Margins:
+    """By how much the new side's share of errors and of slow requests may exceed the old side's. `slow` is None if it is not measured."""
+
+    may_grow: ClassVar[bool] = True
+    errors: float
+    slow: float | None
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """The counts of both sides."""
+
+    may_grow: ClassVar[bool] = True
+    new: Counts
+    old: Counts
+
+
+@dataclass(frozen=True, slots=True)
+class _Share:
+    bad: float
+    total: int
+
+    @property
+    def rate(self) -> float:
+        return min(1.0, self.bad / self.total) if self.total else 0.0
+
+    def interval(self) -> tuple[float, float]:
+        """Wilson's score interval."""
+        rate, spread = self.rate, Z * Z / self.total
+        centre, half = rate + spread / 2, math.sqrt(spread * rate * (1 - rate) + spread * spread / 4)
+        return (centre - half) / (1 + spread), (centre + half) / (1 + spread)
+
+    def scaled(self, total: int) -> _Share:
+        return _Share(self.rate * total, total)
+
+
+def _tests(counts: Comparison, margins: Margins) -> dict[str, tuple[_Share, _Share, float]]:
+    new, old = counts.new, counts.old
+    tests = {"errors": (_Share(new.errors, new.requests), _Share(old.errors, old.requests), margins.errors)}
+    if margins.slow is not None:
+        tests["slow requests"] = (_Share(new.slow, new.requests), _Share(old.slow, old.requests), margins.slow)
+    return tests
+
+
+def regression(counts: Comparison, margins: Margins) -> str:
+    """What the new side has significantly more of: "errors" or "slow requests". Empty if neither."""
+    for name, (new, old, margin) in _tests(counts, margins).items():
+        if new.bad >= MIN_BAD and old.total and new.rate - old.rate > margin:
+            bad = round(new.rate * new.total)
+            if binomial_tail(bad, bad + round(old.rate * old.total), new.total / (new.total + old.total)) < SIGNIFICANCE:
+                return name
+    return ""
+
+
+def binomial_tail(least: int, trials: int, probability: float) -> float:
+    """P(X >= least) for a binomial X, where `least` is above its mean. From there the terms only shrink."""
+    ways = math.lgamma(trials + 1) - math.lgamma(least + 1) - math.lgamma(trials - least + 1)
+    total = term = math.exp(ways + least * math.log(probability) + (trials - least) * math.log1p(-probability))
+    for count in range(least, trials):
+        term *= (trials - count) / (count + 1) * probability / (1 - probability)
+        total += term
+        if term <= total * 1e-9:
+            break
+    return total
+
+
+def _is_within(new: _Share, old: _Share, margin: float) -> bool:
+    """Whether Newcombe's upper bound of the difference of the two rates is below the margin."""
+    if not new.total or not old.total:
+        return False
+    return new.rate - old.rate + math.hypot(new.interval()[1] - new.rate, old.rate - old.interval()[0]) < margin
+
+
+def is_proven(counts: Comparison, margins: Margins) -> bool:
+    """Whether the new side is within the margins, with 95 % confidence."""
+    return all(_is_within(*test) for test in _tests(counts, margins).values())
+
+
+def requests_for_proof(counts: Comparison, margins: Margins) -> int | None:
+    """About how many requests the new side needs in total, if the rates stay as they are. None if no number is enough."""
+    tests = _tests(counts, margins).values()
+
+    def is_enough(total: int) -> bool:
+        old_total = max(1, counts.old.requests * total // counts.new.requests if counts.new.requests else total)
+        return all(_is_within(new.scaled(total), old.scaled(old_total), margin) for new, old, margin in tests)
+
+    needed = bisect_left(range(MAX_NEEDED), True, lo=counts.new.requests + 1, key=is_enough)  # noqa: FBT003 - the value to search for
+    return needed if needed < MAX_NEEDED else None

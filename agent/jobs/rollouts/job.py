@@ -1,0 +1,289 @@
+"""Moves a split's traffic to its other side in steps. The job only changes the wanted weights, which each node applies by itself.
+
+Its weights are provisional until the last step. It renews them with a beat, and stops as soon as the record is no longer its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+from typing import ClassVar
+
+from agent.configuration.section import Name, Section
+from agent.configuration.traffic import Steps
+from agent.coordination.traffic import SplitKeys
+from agent.decision.canary import Comparison, Counts, Margins
+from agent.decision.rollout import Judgement, Outcome, StepRules, StepView, judge_step
+from agent.decision.traffic import ALL, TrafficRecord, stored_record
+from agent.jobs.contract import JobAborted, JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
+from agent.jobs.record import Place, Step
+from agent.jobs.rollouts.observer import StepObserver, reports_for, unconfirmed
+from agent.jobs.rules import BEAT_S
+from agent.reporting.job_status import JobOutcome
+from agent.reporting.status import lasting
+from agent.toolkit.errors import CoordinationError
+from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.option_types import Duration
+from agent.toolkit.units import format_duration
+from agent.toolkit.words import counted
+from agent.traffic.split import TrafficSplit
+
+POLL_S = 0.25
+READY_S = 60.0
+"""How long a rollout waits for both sides and all proxies. The checks of a side that was just deployed need time."""
+CONFIRM_S = 15.0
+LIMIT_MARGIN_S = 3600.0
+"""A step ends by its own rules. Its limit only bounds the wait for a coordinator that is down."""
+
+
+class RolloutParameters(Section):
+    """Each replaces the configured value. `to` defaults to the side that is not active."""
+
+    to: Name | None = None
+    steps: Steps | None = None
+    hold: Duration | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class StepResult:
+    """`counts` is None if nothing was counted."""
+
+    may_grow: ClassVar[bool] = True
+    percent: int
+    has_passed: bool
+    counts: Comparison | None
+
+
+@dataclass(frozen=True, slots=True)
+class RolloutResults:
+    """The settings at the start, and the steps so far. `serial` is that of the record on which the plan was based."""
+
+    may_grow: ClassVar[bool] = True
+    new: str
+    old: str
+    serial: int
+    percents: tuple[int, ...]
+    hold_s: float
+    patience_s: float
+    drain_s: float
+    margins: Margins | None
+    steps: tuple[StepResult, ...] = ()
+
+
+Context = JobContext[RolloutResults]
+
+
+class Rollout(Kind[RolloutParameters, RolloutResults]):
+    """A blue-green or canary rollout."""
+
+    parameters_type = RolloutParameters
+    results_type = RolloutResults
+
+    @property
+    def _split(self) -> TrafficSplit:
+        if self.subject not in self.host.splits:
+            raise JobFailed(f"{self.subject} is no longer in the configuration")
+        return self.host.splits[self.subject]
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[RolloutResults]:  # noqa: ARG002
+        split, given = self._split, self.parameters
+        section, settings = split.section, split.section.rollout
+        if section.balance is not None:
+            raise JobRefused(f"the weights of {self.subject} follow its checks (`balance`), so it has no rollouts")
+        keys = await split.store.read()
+        if problem := split.record_problem(keys):
+            raise JobRefused(f"{problem}. Set them first: quorate traffic {self.subject} --set SIDE=100")
+        record, hold_s = stored_record(split.spec, keys.shared), given.hold or settings.hold
+        old, new = record.active, split.spec.other(record.active)
+        if given.to not in (None, new):
+            raise JobRefused(f"{old} is already active" if given.to == old else f"unknown side {given.to}; the sides are {old} and {new}")
+        old_side = split.sides()[old]
+        if old_side.is_healthy is False or (record.is_provisional and not old_side.is_healthy):
+            way_out = f"To move the traffic unjudged: quorate traffic {self.subject} --set {new}=100"
+            raise JobRefused(f"{old} is not healthy ({old_side.sentence}), so there is nothing to compare with or return to. {way_out}")
+        if hold_s >= settings.patience:
+            raise JobRefused(f"hold must be shorter than rollout.patience ({format_duration(settings.patience)})")
+        margins = (
+            None if section.counts == "none" else Margins(settings.more_errors, settings.more_slow if section.compares_latency else None)
+        )
+        percents = given.steps or settings.steps
+        percents = (0, ALL) if percents == (ALL,) and margins is not None else percents
+        limit_s = settings.patience + settings.drain + LIMIT_MARGIN_S
+        steps = (
+            Step("prepare", "check both sides and all proxies", Place.ANY, limit_s),
+            *(Step("shift", f"send {each} % to {new}" if each else f"measure {old}", Place.ANY, limit_s) for each in percents),
+            Step("drain", f"drain {old}", Place.ANY, limit_s),
+            Step("activate", f"make {new} the active side", Place.ANY, limit_s, no_return=True),
+        )
+        results = RolloutResults(new, old, record.serial, percents, hold_s, settings.patience, settings.drain, margins)
+        lines = (*(step.title for step in steps), f"each step lasts at least {lasting(hold_s)}", *_limitations(margins))
+        return Plan(steps, results, undo=(Step("roll_back", f"return all traffic to {old}", Place.ANY, limit_s),), lines=lines)
+
+    # -------------------------------------------------------------- steps
+
+    async def prepare(self, context: Context) -> None:
+        results = context.results
+        context.conclude("", _limitations(results.margins))
+        async for record, view in self._observe(context, self._rules(results, 0), is_preparing=True):
+            sides, reports = self._split.sides().values(), reports_for(self._split, record)
+            problems = [f"{node}: {reason}" for node, report in reports.items() for reason in report.missing.values()]
+            problems += [f"{node}: {report.counts_problem}" for node, report in reports.items() if report.counts_problem]
+            problems += [f"{side.name} is not healthy ({side.sentence})" for side in sides if not side.is_healthy]
+            problems += [f"{node}: {reason}" for node, reason in view.unconfirmed.items()]
+            if not problems:
+                return
+            if view.elapsed_s >= min(READY_S, results.patience_s):
+                raise JobRefused(f"not ready after {lasting(view.elapsed_s)}: {problems[0]}")
+            context.progress(f"waiting: {problems[0]}")
+
+    async def shift(self, context: Context) -> None:
+        results, place = context.results, context.job.step - 1
+        if place < len(results.steps) and results.steps[place].has_passed:
+            return None
+        rules = self._rules(results, results.percents[place])
+        async for _, view in self._observe(context, rules):
+            judgement = judge_step(rules, view)
+            if judgement.outcome is not Outcome.WAIT:
+                result = StepResult(rules.percent, judgement.outcome is Outcome.PASS, view.counts)
+                context.record(replace(results, steps=(*results.steps[:place], result)))
+                context.event(f"{_counts_text(rules, view.counts)}: {'passed' if result.has_passed else 'not passed'}")
+                return self._end(rules, view, judgement)
+            left = f"{lasting(rules.hold_s - view.held_s)} to go" if view.held_s < rules.hold_s else ""
+            context.progress("; ".join(filter(None, (_counts_text(rules, view.counts).partition(", ")[2], left, judgement.reason))))
+        return None
+
+    async def drain(self, context: Context) -> None:
+        results = context.results
+        rules = replace(self._rules(results, ALL), hold_s=0.0, needs_proof=False)
+        async for record, view in self._observe(context, rules):
+            if (judgement := judge_step(rules, view)).outcome is Outcome.ROLL_BACK or view.elapsed_s > rules.patience_s + results.drain_s:
+                raise JobFailed(f"while {rules.old} was drained, {judgement.reason}")
+            known = [report.open_requests.get(rules.old) for report in reports_for(self._split, record).values()]
+            remaining = None if None in known else sum(filter(None, known))
+            if not view.unconfirmed and view.is_new_healthy and (remaining == 0 or view.held_s >= results.drain_s):
+                if remaining:
+                    context.event(f"{rules.old} still has {counted(remaining, 'open request')} after {lasting(results.drain_s)}")
+                return
+            left = f"{lasting(max(0.0, results.drain_s - view.held_s))} to go"
+            context.progress(judgement.reason if view.unconfirmed or not view.is_new_healthy else left)
+
+    async def activate(self, context: Context) -> None:
+        results = context.results
+        record = await self._write(context, ALL, is_final=True)
+        await self._await_proxies(context, record)
+        context.conclude(f"{results.new} has all traffic; {results.old} is drained and may be stopped", _limitations(results.margins))
+
+    async def roll_back(self, context: Context) -> None:
+        results, began = context.results, self.host.clock.now()
+        record = (await self._read(context)).shared.record
+        if record is None or record.job != context.job.identity:
+            return
+        if context.job.outcome is JobOutcome.REFUSED:
+            await self._write(context, None, is_final=True)
+            return
+        if record.is_provisional and record.weights[results.new] and self._split.sides()[results.old].is_healthy is False:
+            way_out = f"quorate traffic {self.subject} --set {results.new}=100"
+            raise JobFailed(f"{results.old} is unhealthy, and gets all traffic only when it has recovered. To prevent that: {way_out}")
+        if missing := await self._await_proxies(context, await self._write(context, 0, is_final=True)):
+            raise JobFailed(f"these proxies may still send traffic to {results.new}: {missing}")
+        took_s = observer_elapsed_s(began, self.host.clock.now())
+        context.conclude("", (f"{results.old} has all traffic; every proxy confirmed that after {took_s:.1f} s",))
+
+    # -------------------------------------------------------------- their parts
+
+    def _rules(self, results: RolloutResults, percent: int) -> StepRules:
+        """The proof is needed before the new side gets all traffic. In a blue-green rollout it can only come afterwards."""
+        proving = next((each for each in reversed(results.percents) if 0 < each < ALL), ALL)
+        return StepRules(results.new, results.old, percent, results.hold_s, results.patience_s, results.margins, percent == proving)
+
+    def _end(self, rules: StepRules, view: StepView, judgement: Judgement) -> None:
+        if judgement.outcome is Outcome.UNDECIDED:
+            raise JobUndecided(f"no decision at {rules.percent} % within {lasting(rules.patience_s)}: {judgement.reason}")
+        if judgement.outcome is Outcome.ROLL_BACK:
+            cause = f" ({self._split.sides()[rules.new].sentence})" if view.is_new_healthy is False else ""
+            raise JobFailed(f"stopped at {rules.percent} %: {judgement.reason}{cause}")
+
+    async def _observe(
+        self, context: Context, rules: StepRules, *, is_preparing: bool = False
+    ) -> AsyncIterator[tuple[TrafficRecord, StepView]]:
+        """Set the step's weights, and then renew and watch them until the caller has seen enough."""
+        record, clock = await self._write(context, None if is_preparing else rules.percent), self.host.clock
+        earlier = [step.counts.old for step in context.results.steps if step.percent < ALL and step.counts is not None]
+        baseline = (earlier[-1] if earlier else Counts()) if rules.percent == ALL else None
+        observer = StepObserver(self._split, clock, rules, record, baseline)
+        renewed = clock.now()
+        while True:
+            keys = self._split.keys
+            is_replaced = keys is not None and keys.shared.record is not None and keys.shared.record.serial > record.serial
+            if is_replaced or observer_elapsed_s(renewed, clock.now()) >= BEAT_S:
+                renewed = clock.now()
+                with contextlib.suppress(CoordinationError):
+                    keys = await self._split.store.read()
+                    stored = self._own_record(context, keys)
+                    await self._split.store.write(replace(stored, beat=stored.beat + 1), keys.index)
+            yield record, await observer.view()
+            await asyncio.sleep(POLL_S)
+
+    def _own_record(self, context: Context, keys: SplitKeys) -> TrafficRecord:
+        """Raises JobAborted if an operator has set the weights since the job was planned."""
+        record = stored_record(self._split.spec, keys.shared)
+        if keys.shared.open_job != context.job.identity or record.serial < context.results.serial:
+            raise JobFailed("the coordinator has lost this rollout")
+        if record.job != context.job.identity and record.serial != context.results.serial:
+            raise JobAborted(f"aborted by {record.who}, who set the weights{f': {record.why}' if record.why else ''}")
+        if set(self._split.spec.sides) != {context.results.new, context.results.old}:
+            raise JobFailed(f"the sides of {self.subject} were changed in the configuration")
+        return record
+
+    async def _read(self, context: Context) -> SplitKeys:
+        """Waits for the coordinator."""
+        while True:
+            await context.ensure_owner()
+            with contextlib.suppress(CoordinationError):
+                return await self._split.store.read()
+            await asyncio.sleep(POLL_S)
+
+    async def _write(self, context: Context, percent: int | None, *, is_final: bool = False) -> TrafficRecord:
+        """Store the new side's share, or with None keep the present one. A repeated step finds its record, and with it its counts."""
+        job, results = context.job, context.results
+        while True:
+            keys = await self._read(context)
+            stored = self._own_record(context, keys)
+            share = (
+                (0 if stored.is_provisional and stored.job != job.identity else stored.weights[results.new]) if percent is None else percent
+            )
+            weights = {side: share if side == results.new else ALL - share for side in self._split.spec.sides}
+            if (stored.job, stored.weights, stored.is_provisional) == (job.identity, weights, not is_final):
+                return stored
+            active = results.new if is_final and percent == ALL else results.old
+            record = TrafficRecord(stored.serial + 1, active, weights, job.identity, not is_final, who=job.who, why=job.why)
+            with contextlib.suppress(CoordinationError):
+                if await self._split.store.write(record, keys.index):
+                    return record
+            await asyncio.sleep(POLL_S)
+
+    async def _await_proxies(self, context: Context, record: TrafficRecord) -> str:
+        """Those that have not confirmed in time, with the reasons."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(CONFIRM_S):
+                await context.wait_until(lambda: not unconfirmed(self._split, record), "the proxies")
+        return "; ".join(f"{node} ({reason})" for node, reason in unconfirmed(self._split, record).items())
+
+
+def _limitations(margins: Margins | None) -> tuple[str, ...]:
+    if margins is None:
+        return ("judged by the checks alone; errors and latency are not compared (counts: none)",)
+    return () if margins.slow is not None else ("latency is not compared; that needs Traefik's counters or counts.slow",)
+
+
+def _counts_text(rules: StepRules, counts: Comparison | None) -> str:
+    def side(name: str, each: Counts) -> str:
+        slow = f" and {each.slow:,} slow" if rules.margins is not None and rules.margins.slow is not None else ""
+        return f"{name} {counted(each.errors, 'error')}{slow} in {each.requests:,}"
+
+    if counts is None:
+        return f"{rules.percent} %"
+    new = [side(rules.new, counts.new)] if rules.percent else []
+    return f"{rules.percent} %, {'; '.join((*new, side(rules.old, counts.old)))}{' before' * (rules.percent == ALL)}"

@@ -1,0 +1,108 @@
+"""Collects what is known of one step of a rollout, from the proxies' reports, the checks and Prometheus."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Mapping
+
+from actions.base import ActionError
+from agent.configuration.traffic import PrometheusCounts
+from agent.coordination.traffic import ProxyReport
+from agent.decision.canary import Comparison, Counts
+from agent.decision.rollout import RECENT_S, StepRules, StepView
+from agent.decision.traffic import TrafficRecord
+from agent.jobs.rollouts.prometheus import query_counts
+from agent.toolkit.clock import Clock
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.traffic.split import TrafficSplit
+
+STALE_S = 10.0
+"""During a rollout, each node rewrites its report every second."""
+QUERY_S = 2.0
+MAX_SAMPLES = 512
+
+
+def reports_for(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, ProxyReport]:
+    """By node, the reports that were made with this record."""
+    reports = {} if split.keys is None else split.keys.reports
+    return {node: reports[node] for node in split.nodes if node in reports and reports[node].serial == record.serial}
+
+
+def unconfirmed(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, str]:
+    """For each node whose proxy is not known to have the record's weights, the reason."""
+    reports, reasons = reports_for(split, record), {}
+    for node in split.nodes:
+        report, age_s = reports.get(node), split.report_age_s(node)
+        if not split.is_connected:
+            reasons[node] = "the coordinator is unreachable"
+        elif report is None or (record.is_provisional and age_s is None):
+            reasons[node] = "its agent has not confirmed the weights"
+        elif record.is_provisional and (age_s or 0) > STALE_S:
+            reasons[node] = "its agent has stopped reporting"
+        elif report.problem or report.actual != record.weights:
+            reasons[node] = report.problem or "its proxy has other weights"
+    return reasons
+
+
+class StepObserver:
+    """`baseline` replaces the old side's counts while that side has no traffic."""
+
+    def __init__(self, split: TrafficSplit, clock: Clock, rules: StepRules, record: TrafficRecord, baseline: Counts | None) -> None:
+        self._split, self._clock, self._rules, self._record, self._baseline = split, clock, rules, record, baseline
+        self._began = self._last_confirmed = clock.now()
+        self._first_confirmed: Instant | None = None
+        self._samples: deque[tuple[Instant, Comparison]] = deque(maxlen=MAX_SAMPLES)
+        self._queried: tuple[Instant, tuple[Comparison | None, Comparison | None, str]] | None = None
+
+    async def view(self) -> StepView:
+        split, rules, now = self._split, self._rules, self._clock.now()
+        missing, reports, sides = unconfirmed(split, self._record), reports_for(split, self._record), split.sides()
+        if not missing:
+            self._first_confirmed, self._last_confirmed = self._first_confirmed or now, now
+        held_s = 0.0 if self._first_confirmed is None else observer_elapsed_s(self._first_confirmed, now)
+        section = split.section.counts
+        counted = await self._from_prometheus(section, held_s) if isinstance(section, PrometheusCounts) else self._from_reports(reports)
+        return StepView(
+            observer_elapsed_s(self._began, now),
+            held_s,
+            sides[rules.new].is_healthy,
+            sides[rules.old].is_healthy,
+            *counted,
+            unconfirmed=missing,
+            unconfirmed_s=observer_elapsed_s(self._last_confirmed, now),
+            fallen_back=tuple(node for node, report in reports.items() if report.abandoned_job == self._record.job),
+        )
+
+    def _compared(self, new: Counts, old: Counts) -> Comparison:
+        return Comparison(new, old if self._baseline is None else self._baseline)
+
+    def _from_reports(self, reports: Mapping[str, ProxyReport]) -> tuple[Comparison | None, Comparison | None, str]:
+        problem = "; ".join(f"{node}: {report.counts_problem}" for node, report in reports.items() if report.counts_problem)
+        if not any(report.counts for report in reports.values()):
+            return None, None, problem
+        new, old = (
+            sum((each.counts.get(side, Counts()) for each in reports.values()), Counts()) for side in (self._rules.new, self._rules.old)
+        )
+        now, samples = self._clock.now(), self._samples
+        samples.append((now, Comparison(new, old)))
+        while len(samples) > 1 and observer_elapsed_s(samples[1][0], now) >= RECENT_S:
+            samples.popleft()
+        then, before = samples[0]
+        recent = self._compared(new.since(before.new), old.since(before.old)) if observer_elapsed_s(then, now) >= RECENT_S else None
+        return self._compared(new, old), recent, problem
+
+    async def _from_prometheus(self, section: PrometheusCounts, held_s: float) -> tuple[Comparison | None, Comparison | None, str]:
+        async def side(name: str, window_s: float, *, has_traffic: bool) -> Counts:
+            return await query_counts(section, name, window_s) if has_traffic else Counts()
+
+        async def both(window_s: float) -> Comparison:
+            new = side(self._rules.new, window_s, has_traffic=self._rules.percent > 0)
+            return self._compared(*await asyncio.gather(new, side(self._rules.old, window_s, has_traffic=self._baseline is None)))
+
+        if self._queried is None or observer_elapsed_s(self._queried[0], self._clock.now()) >= QUERY_S:
+            try:
+                self._queried = self._clock.now(), (await both(held_s), await both(RECENT_S) if held_s > RECENT_S else None, "")
+            except ActionError as error:
+                self._queried = self._clock.now(), (None, None, str(error))
+        return self._queried[1]

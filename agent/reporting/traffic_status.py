@@ -1,0 +1,68 @@
+"""Traffic splits as the API, the command line and the web UI show them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class SideStatus:
+    """One side. `weight` is the wanted percentage. None means unknown."""
+
+    name: str
+    weight: int | None
+    is_healthy: bool | None
+    sentence: str = ""
+    """Why it is not healthy."""
+    is_recovering: bool = False
+    """With `balance`: it was unhealthy, and does not have its full share again yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProxyStatus:
+    """One node's proxy. `weights` were read back from it, and are empty if unknown."""
+
+    node: str
+    weights: Mapping[str, int]
+    serial: int
+    is_reporting: bool
+    """If false, `weights` are the last that the node has reported."""
+    problem: str = ""
+    """Why it does not have the wanted weights, or is not known to."""
+
+
+@dataclass(frozen=True, slots=True)
+class TrafficStatus:
+    """One traffic split."""
+
+    name: str
+    sides: tuple[SideStatus, ...]
+    proxies: tuple[ProxyStatus, ...]
+    serial: int = 0
+    """Increases with each change by a rollout or an operator."""
+    active: str | None = None
+    """The side to which a rollback returns. None with `balance`."""
+    idle: str | None = None
+    """The side that gets no traffic and can be redeployed. None during a rollout, with `balance`, and if both get some."""
+    is_balanced: bool = False
+    is_overridden: bool = False
+    """An operator's weights replace those of `balance`."""
+    job: str = ""
+    """The ID of the open rollout."""
+    has_fallen_back: bool = False
+    """This node has given up on the last rollout, which has not undone its weights."""
+    who: str = ""
+    why: str = ""
+    problem: str = ""
+
+    @property
+    def weights(self) -> Mapping[str, int]:
+        return {side.name: side.weight for side in self.sides if side.weight is not None}
+
+
+@dataclass(frozen=True, slots=True)
+class WeightsAccepted:
+    """The response to an operator's change. It is in force on each proxy whose `serial` is at least this one."""
+
+    serial: int

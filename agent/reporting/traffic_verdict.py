@@ -1,0 +1,26 @@
+"""What an operator has to know about a traffic split, for `quorate status --check`, the web UI's banner and notifications. Pure."""
+
+from __future__ import annotations
+
+from agent.reporting.status import Level, Step, Verdict
+from agent.reporting.traffic_status import TrafficStatus
+
+
+def traffic_verdict(status: TrafficStatus) -> Verdict | None:
+    """None if there is no problem. An unhealthy side is reported by its checks."""
+    name = status.name
+    if differing := [proxy for proxy in status.proxies if proxy.problem]:
+        why = "; ".join(f"{proxy.node}: {proxy.problem}" for proxy in differing)
+        step = Step("To see the weights of each proxy", f"quorate traffic {name}")
+        return Verdict(Level.FAIR, f"traffic {name}: a proxy may not have the wanted weights", why, step)
+    setting = f"quorate traffic {name} --set {','.join(f'{side}={weight}' for side, weight in status.weights.items()) or 'SIDE=100'}"
+    if status.problem:
+        return Verdict(Level.FAIR, f"traffic {name} keeps its last weights", status.problem, Step("To store them again", setting))
+    if status.has_fallen_back and status.weights.get(status.active or "") != 100:
+        why = f"the rollout has stopped, and all traffic returns to {status.active} as soon as that side is healthy"
+        return Verdict(Level.FAIR, f"traffic {name}: a rollback is pending", why, Step("To keep the present weights", setting))
+    if status.is_overridden:
+        why = f"{status.who} has set the weights, so an unhealthy side keeps its traffic"
+        step = Step("To follow the checks again", f"quorate traffic {name} --release")
+        return Verdict(Level.FAIR, f"traffic {name}: balance is overridden", why, step)
+    return None

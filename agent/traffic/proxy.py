@@ -1,0 +1,78 @@
+"""Keeps this node's proxy at the wanted weights, and counts its requests during a rollout."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from actions.base import ActionError
+from actions.weights.base import ProxyState, WeightedProxy
+from agent.coordination.traffic import ProxyReport
+from agent.decision.canary import Counts
+from agent.decision.traffic import SplitState, Weights, routable
+from agent.toolkit.clock import Clock
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.words import clean
+
+RETRY_S = 5.0
+"""Between two attempts at the same update. An attempt may run a command."""
+MAX_PROBLEM = 300
+
+
+class OwnProxy:
+    """`slow_s` is None if latency is not compared. Unless `is_counted`, the proxy's counters are not read."""
+
+    def __init__(self, proxy: WeightedProxy[Any], clock: Clock, slow_s: float | None, *, is_counted: bool) -> None:
+        self._proxy, self._clock, self._slow_s, self._is_counted = proxy, clock, slow_s, is_counted
+        self._attempted: Weights = {}
+        self._failure: tuple[Instant, str] | None = None
+        self._baseline: Mapping[str, Counts] = {}
+
+    async def poll(self, state: SplitState, before: ProxyReport) -> ProxyReport:
+        """`before` is the previous report, also that of an earlier agent process, whose counts are continued."""
+        report = replace(await self._apply(state.weights), serial=state.serial, abandoned_job=state.abandoned_job)
+        if before.serial != state.serial:
+            self._baseline, before = {}, ProxyReport()
+        if state.record is None or not state.record.is_provisional or state.has_fallen_back:
+            return report
+        report = replace(report, beat=before.beat + 1, counts=before.counts)
+        return await self._counted(report) if self._is_counted else report
+
+    async def _apply(self, wanted: Weights) -> ProxyReport:
+        try:
+            found, problem = await self._proxy.read(), ""
+            target = routable(wanted, found.weights, found.missing)
+        except ActionError as error:
+            # A proxy that is starting needs its file, and a rollback must not depend on its API. But no unverified side is added.
+            found, problem = ProxyState(), str(error)
+            adds_a_side = any(weight and self._attempted.get(side) == 0 for side, weight in wanted.items())
+            target = {} if adds_a_side or wanted == self._attempted else wanted
+        failure = await self._update(target, is_loaded=found.weights == target) if target else ""
+        problem = "; ".join(reason for side, reason in found.missing.items() if wanted.get(side)) or failure or problem
+        actual = target if target and not failure else found.weights
+        return ProxyReport(0, wanted, actual, clean(problem, MAX_PROBLEM), found.missing)
+
+    async def _update(self, target: Weights, *, is_loaded: bool) -> str:
+        """The error, if it fails. A proxy may still load the weights after the timeout."""
+        if is_loaded:
+            self._failure = None
+        if self._failure is not None and target == self._attempted and observer_elapsed_s(self._failure[0], self._clock.now()) < RETRY_S:
+            return self._failure[1]
+        self._attempted, self._failure = target, None
+        try:
+            await self._proxy.update(target)
+        except ActionError as error:
+            self._failure = self._clock.now(), str(error)
+            return str(error)
+        return ""
+
+    async def _counted(self, report: ProxyReport) -> ProxyReport:
+        try:
+            counters = await self._proxy.counters(self._slow_s)
+        except ActionError as error:
+            return replace(report, counts_problem=clean(str(error), MAX_PROBLEM))
+        before, self._baseline = self._baseline, {side: Counts(each.requests, each.errors, each.slow) for side, each in counters.items()}
+        counts = {side: report.counts.get(side, Counts()) + now.since(before.get(side, now)) for side, now in self._baseline.items()}
+        open_requests = {side: each.open_requests for side, each in counters.items() if each.open_requests is not None}
+        return replace(report, counts=counts, open_requests=open_requests)

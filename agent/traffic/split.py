@@ -1,0 +1,228 @@
+"""One traffic split on one node: decides the weights, has them applied and reported, and carries out an operator's change."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING, Self
+
+import structlog
+
+from actions.loading import Folder, load_kind
+from agent.configuration.gates import needs_of
+from agent.configuration.model import Configuration
+from agent.configuration.traffic_references import cloudspace_check, proxy_nodes
+from agent.coordination.coordinator import Snapshot
+from agent.coordination.traffic import ProxyReport, SplitKeys, SplitStore, keys_in
+from agent.decision import traffic
+from agent.decision.balance import SideState
+from agent.decision.event_kind import EventKind
+from agent.decision.traffic import ALL, SplitSpec, SplitState, TrafficRecord, Weights, weights_text
+from agent.reporting.traffic_status import ProxyStatus, SideStatus, TrafficStatus
+from agent.toolkit.errors import CoordinationError, RequestRefused
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.waiting import wait_for_event
+from agent.traffic.proxy import OwnProxy
+from agent.traffic.state_file import StateFile
+
+if TYPE_CHECKING:
+    from agent.traffic.service import Tools
+
+log = structlog.get_logger()
+
+POLL_S = 2.0
+ROLLOUT_POLL_S = 1.0
+WRITE_ATTEMPTS = 5
+STOP_S = 1.0
+
+
+class TrafficSplit:
+    """Implements web.source.SplitSource."""
+
+    def __init__(self, tools: Tools, name: str, configuration: Configuration) -> None:
+        self._tools, self.name = tools, name
+        self.store = SplitStore(tools.coordinator, name)
+        self.keys: SplitKeys | None = None
+        """As last read, however long ago."""
+        self.is_connected = False
+        self._file = StateFile(tools.directory, name)
+        self._state = SplitState()
+        self._report: ProxyReport | None = None
+        self._record_changed = tools.clock.now()
+        self._report_changed: dict[str, Instant] = {}
+        self._bell = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+        self._configure(configuration)
+        self._proxy = self._own_proxy()
+
+    @classmethod
+    async def start(cls, tools: Tools, name: str, configuration: Configuration) -> Self:
+        split = cls(tools, name, configuration)
+        split._state = await split._file.load()
+        split._task = asyncio.create_task(split._run(), name=f"traffic {name}")
+        return split
+
+    async def take(self, configuration: Configuration) -> None:
+        before = self.section
+        self._configure(configuration)
+        if self.section != before:
+            self._proxy = self._own_proxy()
+        self._bell.set()
+
+    def _configure(self, configuration: Configuration) -> None:
+        section = self.section = configuration.traffic[self.name]
+        self.nodes = proxy_nodes(configuration, self.name)
+        sides, balance = tuple(section.sides), section.balance
+        self.spec = SplitSpec(sides, section.start or sides[0], None if balance is None else balance.hold)
+        self._needs = {side: needs_of(configuration, section.sides[side]) for side in sides}
+        is_by_nodes = balance is not None and balance.by == "nodes"
+        self._clusters = {side: check for side in sides if is_by_nodes and (check := cloudspace_check(configuration, section, side))}
+
+    def _own_proxy(self) -> OwnProxy | None:
+        if self._tools.node not in self.nodes:
+            return None
+        section = self.section
+        ((kind, options),) = section.proxies.items()
+        slow_s = section.rollout.slow if section.compares_latency else None
+        return OwnProxy(load_kind(Folder.WEIGHTS, kind)(options), self._tools.clock, slow_s, is_counted=section.counts is None)
+
+    async def stop(self) -> None:
+        if self._task is not None and self._task.cancel():
+            await asyncio.wait({self._task}, timeout=STOP_S)
+        self._file.close()
+
+    # -------------------------------------------------------------- what is known
+
+    def hear(self, snapshot: Snapshot | None) -> None:
+        """None: the coordinator did not answer."""
+        self.is_connected = snapshot is not None
+        if snapshot is None:
+            return
+        before, now = self.keys, self._tools.clock.now()
+        keys = self.keys = keys_in(self.name, snapshot)
+        changed = (node for node, report in keys.reports.items() if before is not None and before.reports.get(node) != report)
+        self._report_changed |= dict.fromkeys(changed, now)
+        if before is None or before.shared.record != keys.shared.record:
+            self._record_changed = now
+        if before is None or _without_beat(before) != _without_beat(keys):
+            self._bell.set()
+
+    def report_age_s(self, node: str) -> float | None:
+        """None if this agent has not seen the node's report change."""
+        changed = self._report_changed.get(node)
+        return None if changed is None else observer_elapsed_s(changed, self._tools.clock.now())
+
+    def sides(self) -> Mapping[str, SideStatus]:
+        found = {side: self._tools.gates.health(needs) for side, needs in self._needs.items()}
+        weights, recovering = self._state.weights, self._state.recovering
+        return {side: SideStatus(side, weights.get(side), each.is_well, said, side in recovering) for side, (each, said) in found.items()}
+
+    def _side_state(self, side: str) -> SideState:
+        gates = self._tools.gates
+        health, _ = gates.health(self._needs[side])
+        return SideState(health.is_well, health.for_s, gates.available_nodes(self._clusters[side]) if self._clusters else 1)
+
+    def record_problem(self, keys: SplitKeys) -> str:
+        return traffic.record_problem(self.spec, self._state, keys.shared)
+
+    def status(self) -> TrafficStatus:
+        state, record, keys = self._state, self._state.record, self.keys
+        is_balanced = self.spec.balance_hold_s is not None
+        active = record.active if record is not None and not is_balanced and record.active in self.spec.sides else None
+        job = "" if keys is None else keys.shared.open_job
+        return TrafficStatus(
+            self.name,
+            tuple(self.sides().values()),
+            tuple(self._proxy_status(node) for node in self.nodes),
+            serial=state.serial,
+            active=active,
+            idle=self.spec.other(active) if active is not None and state.weights.get(active) == ALL and not job else None,
+            is_balanced=is_balanced,
+            is_overridden=is_balanced and record is not None and bool(record.weights),
+            job=job,
+            has_fallen_back=state.has_fallen_back,
+            who="" if record is None else record.who,
+            why="" if record is None else record.why,
+            problem=("" if keys is None else self.record_problem(keys)) or self._file.problem,
+        )
+
+    def _proxy_status(self, node: str) -> ProxyStatus:
+        is_own = node == self._tools.node
+        report = self._report if is_own else None if self.keys is None else self.keys.reports.get(node)
+        is_reporting = is_own or (self.is_connected and node in self._tools.gates.living())
+        problem = "" if report is None else report.problem
+        if not is_reporting and self.is_connected and (report is None or report.actual != self._state.weights):
+            problem = "its agent is unreachable, so the proxy keeps its last weights"
+        elif not is_reporting:
+            problem = ""
+        return ProxyStatus(node, {} if report is None else report.actual, 0 if report is None else report.serial, is_reporting, problem)
+
+    # -------------------------------------------------------------- following
+
+    async def _run(self) -> None:
+        while True:
+            self._bell.clear()
+            try:
+                await self._poll()
+            except Exception:  # a bug must not end the fallback
+                log.exception("traffic.internal_error", traffic=self.name)
+            record = self._state.record
+            await wait_for_event(self._bell, ROLLOUT_POLL_S if record is not None and record.is_provisional else POLL_S)
+
+    async def _poll(self) -> None:
+        node, keys, before = self._tools.node, self.keys, self._state
+        silent_s = observer_elapsed_s(self._record_changed, self._tools.clock.now())
+        sides = {side: self._side_state(side) for side in self.spec.sides}
+        state = self._state = traffic.next_state(self.spec, before, None if keys is None else keys.shared, sides, silent_s)
+        self._note(before, state)
+        stored = None if keys is None else keys.reports.get(node)
+        if self._proxy is not None and state.weights:
+            previous = self._report if self._report is not None and self._report.counts else stored
+            self._report = await self._proxy.poll(state, previous or ProxyReport())
+        await self._file.save(state)
+        if self._proxy is not None and self._report is not None and self._report != stored and self.is_connected:
+            with contextlib.suppress(CoordinationError):
+                await self.store.report(node, self._report)
+
+    def _note(self, before: SplitState, state: SplitState) -> None:
+        audit = self._tools.audit
+        if state.abandoned_job != before.abandoned_job:
+            sentence = f"traffic {self.name}: rollout {state.abandoned_job} no longer runs or cannot be reached; falling back"
+            audit.warn(EventKind.TRAFFIC_FELL_BACK, None, None, sentence, traffic=self.name, job=state.abandoned_job)
+        if state.weights != before.weights:
+            audit.note(EventKind.TRAFFIC_CHANGED, None, None, f"traffic {self.name}: {weights_text(state.weights)}", traffic=self.name)
+
+    # -------------------------------------------------------------- by hand
+
+    async def set_weights(self, given: Weights | None, who: str, why: str, *, is_forced: bool) -> int:
+        """Store an operator's weights, or with None end an override, and return the serial. An open rollout then ends as aborted."""
+        if given is None and self.spec.balance_hold_s is None:
+            raise RequestRefused(f"{self.name} has no `balance`, so there is no override to release")
+        try:
+            weights = {} if given is None else traffic.completed(self.spec, given)
+        except ValueError as error:
+            raise RequestRefused(str(error)) from None
+        for _attempt in range(WRITE_ATTEMPTS):
+            keys = await self.store.read()
+            self._refuse_dead_sides(weights, keys, is_forced=is_forced)
+            stored = traffic.stored_record(self.spec, keys.shared)
+            active = max(self.spec.sides, key=lambda side: (weights.get(side, 0), side == stored.active))
+            serial = max(stored.serial, keys.shared.highest_serial, self._state.serial) + 1
+            if await self.store.write(TrafficRecord(serial, active, weights, who=who, why=why), keys.index):
+                return serial
+        raise RequestRefused("the weights were changed concurrently. Try again")
+
+    def _refuse_dead_sides(self, weights: Weights, keys: SplitKeys, *, is_forced: bool) -> None:
+        for side in () if is_forced else self.sides().values():
+            reports = ((node, keys.reports[node]) for node in self.nodes if node in keys.reports and node in self._tools.gates.living())
+            reasons = [f"on {node}, {report.missing[side.name]}" for node, report in reports if side.name in report.missing]
+            reasons += [f"it is unhealthy ({side.sentence})"] if side.is_healthy is False else []
+            if reasons and weights.get(side.name, 0) > (side.weight or 0):
+                raise RequestRefused(f"cannot send more traffic to {side.name}: {reasons[0]}. To do so anyway, add --force")
+
+
+def _without_beat(keys: SplitKeys) -> object:
+    record = keys.shared.record
+    return None if record is None else replace(record, beat=0), keys.shared.open_job

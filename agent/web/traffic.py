@@ -1,0 +1,45 @@
+"""/api/v1/traffic: show traffic splits, and set their weights by hand. Rollouts are jobs."""
+
+from __future__ import annotations
+
+import asyncio
+
+from aiohttp import web
+from pydantic import Field
+
+from agent.configuration.section import Name
+from agent.reporting.traffic_status import WeightsAccepted
+from agent.web.api import ASK_S, OperatorRequest, answer, json_body, one_line, who_asks
+from agent.web.source import SplitSource, StatusSource
+
+
+class WeightsBody(OperatorRequest):
+    """A side that is not named gets the rest. `force` allows more traffic for a side that is unhealthy or missing."""
+
+    weights: dict[Name, int] = Field(max_length=2)
+    force: bool = False
+
+
+async def read(source: StatusSource, request: web.Request) -> web.Response:
+    return answer(_split(source, request).status())
+
+
+async def set_weights(source: StatusSource, request: web.Request) -> web.Response:
+    split, body = _split(source, request), await json_body(WeightsBody, request)
+    async with asyncio.timeout(ASK_S):
+        serial = await split.set_weights(body.weights, who_asks(request, body.who), one_line(body.why), is_forced=body.force)
+    return answer(WeightsAccepted(serial), 202)
+
+
+async def release(source: StatusSource, request: web.Request) -> web.Response:
+    split, body = _split(source, request), await json_body(OperatorRequest, request)
+    async with asyncio.timeout(ASK_S):
+        serial = await split.set_weights(None, who_asks(request, body.who), one_line(body.why), is_forced=False)
+    return answer(WeightsAccepted(serial), 202)
+
+
+def _split(source: StatusSource, request: web.Request) -> SplitSource:
+    split = source.split(request.match_info["name"])
+    if split is None:
+        raise web.HTTPNotFound(text="unknown traffic split; if it was added recently, reload this agent's configuration")
+    return split

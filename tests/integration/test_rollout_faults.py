@@ -1,0 +1,150 @@
+"""Rollouts while agents, Consul, proxies and sides fail, and weights that an operator sets."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+
+import aiohttp
+import pytest
+
+from tests.polling import eventually_async, holds_async, limit_s
+from tests.servers.traffic import BLUE, EDGES, GREEN, ROLLOUT, shop_behind
+from tests.servers.weighted_proxies import answers
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+QUARTER = {"blue": 75, "green": 25}
+STAYS_AT_A_QUARTER = ROLLOUT | {"steps": [25, 100], "hold": "30m"}
+
+
+async def started(shop, *words):
+    """The ID of a rollout that has reached 25 % on both proxies."""
+    _, job = await shop.rollout("--detach", *words)
+    await shop.until_weights(QUARTER)
+    return job["identity"]
+
+
+async def ended(shop, identity, node="ops"):
+    code, out, _ = await shop.run("job", "show", identity, "--follow", "--output", "json", node=node)
+    return code, json.loads(out)
+
+
+async def test_another_agent_finishes_the_rollout_of_one_that_was_killed(tmp_path):
+    async with shop_behind("haproxy", tmp_path, rollout=ROLLOUT | {"steps": [25, 100], "hold": "10s"}) as shop:
+        shop.send_traffic()
+        identity = await started(shop)
+        await eventually_async(lambda: shop.sides["green"].requests > 20)
+        runner = json.loads((await shop.run("job", "show", identity, "--output", "json"))[1])["node"]
+        await shop.kill(runner)
+        if runner in EDGES:  # as systemd would; a proxy without its agent ends the rollout
+            shop.start(runner)
+        code, job = await ended(shop, identity, "edge1")
+        assert (code, shop.failures) == (0, {})
+        assert [event["sentence"] for event in job["events"]].count("send 25 % to green") == 2
+        await shop.until_weights(GREEN, "edge1")
+
+
+@pytest.mark.timed
+async def test_without_consul_each_proxy_returns_to_the_old_side_and_stays_there(tmp_path):
+    async with shop_behind("traefik", tmp_path, rollout=STAYS_AT_A_QUARTER) as shop:
+        shop.send_traffic()
+        identity = await started(shop)
+        shop.consul.kill()
+        stopped_s = time.monotonic()
+        await shop.kill("edge2")  # it has only its disk to go by
+        shop.start("edge2")
+        for node in EDGES:
+            await shop.until(lambda split, node=node: {proxy.node: proxy.weights for proxy in split.proxies}[node] == BLUE, node)
+        assert time.monotonic() - stopped_s < limit_s(40)
+        print(f"back after {time.monotonic() - stopped_s:.1f} s")  # noqa: T201 - with -s
+        assert await shop.served_by() == [{"blue"}] * 2
+
+        requests = shop.sides["green"].requests
+        await asyncio.to_thread(shop.consul.start)
+        await shop.until(lambda split: not split.job)
+        code, job = await ended(shop, identity)
+        assert (code, job["outcome"], shop.sides["green"].requests, shop.failures) == (1, "failed", requests, {})
+
+
+async def test_a_proxy_without_its_agent_ends_the_rollout_and_is_named(tmp_path):
+    async with shop_behind("haproxy", tmp_path, rollout=STAYS_AT_A_QUARTER) as shop:
+        identity = await started(shop)
+        await shop.kill("edge2")
+        code, job = await ended(shop, identity)
+        assert (code, "may still send traffic to green: edge2" in job["sentence"]) == (1, True)
+        assert await shop.served_by() == [{"blue"}, {"blue", "green"}]
+        async with aiohttp.ClientSession() as session, session.get(f"http://{shop.api['edge1']}/metrics") as response:
+            metrics = (await response.text()).splitlines()
+        assert [line for line in metrics if line.startswith("quorate_traffic_differs")] == [
+            'quorate_traffic_differs{proxy="edge1",traffic="shop"} 0.0',
+            'quorate_traffic_differs{proxy="edge2",traffic="shop"} 1.0',
+        ]
+        shop.start("edge2")
+        await shop.until_weights(BLUE)
+
+
+async def test_traffic_never_returns_to_an_unhealthy_old_side(tmp_path):
+    async with shop_behind("nginx", tmp_path, rollout=STAYS_AT_A_QUARTER) as shop:
+        identity = await started(shop)
+        shop.sides["blue"].is_healthy = False
+        for node in shop.api:
+            await shop.until(lambda split: split.sides[0].is_healthy is False, node)
+        assert (await shop.run("job", "abort", identity))[0] == 0
+        assert (await shop.until(lambda split: split.has_fallen_back)).weights == QUARTER
+        assert (await shop.run("rollout", "shop"))[0] == 1
+        assert (await shop.run("traffic", "shop", "--set", "blue=100"))[0] == 1
+        assert await shop.served_by() == [{"blue", "green"}] * 2
+
+        shop.sides["blue"].is_healthy = True
+        await shop.until_weights(BLUE)
+        identity = await started(shop)
+        shop.sides["green"].is_healthy = False
+        assert (await ended(shop, identity))[1]["outcome"] == "failed"
+        assert await shop.served_by() == [{"blue"}] * 2
+
+
+@pytest.mark.timed
+async def test_weights_set_by_hand_abort_a_rollout_and_survive_a_reload_and_the_loss_of_consuls_data(tmp_path):
+    async with shop_behind("haproxy", tmp_path, rollout=STAYS_AT_A_QUARTER) as shop:
+        identity = await started(shop)
+        code, _, error = await shop.run("rollout", "shop", node="edge1")
+        assert (code, identity in error) == (1, True)
+        for weights in ("blue=0,green=0", "blue=60,green=60", "red=100"):
+            assert (await shop.run("traffic", "shop", "--set", weights))[0] == 1
+        assert (await shop.run("traffic", "shop", "--set", "green=100", node="edge2"))[0] == 0
+        assert await shop.served_by() == [{"green"}] * 2
+        assert (await ended(shop, identity))[1]["outcome"] == "aborted"
+
+        haproxy = shop.proxies["edge1"]
+        haproxy.kill()
+        haproxy.start()
+        reloaded_s = time.monotonic()
+
+        async def serves_only_green():
+            return set(await answers(haproxy.clients, 10)) == {"green"}
+
+        await eventually_async(serves_only_green)
+        assert time.monotonic() - reloaded_s < limit_s(5)
+
+        shop.consul.servers[0].ask("/v1/kv/quorate?recurse", "DELETE")
+        await shop.kill("edge1")
+        shop.start("edge1")
+        assert (await shop.until(lambda split: split.problem, "edge1")).weights == GREEN
+        assert (await shop.run("rollout", "shop"))[0] == 1
+        assert await shop.served_by() == [{"green"}] * 2
+        assert (await shop.run("traffic", "shop", "--set", "green=100"))[0] == 0
+        assert (await shop.until(lambda split: not split.problem, "edge1")).active == "green"
+
+
+async def test_a_side_that_traefik_does_not_know_gets_no_traffic(tmp_path):
+    async with shop_behind("traefik", tmp_path, rollout=ROLLOUT | {"patience": "10s"}) as shop:
+        assert (await shop.run("traffic", "shop", "--set", "green=100"))[0] == 0
+        shop.send_traffic()
+        for proxy in shop.proxies.values():
+            proxy.change(proxy.services({"green": shop.sides["green"].port}))
+        code, job = await shop.rollout()
+        assert (code, job["outcome"], "Traefik has no service blue@file" in job["sentence"]) == (1, "refused", True)
+        assert (await shop.run("traffic", "shop", "--set", "blue=50"))[0] == 1
+        assert (await shop.run("traffic", "shop", "--set", "blue=100", "--force"))[0] == 3
+        await holds_async(lambda: {result for _, result in shop.seen} == {"green"}, 1)

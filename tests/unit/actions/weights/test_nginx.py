@@ -1,0 +1,57 @@
+import pytest
+
+from actions.base import ActionError
+from actions.weights.base import ProxyState
+from actions.weights.nginx import NginxWeightOptions, NginxWeights
+from tests.polling import eventually_async
+from tests.servers.weighted_proxies import answers, running
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def nginx(sides):
+    with running("nginx", sides) as server:
+        yield server
+
+
+def weights_of(nginx, **options):
+    return NginxWeights(NginxWeightOptions(**{"timeout": 60.0, **nginx.options, **options}))
+
+
+async def test_weights_are_applied_and_read_back_without_needless_reloads(nginx):
+    proxy, old_workers = weights_of(nginx, settings={"keepalive": "4"}), set(nginx.workers)
+    await proxy.update({"blue": 95, "green": 5})
+    await eventually_async(lambda: not old_workers & set(nginx.workers))
+    assert await answers(nginx.clients, 200) == {"blue": 190, "green": 10}
+    assert await proxy.read() == ProxyState({"blue": 95, "green": 5})
+    workers = nginx.workers
+    await weights_of(nginx, settings={"keepalive": "4"}).update({"blue": 95, "green": 5})
+    assert nginx.workers == workers
+
+
+async def test_a_file_that_nginx_rejects_is_restored(nginx):
+    await weights_of(nginx).update({"blue": 100, "green": 0})
+    before = nginx.file.read_text()
+    with pytest.raises(ActionError, match="unknown directive"):
+        await weights_of(nginx, settings={"no_such": "1"}).update({"blue": 0, "green": 100})
+    assert (nginx.file.read_text(), await weights_of(nginx).read()) == (before, ProxyState({"blue": 100, "green": 0}))
+
+
+async def test_a_stopped_nginx_starts_with_the_file(nginx):
+    nginx.kill()
+    nginx.file.unlink()
+    with pytest.raises(ActionError, match="nothing is listening"):
+        await weights_of(nginx).read()
+    with pytest.raises(ActionError, match="reload command"):
+        await weights_of(nginx).update({"blue": 0, "green": 100})
+    nginx.start()
+    assert await answers(nginx.clients, 4) == {"green": 4}
+
+
+async def test_a_reload_without_effect_is_an_error_and_is_not_repeated(nginx, tmp_path):
+    proxy = weights_of(nginx, reload=["/bin/sh", "-c", f"echo >> {tmp_path}/reloads"], timeout=2.0)
+    for _ in range(2):
+        with pytest.raises(ActionError, match="has not loaded"):
+            await proxy.update({"blue": 0, "green": 100})
+    assert (tmp_path / "reloads").read_text() == "\n"

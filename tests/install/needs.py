@@ -314,6 +314,7 @@ PARTS: Mapping[str, Part] = {
         ),
         _unpacked("Redis", "check a real Redis", "redis-server redis-tools", "usr/bin/redis-server usr/bin/redis-cli"),
         _unpacked("pgBackRest", "back up and restore Postgres", "pgbackrest", "usr/bin/pgbackrest"),
+        _unpacked("jq", "run the deployment script of the rollout example", "jq", "usr/bin/jq"),
         _unpacked("restic", "back up and restore Redis", "restic", "usr/bin/restic"),
         Part(
             name="SeaweedFS",

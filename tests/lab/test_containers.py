@@ -13,7 +13,9 @@ from pytest_docker.plugin import get_docker_services
 
 from tests.lab.containers import pods
 from tests.lab.containers.host import DockerHost, docker_host
+from tests.lab.containers.rollout import make_rollout_images
 from tests.lab.debian.manual import script_of
+from tests.plugins.left_out import require_part
 from tests.polling import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
@@ -143,3 +145,27 @@ def test_the_pods_fail_over_and_lose_nothing(docker: DockerHost, cluster: Client
     cluster.wait_until_whole("pods-pg-0-quorate-1")
     until(docker, "docker inspect -f '{{.State.Health.Status}}' pods-pg-0-quorate-1 | grep -x healthy")
     docker.shell("docker kill stranger")
+
+
+def test_the_rollout_example_deploys_a_good_version_and_rolls_a_bad_one_back(docker: DockerHost) -> None:
+    make_rollout_images(docker)
+    folder = docker.settings / "shop"
+    docker.shell(f"cp -r config/examples/rollout {folder}; sed -i 's/hold: 1m/hold: 2s, drain: 2s/' {folder}/quorate.yaml")
+    there = f"cd {folder}; PATH={require_part('jq').parent}:$PATH"
+    clients = f"curl -s --rate 50/s -w ' %{{http_code}}\\n' 'http://127.0.0.1:8000/[1-999999]' > {folder}/answers"
+
+    def deploy(image: str) -> tuple[int, set[str]]:
+        """The exit code, and the answers that clients got meanwhile."""
+        done = docker.attempt(f"{there}; {clients} & trap 'kill $!' EXIT; sh deploy.sh {image}")
+        print(done.stdout, done.stderr)  # noqa: T201 - shown when the test has failed
+        return done.returncode, set((folder / "answers").read_text(encoding="utf-8").splitlines()[:-1])
+
+    try:
+        docker.shell(f"{there}; docker compose up -d")
+        assert until(docker, "curl -sf http://127.0.0.1:8000/") == "1.0"
+        assert deploy("shop:1.1") == (0, {"1.0 200", "1.1 200"})
+        assert deploy("shop:1.2") == (1, {"1.1 200", "1.2 500"})
+        docker.shell(f"{there}; docker compose down -t 0; docker compose up -d")
+        assert until(docker, "curl -sf http://127.0.0.1:8000/") == "1.1"
+    finally:
+        docker.attempt(f"{there}; docker compose down -v -t 0")

@@ -1,10 +1,11 @@
 services:
   traefik:
-    image: ${TRAEFIK_IMAGE:-traefik:v3.6}
+    image: traefik:v3.6
     command:
       - --entrypoints.web.address=:80
       - --api.insecure=true                      # the API and the metrics are on port 8080, which is not published
       - --metrics.prometheus=true
+      - --global.checknewversion=false
       - --providers.docker.exposedbydefault=false
       - --providers.file.directory=/weights
     ports: ["${PORT:-8000}:80"]

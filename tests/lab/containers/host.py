@@ -53,7 +53,8 @@ def docker_host() -> Iterator[DockerHost]:
         (folder / "cli-plugins" / "docker-compose").symlink_to(require_part("Compose"))
         docker = DockerHost(host, folder)
         docker.shell("mount -t tmpfs none /run")  # for its socket and its images, which a disk takes a minute to forget
-        options = ("--data-root=/run/data", "--bip=198.51.100.1/24", f"--cgroup-parent={group_for_containers()}")
+        networks = ("--bip=198.51.100.1/24", "--default-address-pool=base=203.0.113.0/24,size=26")
+        options = ("--data-root=/run/data", *networks, f"--cgroup-parent={group_for_containers()}")
         host.keep("docker", [str(require_part("Docker")), *options], folder / "docker.log")
         try:
             eventually(lambda: docker.attempt("docker ps").returncode == 0, PATIENCE_S, "the engine answers")

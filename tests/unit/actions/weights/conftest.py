@@ -1,3 +1,5 @@
+"""The application behind each proxy."""
+
 import pytest
 
 from tests.servers.weighted_proxies import two_sides

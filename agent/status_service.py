@@ -118,7 +118,7 @@ class StatusService:
         """Everything this node has to say, as of now."""
         now = self._clock.now()
         age_s = self._answered_age_s(now)
-        gates, is_cut_off = self.gates(), self._gates is not None and self._gates.is_cut_off
+        gates, is_cut_off = self.gates(), any(each is not None and each.is_cut_off for each in (self._gates, self.traffic))
         document = StatusDocument(
             version=agent.__version__,
             node=self._node,

@@ -88,7 +88,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         for side, name in self._services.items():
             service = await self._service(name)
             if service is None:
-                missing[side] = f"Traefik has no service {name}"
+                missing[side] = f"Traefik has no service {name} (the side is stopped, or the name is wrong)"
             elif service.status == "disabled":
                 missing[side] = f"Traefik has disabled the service {name}{quoted('; '.join(service.error))}"
         return ProxyState(await self._weights(), missing)

@@ -249,6 +249,7 @@ class KnownAgents:
 
     api: Mapping[str, str]
     groups: tuple[str, ...]
+    splits: tuple[str, ...] = ()
 
     def first(self, node: str | None) -> str | None:
         """The node that is asked first: this one, if anybody can tell which it is."""
@@ -268,7 +269,8 @@ def agents_in(path: Path) -> KnownAgents | None:
         return None
     found = {name: _address(node) for name, node in nodes.items()}
     known = {name: address for name, address in found.items() if address is not None}
-    return KnownAgents(known, tuple(sorted(groups))) if known and len(known) == len(found) else None
+    splits = tuple(traffic) if isinstance(traffic := document.values.get("traffic"), dict) else ()
+    return KnownAgents(known, tuple(sorted(groups)), splits) if known and len(known) == len(found) else None
 
 
 def _address(node: Tree) -> str | None:

@@ -88,7 +88,7 @@ def traffic(
         list[str] | None,
         typer.Option("--set", metavar="SIDE=PERCENT", help="Set the weights; the other side gets the rest.", show_default=False),
     ] = None,
-    force: Annotated[bool, typer.Option("--force", help="With --set: also if the side is unhealthy or missing.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="With --set: also if the side is unhealthy or was rolled back.")] = False,
     release: Annotated[bool, typer.Option("--release", help="Let `balance` decide the weights again.")] = False,
 ) -> None:
     """Show the weights of a traffic split on each proxy, or set them.
@@ -100,22 +100,34 @@ def traffic(
     """
     if (weights and release) or (force and not weights) or (name is None and (weights or release)):
         raise UsageError("expected NAME with either --set or --release, and --force only with --set")
-    given, configuration = _weights(weights or []), asked.configuration()
-    if not configuration.traffic:
-        raise UsageError("the configuration has no traffic section")
+    given = _weights(weights or [])
     if name is None:
+        configuration = asked.configuration()
+        if not configuration.traffic:
+            raise UsageError("the configuration has no traffic section")
         _show([split_client(asked, configuration, each).read(TrafficStatus, _path(each)) for each in configuration.traffic], asked.output)
         return
-    client = split_client(asked, configuration, name)
+    client = _client(asked, name)
+    response = client.get(_path(name))
     if not given and not release:
-        _show(client.read(TrafficStatus, _path(name)), asked.output)
+        _show(response.parsed(TrafficStatus), asked.output)
         return
     body = {"who": who(), "why": reason, **({} if release else {"weights": given, "force": force})}
-    response = client.post(f"{_path(name)}/release" if release else _path(name), body, is_repeatable=True)
+    response = client.preferring(response.node).post(f"{_path(name)}/release" if release else _path(name), body, is_repeatable=True)
     status, waiting = _await_proxies(client.preferring(response.node), name, response.parsed(WeightsAccepted).serial)
     _show(status, asked.output)
     if waiting:
         raise NobodyAnswered(f"the change is stored, but not confirmed by {', '.join(waiting)}")
+
+
+def _client(asked: Asked, name: str) -> ApiClient:
+    """Like `status`, this needs only the agents' addresses, so a mistake elsewhere in the file does not stop it in an emergency."""
+    from agent.cli.api_client import agents_in, client_at  # noqa: PLC0415 - slow; only when a command runs
+
+    known = agents_in(asked.config)
+    if known is not None and name in known.splits and (asked.node is None or asked.node in known.api):
+        return client_at(known.api, known.first(asked.node), asked.shown_token_file)
+    return split_client(asked, asked.configuration(), name)
 
 
 def _path(name: str) -> str:

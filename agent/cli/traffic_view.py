@@ -19,9 +19,9 @@ def traffic_lines(status: TrafficStatus) -> Iterator[tuple[str, bool]]:
         mode = f"{status.active} is active" if status.active else "the coordinator has not answered yet"
     yield f"traffic {status.name}: {weights_text(status.weights)} ({mode})", False
     if status.who and (status.is_overridden or not status.is_balanced):
-        yield f"  last changed by {status.who}{f': {status.why}' if status.why else ''}", False
+        yield f"  set by {status.who}{f': {status.why}' if status.why else ''}", False
     for side in status.sides:
-        yield f"  side {side.name}: {_health(side)}", bool(side.weight) and not side.is_healthy
+        yield f"  side {side.name}: {_health(side)}{_last_rollout(side)}", bool(side.weight) and not side.is_healthy
     for proxy in status.proxies:
         remark = f" ({proxy.problem})" if proxy.problem else "" if proxy.is_reporting else " (last report)"
         yield f"  proxy on {proxy.node}: {weights_text(proxy.weights)}{remark}", bool(proxy.problem)
@@ -33,3 +33,8 @@ def _health(side: SideStatus) -> str:
     if side.is_healthy:
         return "healthy again, returning in steps" if side.is_recovering else "healthy"
     return f"{'unknown' if side.is_healthy is None else 'unhealthy'} ({side.sentence})"
+
+
+def _last_rollout(side: SideStatus) -> str:
+    last = side.last_rollout
+    return "" if last is None else f"; last rollout: {last.why or last.job}{f' ({last.outcome})' if last.outcome else ''}"

@@ -34,6 +34,21 @@ class SplitSpec:
 
 
 @dataclass(frozen=True, slots=True)
+class LastRollout:
+    """The last rollout to a side. Its reason usually names the version that the side runs."""
+
+    may_grow: ClassVar[bool] = True
+    job: str
+    why: str
+    outcome: str
+    """That of the job; empty while it is open, and if it has ended without an undo."""
+
+    @property
+    def is_rejected(self) -> bool:
+        return self.outcome not in ("", "succeeded")
+
+
+@dataclass(frozen=True, slots=True)
 class TrafficRecord:
     """What the last rollout or operator has asked for. With `balance`, `weights` are an override, or empty."""
 
@@ -48,7 +63,10 @@ class TrafficRecord:
     """The weights apply only while that rollout runs."""
     beat: int = 0
     who: str = ""
+    """The operator who has set the weights by hand, if any."""
     why: str = ""
+    rollouts: Mapping[str, LastRollout] = field(default_factory=dict)
+    """By side."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from agent.decision.traffic import LastRollout
+
 
 @dataclass(frozen=True, slots=True)
 class SideStatus:
@@ -17,6 +19,7 @@ class SideStatus:
     """Why it is not healthy."""
     is_recovering: bool = False
     """With `balance`: it was unhealthy, and does not have its full share again yet."""
+    last_rollout: LastRollout | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +56,7 @@ class TrafficStatus:
     has_fallen_back: bool = False
     """This node has given up on the last rollout, which has not undone its weights."""
     who: str = ""
+    """The operator who has set the weights by hand, if any."""
     why: str = ""
     problem: str = ""
 

@@ -47,6 +47,8 @@ class Traffic:
         self.splits: dict[str, TrafficSplit] = {}
         self._watching: asyncio.Task[None] | None = None
         self._snapshot: Snapshot | None = None
+        self.is_cut_off = False
+        """The last request to the coordinator has failed."""
 
     async def take(self, configuration: Configuration) -> None:
         """Use this configuration from now on. The proxy of a split that was removed keeps its weights."""
@@ -72,7 +74,7 @@ class Traffic:
         return tuple(split.status() for _, split in sorted(self.splits.items()))
 
     async def stop(self) -> None:
-        watching, self._watching, self._snapshot = self._watching, None, None
+        watching, self._watching, self._snapshot, self.is_cut_off = self._watching, None, None, False
         if watching is not None and watching.cancel():
             await asyncio.wait({watching}, timeout=RETRY_S)
         await asyncio.gather(*(split.stop() for split in self.splits.values()))
@@ -88,6 +90,7 @@ class Traffic:
                 self._snapshot = await request
             except CoordinationError:
                 self._snapshot = None
+            self.is_cut_off = self._snapshot is None
             for split in self.splits.values():
                 split.hear(self._snapshot)
             await asyncio.sleep(RETRY_S if self._snapshot is None else GAP_S)

@@ -116,8 +116,11 @@ class TrafficSplit:
 
     def sides(self) -> Mapping[str, SideStatus]:
         found = {side: self._tools.gates.health(needs) for side, needs in self._needs.items()}
-        weights, recovering = self._state.weights, self._state.recovering
-        return {side: SideStatus(side, weights.get(side), each.is_well, said, side in recovering) for side, (each, said) in found.items()}
+        state, rollouts = self._state, {} if self._state.record is None else self._state.record.rollouts
+        return {
+            side: SideStatus(side, state.weights.get(side), health.is_well, sentence, side in state.recovering, rollouts.get(side))
+            for side, (health, sentence) in found.items()
+        }
 
     def _side_state(self, side: str) -> SideState:
         gates = self._tools.gates
@@ -206,19 +209,26 @@ class TrafficSplit:
             raise RequestRefused(str(error)) from None
         for _attempt in range(WRITE_ATTEMPTS):
             keys = await self.store.read()
-            self._refuse_dead_sides(weights, keys, is_forced=is_forced)
+            if not is_forced:
+                self._refuse_doubtful_sides(weights, keys)
             stored = traffic.stored_record(self.spec, keys.shared)
             active = max(self.spec.sides, key=lambda side: (weights.get(side, 0), side == stored.active))
             serial = max(stored.serial, keys.shared.highest_serial, self._state.serial) + 1
-            if await self.store.write(TrafficRecord(serial, active, weights, who=who, why=why), keys.index):
+            rollouts = {side: each for side, each in stored.rollouts.items() if not (each.is_rejected and weights.get(side))}
+            if stored.is_provisional and (new := self.spec.other(stored.active)) in rollouts and not weights.get(new):
+                rollouts[new] = replace(rollouts[new], outcome="aborted")
+            if await self.store.write(TrafficRecord(serial, active, weights, who=who, why=why, rollouts=rollouts), keys.index):
                 return serial
         raise RequestRefused("the weights were changed concurrently. Try again")
 
-    def _refuse_dead_sides(self, weights: Weights, keys: SplitKeys, *, is_forced: bool) -> None:
-        for side in () if is_forced else self.sides().values():
+    def _refuse_doubtful_sides(self, weights: Weights, keys: SplitKeys) -> None:
+        rollouts = traffic.stored_record(self.spec, keys.shared).rollouts
+        for side in self.sides().values():
             reports = ((node, keys.reports[node]) for node in self.nodes if node in keys.reports and node in self._tools.gates.living())
             reasons = [f"on {node}, {report.missing[side.name]}" for node, report in reports if side.name in report.missing]
             reasons += [f"it is unhealthy ({side.sentence})"] if side.is_healthy is False else []
+            if (last := rollouts.get(side.name)) is not None and last.is_rejected:
+                reasons.append(f"its last rollout did not pass (quorate job show {last.job})")
             if reasons and weights.get(side.name, 0) > (side.weight or 0):
                 raise RequestRefused(f"cannot send more traffic to {side.name}: {reasons[0]}. To do so anyway, add --force")
 

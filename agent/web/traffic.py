@@ -14,7 +14,7 @@ from agent.web.source import SplitSource, StatusSource
 
 
 class WeightsBody(OperatorRequest):
-    """A side that is not named gets the rest. `force` allows more traffic for a side that is unhealthy or missing."""
+    """A side that is not named gets the rest. `force` allows more traffic for a side that is unhealthy, missing or rolled back."""
 
     weights: dict[Name, int] = Field(max_length=2)
     force: bool = False

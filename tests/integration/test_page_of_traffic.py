@@ -20,7 +20,7 @@ async def test_the_page_shows_the_weights_the_rollout_and_a_proxy_that_differs(t
             await asyncio.to_thread(browser.open, f"http://{shop.api['ops']}/")
             _, job = await shop.rollout("--detach", "--reason", "<b>v1.4</b>")
             proxies = [f"proxy on {node} blue 75 %, green 25 %" for node in shop.proxies]
-            await page.lists("#traffic li", ["blue 75 %, healthy", "green 25 %, healthy", *proxies])
+            await page.lists("#traffic li", ["blue 75 %, healthy", "green 25 %, healthy; last rollout: <b>v1.4</b>", *proxies])
             await page.says("#traffic", f"quorate job abort {job['identity']}")
             widths = await page.run("return [...document.querySelectorAll('.weights span')].map((one) => one.offsetWidth)")
             assert widths[0] / sum(widths) == pytest.approx(0.75, abs=0.01)

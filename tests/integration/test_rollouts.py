@@ -42,7 +42,7 @@ async def test_a_good_version_goes_out_without_a_failed_request(kind, tmp_path):
             assert steps[2]["counts"]["new"]["requests"] >= 268
             assert steps[3]["counts"]["old"] == steps[2]["counts"]["old"]
         status = json.loads((await shop.run("traffic", "shop", "--output", "json", node="edge2"))[1])
-        assert (status["active"], status["idle"], status["why"]) == ("green", "blue", "v1.4")
+        assert (status["active"], status["idle"], status["sides"][1]["last_rollout"]["why"]) == ("green", "blue", "v1.4")
 
 
 @pytest.mark.timed
@@ -66,6 +66,8 @@ async def test_a_bad_version_is_rolled_back_although_its_checks_pass(kind, fault
         assert failed_s[-1] - failed_s[4] < limit_s(10)
         print(f"{len(failed_s)} failed, the last {failed_s[-1] - failed_s[4]:.1f} s after the fifth")  # noqa: T201 - with -s
         assert (await shop.until_weights(BLUE)).active == "blue"
+        code, _, error = await shop.run("traffic", "shop", "--set", "green=100")
+        assert (code, job["identity"] in error) == (1, True)
 
 
 async def test_with_traefik_a_slow_version_is_rolled_back(tmp_path):

@@ -98,7 +98,8 @@ class WeightedHAProxy(HAProxyServer):
 
     def __init__(self, ports: Mapping[str, int]):
         super().__init__(require_part("HAProxy"), {"b1": ports["blue"], "b2": ports["blue"], "g1": ports["green"]})
-        self.backend = "  balance roundrobin\n  retries 0\n  option abortonclose\n  cookie side insert indirect\n"
+        self.backend = "  balance roundrobin\n  retries 0\n  cookie side insert indirect\n"
+        self.backend += "  timeout server 8s\n  http-request set-timeout server 1h if { path /long }\n"
         self.backend += "".join(f"  server {name} 127.0.0.1:{port} cookie {name}\n" for name, port in self.servers.items())
         self.servers, self.mode = {}, "http"
         self.clients = f"http://127.0.0.1:{self.port}"

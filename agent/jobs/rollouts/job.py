@@ -16,7 +16,7 @@ from agent.configuration.traffic import Steps
 from agent.coordination.traffic import SplitKeys
 from agent.decision.canary import Comparison, Counts, Margins
 from agent.decision.rollout import Judgement, Outcome, StepRules, StepView, judge_step
-from agent.decision.traffic import ALL, TrafficRecord, stored_record
+from agent.decision.traffic import ALL, LastRollout, TrafficRecord, stored_record
 from agent.jobs.contract import JobAborted, JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
 from agent.jobs.record import Place, Step
 from agent.jobs.rollouts.observer import StepObserver, reports_for, unconfirmed
@@ -118,8 +118,9 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             Step("activate", f"make {new} the active side", Place.ANY, limit_s, no_return=True),
         )
         results = RolloutResults(new, old, record.serial, percents, hold_s, settings.patience, settings.drain, margins)
-        lines = (*(step.title for step in steps), f"each step lasts at least {lasting(hold_s)}", *_limitations(margins))
-        return Plan(steps, results, undo=(Step("roll_back", f"return all traffic to {old}", Place.ANY, limit_s),), lines=lines)
+        durations = f"each step lasts at least {lasting(hold_s)}, and draining up to {lasting(settings.drain)}"
+        lines = (*(step.title for step in steps), durations, *_limitations(margins))
+        return Plan(steps, results, undo=(Step("roll_back", "roll back", Place.ANY, limit_s),), lines=lines)
 
     # -------------------------------------------------------------- steps
 
@@ -136,7 +137,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
                 return
             if view.elapsed_s >= min(READY_S, results.patience_s):
                 raise JobRefused(f"not ready after {lasting(view.elapsed_s)}: {problems[0]}")
-            context.progress(f"waiting: {problems[0]}")
+            context.progress(f"waiting up to {lasting(min(READY_S, results.patience_s))}: {problems[0]}")
 
     async def shift(self, context: Context) -> None:
         results, place = context.results, context.job.step - 1
@@ -172,7 +173,10 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
     async def activate(self, context: Context) -> None:
         results = context.results
         record = await self._write(context, ALL, is_final=True)
-        await self._await_proxies(context, record)
+        if missing := await self._await_proxies(context, record):
+            raise JobUndecided(
+                f"{results.new} is active, but keep {results.old} running, because these proxies may fall back to it: {missing}"
+            )
         context.conclude(f"{results.new} has all traffic; {results.old} is drained and may be stopped", _limitations(results.margins))
 
     async def roll_back(self, context: Context) -> None:
@@ -251,14 +255,15 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         while True:
             keys = await self._read(context)
             stored = self._own_record(context, keys)
-            share = (
-                (0 if stored.is_provisional and stored.job != job.identity else stored.weights[results.new]) if percent is None else percent
-            )
+            present = 0 if stored.is_provisional and stored.job != job.identity else stored.weights[results.new]
+            share = present if percent is None else percent
             weights = {side: share if side == results.new else ALL - share for side in self._split.spec.sides}
             if (stored.job, stored.weights, stored.is_provisional) == (job.identity, weights, not is_final):
                 return stored
-            active = results.new if is_final and percent == ALL else results.old
-            record = TrafficRecord(stored.serial + 1, active, weights, job.identity, not is_final, who=job.who, why=job.why)
+            outcome = (job.outcome or JobOutcome.SUCCEEDED).value if is_final else ""
+            active = results.new if outcome == JobOutcome.SUCCEEDED else results.old
+            rollouts = {**stored.rollouts, results.new: LastRollout(job.identity, job.why, outcome)}
+            record = TrafficRecord(stored.serial + 1, active, weights, job.identity, not is_final, rollouts=rollouts)
             with contextlib.suppress(CoordinationError):
                 if await self._split.store.write(record, keys.index):
                     return record
@@ -286,4 +291,4 @@ def _counts_text(rules: StepRules, counts: Comparison | None) -> str:
     if counts is None:
         return f"{rules.percent} %"
     new = [side(rules.new, counts.new)] if rules.percent else []
-    return f"{rules.percent} %, {'; '.join((*new, side(rules.old, counts.old)))}{' before' * (rules.percent == ALL)}"
+    return f"{rules.percent} %, {'; '.join((*new, side(rules.old, counts.old)))}{' at its last step' * (rules.percent == ALL)}"

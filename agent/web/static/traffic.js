@@ -44,7 +44,9 @@ function sideLine(side) {
   const level = side.is_healthy ? "good" : side.is_healthy === false && side.weight ? "bad" : "unknown";
   const healthy = side.is_recovering ? "healthy again, returning in steps" : "healthy";
   const health = side.is_healthy ? healthy : `${side.is_healthy === null ? "unknown" : "unhealthy"} (${side.sentence})`;
-  return within("li", null, symbol(level), element("strong", side.name), element("span", `${side.weight ?? "?"} %, ${health}`));
+  const last = side.last_rollout;
+  const version = last ? `; last rollout: ${last.why || last.job}${last.outcome && ` (${last.outcome})`}` : "";
+  return within("li", null, symbol(level), element("strong", side.name), element("span", `${side.weight ?? "?"} %, ${health}${version}`));
 }
 
 function proxyLine(proxy) {

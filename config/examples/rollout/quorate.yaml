@@ -2,7 +2,7 @@
 coordination:
   local: {path: /var/lib/quorate/coordination.sqlite}   # with several proxy hosts, use Consul
 nodes:
-  edge1: {}
+  edge1: {api: "127.0.0.1:8480"}
 checks:                                                 # directly at each side, not through the proxy
   blue: {type: http, url: "http://blue/health", severity: info}     # info: the idle side may be stopped
   green: {type: http, url: "http://green/health", severity: info}

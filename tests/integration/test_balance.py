@@ -23,7 +23,11 @@ async def test_weights_follow_the_nodes_and_a_cluster_that_flaps_stays_at_0(kube
         for side, cluster, nodes in (("blue", kubernetes, 3), ("green", other, 1)):
             for number in range(nodes):
                 cluster.add_node(f"{side}-{number}", "pool")
-            checks[side] = {"type": "cloudspace", "kubeconfig": str(cluster.kubeconfig(f"{side}.kubeconfig", {"token": READER}))}
+            checks[side] = {
+                "type": "cloudspace",
+                "cloudspace": side,
+                "kubeconfig": str(cluster.kubeconfig(f"{side}.kubeconfig", {"token": READER})),
+            }
         checks["blue-serves"] = {"type": "http", "url": "http://127.0.0.1:{blue}/health"}
         sides = {"blue": {"needs": ["blue", "blue-serves"]}, "green": {"needs": ["green"]}}
         async with shop_behind("haproxy", tmp_path, checks, sides=sides, balance={"by": "nodes", "hold": "10m"}) as shop:

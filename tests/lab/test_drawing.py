@@ -22,6 +22,7 @@ def test_a_seed_replays_its_rounds_whatever_was_drawn_before() -> None:
 def test_every_fault_is_drawn_but_those_that_undo_and_those_of_single_scenarios() -> None:
     drawn = {step.fault for each in MANY for step in each.steps}
     left_out = {Fault.CLOCK_STEP, Fault.KILL_BACKEND, Fault.END_SERVICE, Fault.DNS_DOWN, Fault.QUORATE_DOWN}
+    left_out |= {Fault.LINK_CUT, Fault.SITE_DOWN, Fault.SITE_UP, Fault.SITE_ISOLATED}  # the drawn rounds have no sites
     undo = {Fault.HEAL, Fault.HOST_UP, Fault.CONSUL_UP, Fault.DNS_UP, Fault.QUORATE_UP}
     assert drawn == {*(set(Fault) - undo - left_out), None}
 

@@ -103,7 +103,7 @@ def redis_reloads_only_once(stage: Stage) -> Moves:
     """The leader crashes while it takes writes, so its file is not known to have all that the other site has."""
     yield from _leads_alone_in_its_site(stage)
     _leader(stage).kill_service("it crashed")
-    yield from stage.until(stage.world.primary, 6.0)
+    yield from stage.until(lambda: stage.world.primary() is not None, 6.0)
     stage.expect(stage.world.primary(), PROGRESS, "the leader restarts its service again and again")
 
 

@@ -177,7 +177,7 @@ async def restarted() -> AsyncIterator[Cluster]:
         await before.group.until("RenewLease")
         old = before.group.stage
         async with cluster() as made:
-            stage, now = made.group.stage, before.group.stage.clock.now()
+            stage = made.group.stage
             for record in old.tools.remembered.state.kept_records:
                 await stage.tools.remembered.note_record(record)
             await stage.tools.remembered.note_seen(1, 9)
@@ -185,7 +185,7 @@ async def restarted() -> AsyncIterator[Cluster]:
             stage.tools.remembered = PersistentGroupState(stage.folder, GROUP.name)
             stage.knowledge.high = max(stage.knowledge.high, HighWaterMark(1, 9))
             stage.service.seen = replace(stage.service.seen, state=ServiceState.PRIMARY)
-            stage.watchdog.armed = Armed(1, now.after(1.2), "n")
+            stage.watchdog.armed = Armed(1, stage.clock.now().after(1.2), "n")  # only now, because the writes above can be slow
             made.cut()
             yield made
 

@@ -13,6 +13,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.traffic import Split
 from agent.configuration.wording import nearest
 from agent.toolkit.units import format_duration
+from checks.base import Level
 from checks.loading import is_plugin
 
 
@@ -99,6 +100,9 @@ def _balance(base: Path, split: Split, configuration: Configuration) -> Iterator
     for key in sorted({"rollout", "counts", "start"} & split.model_fields_set):
         yield Problem((*base, key), "a split with `balance` has no rollouts; remove this key")
     for side in split.sides if split.balance.by == "nodes" else ():
-        if cloudspace_check(configuration, split, side) is None:
+        if (check := cloudspace_check(configuration, split, side)) is None:
             path = (*base, "sides", side, "needs")
             yield Problem(path, "`by: nodes` requires a check of type cloudspace here; add one, or use `by: health`", (path, ("checks",)))
+        elif configuration.checks[check].type == "cloudspace" and configuration.checks[check].level is Level.LIVENESS:
+            sentence = f"the split {base[-1]} is balanced by nodes, which only `level: readiness` and `level: deep` count; set one of them"
+            yield Problem(("checks", check), sentence)

@@ -9,7 +9,7 @@ tests:
       - {series: 'quorate_traffic_differs{traffic="shop", proxy="edge2", instance="edge1"}', values: "0x4 1x16 0x16"}
       - {series: 'quorate_traffic_differs{traffic="shop", proxy="edge2", instance="ops"}', values: "0x4 1x16 0x16"}
     alert_rule_test:
-      - {alertname: QuorateTrafficDiffers, eval_time: 105s}
+      - {alertname: "QuorateTrafficDiffers", eval_time: 105s}
       - alertname: QuorateTrafficDiffers
         eval_time: 3m
         exp_alerts:

@@ -25,6 +25,7 @@ async def test_weights_follow_the_nodes_and_a_cluster_that_flaps_stays_at_0(kube
                 cluster.add_node(f"{side}-{number}", "pool")
             checks[side] = {
                 "type": "cloudspace",
+                "level": "readiness",
                 "cloudspace": side,
                 "kubeconfig": str(cluster.kubeconfig(f"{side}.kubeconfig", {"token": READER})),
             }

@@ -87,10 +87,10 @@ def passes(random, rate, errors, has_outage):
 @pytest.mark.parametrize(
     ("errors", "has_outage", "expected"),
     [
-        pytest.param((0.001, 0.001), False, (96, 100, 100), id="as good"),
-        pytest.param((0.02, 0.02), False, (58, 100, 98), id="2 % errors on both"),
-        pytest.param((0.001, 0.001), True, (98, 100, 100), id="both fail for 10 s"),
-        pytest.param((0.021, 0.001), False, (1, 0, 0), id="2 points more errors"),
+        pytest.param((0.001, 0.001), False, (100, 100, 100), id="as good"),
+        pytest.param((0.02, 0.02), False, (69, 100, 100), id="2 % errors on both"),
+        pytest.param((0.001, 0.001), True, (99.5, 100, 100), id="both fail for 10 s"),
+        pytest.param((0.021, 0.001), False, (1, 0.5, 0), id="2 points more errors"),
         pytest.param((1.0, 0.001), False, (0, 0, 0), id="fails every request"),
     ],
 )

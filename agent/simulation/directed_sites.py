@@ -100,7 +100,7 @@ def redis_reloads_in_its_site(stage: Stage) -> Moves:
 
 
 def redis_reloads_only_once(stage: Stage) -> Moves:
-    """The leader crashes while it takes writes, so its file is not known to have all that the other site has."""
+    """The leader crashes under write load, so its file is not known to have all that the other site has."""
     yield from _leads_alone_in_its_site(stage)
     _leader(stage).kill_service("it crashed")
     yield from stage.until(lambda: stage.world.primary() is not None, 6.0)
@@ -162,26 +162,25 @@ def _lose_east_and_recover(stage: Stage) -> Moves:
     yield from _recover_west(stage)
 
 
-def there_and_back(stage: Stage) -> Moves:
-    """Two planned moves, and a failover that must stay in the active site."""
+def _moved_there_and_back(stage: Stage) -> Moves:
     yield from _started(stage)
     for site in (WEST, EAST):
         stage.world.operator.move(stage.rng.choice(stage.world.voters))
         yield from _leads_in(stage, site)
         yield from stage.led()
         yield 3.0
+
+
+def there_and_back(stage: Stage) -> Moves:
+    """Two planned moves, and a failover that must stay in the active site."""
+    yield from _moved_there_and_back(stage)
     _leader(stage).power_off()
     yield from _leads_in(stage, EAST)
 
 
 def recovery_after_a_failback(stage: Stage) -> Moves:
     """The nodes still have their sessions in the coordinator to which they return."""
-    yield from _started(stage)
-    for site in (WEST, EAST):
-        stage.world.operator.move(stage.rng.choice(stage.world.voters))
-        yield from _leads_in(stage, site)
-        yield from stage.led()
-        yield 3.0
+    yield from _moved_there_and_back(stage)
     stage.strike("overwrite_key", _leader(stage))
     yield from stage.until(lambda: stage.world.primary() is None)
     stage.world.operator.attend(20.0)

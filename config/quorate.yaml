@@ -676,7 +676,7 @@ gates:                                 # conditions that a deployment, a CI job 
       #more_errors: 1%                  # allowed excess over the old side's error rate, in percentage points
       #slow: 300ms                      # Traefik: a longer request is slow; must be a bucket of its histogram
       #more_slow: 5%                    # allowed excess of slow requests
-    #counts:                            # default: the proxy's counters; `none` judges by the checks alone
+    #counts:                            # default: the proxy's counters; `none` relies on the checks alone
       #prometheus: http://192.0.2.41:9090
       #requests: sum(increase(http_requests_total{side="{side}"}[{window}]))
       #errors: sum(increase(http_requests_total{side="{side}", code=~"5.."}[{window}])) or vector(0)

@@ -1,4 +1,4 @@
-"""`quorate rollout` moves a split's traffic to its other side, judged by health. `quorate traffic` shows and sets the weights."""
+"""`quorate rollout` moves a split's traffic to its other side, if that is healthy. `quorate traffic` shows and sets the weights."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def traffic(
 ) -> None:
     """Show the weights of a traffic split on each proxy, or set them.
 
-    --set takes effect at once, is not judged, and aborts an open rollout. It exits with 0 when every proxy has confirmed the weights, and
+    --set takes effect at once, without steps, and aborts an open rollout. It exits with 0 when every proxy has confirmed the weights, and
     with 3 if one has not.
 
     Example: quorate traffic shop --set blue=100 --reason "v1.4 loses orders"

@@ -112,7 +112,7 @@ class Split(Section):
     rollout: Rollout = Rollout()
     """Settings for `quorate rollout`."""
     counts: Literal["none"] | PrometheusCounts | None = None
-    """Where a rollout gets its request counts. none: it is judged by the checks alone. Default: the proxy's counters."""
+    """Where a rollout gets its request counts. none: it relies on the checks alone. Default: the proxy's counters."""
     balance: Balance | None = None
     """Instead of rollouts, let the weights follow the checks."""
 

@@ -1,6 +1,6 @@
-"""Judges one step of a rollout: pass, wait, roll back, or give up for lack of evidence. Pure.
+"""Evaluates one step of a rollout: pass, wait, roll back, or give up for lack of evidence. Pure.
 
-Each step is judged on its own counts. If the steps were pooled, an outage that both sides shared would count against the new side, whose
+Each step uses only its own counts. If the steps were pooled, an outage that both sides shared would count against the new side, whose
 share has grown in between.
 """
 
@@ -15,7 +15,7 @@ from agent.decision.traffic import ALL
 
 MIN_REQUESTS = 20
 RECENT_S = 60.0
-"""A long step is also judged on this much of its end, so that a late failure is not diluted."""
+"""A long step is also evaluated on this much of its end, so that a late failure is not diluted."""
 UNCONFIRMED_S = 30.0
 
 

@@ -101,7 +101,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             raise JobRefused(f"{old} is already active" if given.to == old else f"unknown side {given.to}; the sides are {old} and {new}")
         old_side = split.sides()[old]
         if old_side.is_healthy is False or (record.is_provisional and not old_side.is_healthy):
-            way_out = f"To move the traffic unjudged: quorate traffic {self.subject} --set {new}=100"
+            way_out = f"To move all traffic at once: quorate traffic {self.subject} --set {new}=100"
             raise JobRefused(f"{old} is not healthy ({old_side.sentence}), so there is nothing to compare with or return to. {way_out}")
         if hold_s >= settings.patience:
             raise JobRefused(f"hold must be shorter than rollout.patience ({format_duration(settings.patience)})")
@@ -279,7 +279,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
 
 def _limitations(margins: Margins | None) -> tuple[str, ...]:
     if margins is None:
-        return ("judged by the checks alone; errors and latency are not compared (counts: none)",)
+        return ("only the checks are used; errors and latency are not compared (counts: none)",)
     return () if margins.slow is not None else ("latency is not compared; that needs Traefik's counters or counts.slow",)
 
 

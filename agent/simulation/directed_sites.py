@@ -108,16 +108,14 @@ def redis_reloads_only_once(stage: Stage) -> Moves:
 
 
 def switchover_stays_in_the_site(stage: Stage) -> Moves:
+    """The standby in the leader's site seems to be behind, because its heartbeat is late."""
     yield from stage.led()
     leader = _leader(stage)
     yield 2.0
-    for host in stage.world.members:
-        host.database.is_full = host.site == EAST and host is not leader  # it falls behind the others
-    yield 2.0
+    stage.strike("freeze_agent", next(host for host in stage.world.members if host.site == EAST and host is not leader), 1.5)
+    yield 0.9
     stage.ask(IntentKind.SWITCHOVER)
     yield from stage.until(lambda: not leader.database.serves)
-    for host in stage.world.members:
-        host.database.is_full = False
     yield from _leads_in(stage, EAST)
 
 
@@ -356,7 +354,7 @@ SCHEDULES: tuple[Directed, ...] = (
         "site-crash-sync", "It crashes, and the only candidate is elsewhere.", crash_stays_in_the_site, _three(28.0, SYNC, OTHER_SITE)
     ),
     _schedule(
-        "site-switchover", "A switchover names nobody, and the other site is ahead.", switchover_stays_in_the_site, _three(32.0, ASYNC)
+        "site-switchover", "A switchover names nobody, and the other site seems ahead.", switchover_stays_in_the_site, _three(32.0, ASYNC)
     ),
     _schedule("site-redis-reloads", "Redis is fenced, and every candidate is elsewhere.", redis_reloads_in_its_site, _with_appendonly),
     _schedule("site-redis-crash", "Redis crashes, and comes back with less data.", redis_reloads_only_once, _with_appendonly),

@@ -122,9 +122,12 @@ def fence_hung(ctx: Context) -> tuple[Command, ...]:
 
 
 def fence_for_another(ctx: Context) -> tuple[Command, ...]:
-    """A stopped server does not show how far its WAL goes, so a verdict on its data has to outlast the fence."""
-    is_outdated = ctx.engine.survives_a_crash and ctx.loss is not None and not ctx.loss.may_pass
-    return fence(safeguards.cannot_lead(ctx) or safeguards.defers(ctx), hands_over=is_outdated)(ctx)
+    return fence(safeguards.cannot_lead(ctx) or safeguards.defers(ctx), hands_over=is_outdated(ctx))(ctx)
+
+
+def is_outdated(ctx: Context) -> bool:
+    """A stopped server does not show how much data it has, so a verdict on its data has to outlast the fence."""
+    return ctx.loss is not None and not ctx.loss.may_pass
 
 
 def stop(cause: str, *, hurry: bool = False) -> Callable[[Context], tuple[Command, ...]]:
@@ -150,13 +153,18 @@ def start(ctx: Context) -> tuple[Command, ...]:
     return (StartService(conditions.epoch(ctx), isolated=is_chosen or ctx.may_have_diverged),)
 
 
+def disconnect(ctx: Context) -> tuple[Command, ...]:
+    is_connected = ctx.view.service.upstream is not None or ctx.view.service.receiving
+    return (StopReceiving(conditions.epoch(ctx)),) if is_connected and ctx.may_try(StopReceiving) else ()
+
+
 def keep_diverged(ctx: Context) -> tuple[Command, ...]:
     """A server that was running before it was held may still have an upstream, and the WAL archive."""
     service, last = ctx.view.service, ctx.view.outcomes.get(StartService.stored_as)
     if ctx.state is not ServiceState.STANDBY:
         return ()
     if service.upstream is not None or service.receiving:
-        return (StopReceiving(conditions.epoch(ctx)),) if ctx.may_try(StopReceiving) else ()
+        return disconnect(ctx)
     is_isolated = last is not None and cast("StartService", last.command).isolated
     return () if is_isolated else (StartService(conditions.epoch(ctx), isolated=True),)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from agent.decision import records, safeguards
+from agent.decision import records, safeguards, sites
 from agent.decision.command import (
     AgreeToForm,
     Command,
@@ -400,6 +400,14 @@ def must_stop_receiving(ctx: Context) -> bool:
         may_be_replaying = ctx.engine.survives_a_crash and ctx.loss is not None and service.stopped_for_epoch is None and not paused(ctx)
         return service.upstream is not None or service.receiving or may_be_replaying
     return ctx.engine.has_data and ctx.is_vacancy and ctx.record is not None and ctx.view.service.stopped_for_epoch != ctx.record.epoch
+
+
+def may_be_overwritten(ctx: Context) -> bool:
+    """The other site may be recovered without this replica's last writes. Redis would replace them as soon as it reaches its upstream."""
+    if ctx.view.standby_site is None or ctx.record is None or not ctx.engine.has_data or ctx.engine.survives_a_crash:
+        return False
+    is_cut_off = ctx.state is ServiceState.STANDBY and ctx.tenure is None and not ctx.view.service.receiving
+    return is_cut_off and not (ctx.is_site_active and sites.is_recent(ctx.view, ctx.view.coordination.answered, ctx.now))
 
 
 def must_start_anew(ctx: Context) -> bool:

@@ -298,6 +298,12 @@ TABLE: tuple[Rule, ...] = (
         command_builders.keep_diverged,
     ),
     _service(
+        "keep-cut-off",
+        "This Redis replica is cut off, and the group may be recovered without it. Disconnect it, so that no full sync replaces its data.",
+        conditions.may_be_overwritten,
+        command_builders.disconnect,
+    ),
+    _service(
         "follow",
         "Another member is the leader and the local history has not diverged from it. Replicate from it.",
         conditions.must_follow,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import cast
 
 from agent.decision.candidate import has_replay_backlog
-from agent.decision.command import FenceService, StartService, StopService
+from agent.decision.command import FenceService, StopService
 from agent.decision.context import Context
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import LeaseState
@@ -215,7 +215,7 @@ def wants_pause(ctx: Context) -> bool:
 def cannot_lead(ctx: Context) -> str:
     """Why this holder's service does not become writable, so that another member had better try; empty: it may yet."""
     since = ctx.memory.unwritable_since
-    if since is not None and observer_elapsed_s(since, ctx.now) < tries_for_s(ctx):
+    if since is not None and observer_elapsed_s(since, ctx.now) < tries_for_s(ctx) and not _came_back_with_less(ctx):
         return ""
     if promotion_keeps_failing(ctx):
         return "promotion keeps failing"
@@ -228,15 +228,14 @@ def cannot_lead(ctx: Context) -> str:
     return ""
 
 
+def _came_back_with_less(ctx: Context) -> bool:
+    """A restarted server has less data than another member. Waiting cannot help it, and the other member still takes its time."""
+    return ctx.state is ServiceState.STANDBY and not ctx.engine.survives_a_crash and ctx.loss is not None and not ctx.loss.may_pass
+
+
 def _may_reload_first(ctx: Context) -> bool:
     """What a server that is down has saved is known only once it runs. That is worth waiting for before the lead leaves the site."""
-    return ctx.state is ServiceState.DOWN and not ctx.engine.survives_a_crash and would_leave_the_site(ctx) and not _was_restarted(ctx)
-
-
-def _was_restarted(ctx: Context) -> bool:
-    """The service has been started in this outage, and was stopped again."""
-    start, since = ctx.view.outcomes.get(StartService.stored_as), ctx.memory.unwritable_since
-    return start is not None and start.ok and since is not None and observer_elapsed_s(since, start.ended) >= 0
+    return ctx.state is ServiceState.DOWN and not ctx.engine.survives_a_crash and would_leave_the_site(ctx)
 
 
 def tries_for_s(ctx: Context) -> float:

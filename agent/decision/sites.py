@@ -58,10 +58,10 @@ def must_move(view: View, now: Instant) -> bool:
 
 def _had_a_primary(view: View, now: Instant) -> bool:
     """A primary that was seen before a move to which this node consented proves nothing."""
-    return view.move_epoch <= view.highest_epoch and _is_recent(view, view.active_at, now)
+    return view.move_epoch <= view.highest_epoch and is_recent(view, view.active_at, now)
 
 
-def _is_recent(view: View, moment: Instant | None, now: Instant) -> bool:
+def is_recent(view: View, moment: Instant | None, now: Instant) -> bool:
     return moment is not None and holder_elapsed_s(moment, now) < evidence_lasts_s(view)
 
 
@@ -99,7 +99,7 @@ def is_active(view: View, now: Instant) -> bool:
         return True
     if is_superseded(view):
         return False
-    return _had_a_primary(view, now) or (_is_recent(view, view.standby_site.contact, now) and stands_by(view))
+    return _had_a_primary(view, now) or (is_recent(view, view.standby_site.contact, now) and stands_by(view))
 
 
 # ------------------------------------------------------------------ the view during a recovery

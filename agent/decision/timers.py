@@ -57,7 +57,8 @@ def _holder_bounds(ctx: Context) -> list[Bound]:
     if tenure is not None:
         bounds += [(tenure.last_sent, group.renew_s), (tenure.dated, ASK_AFTER_PERIODS * group.renew_s), (tenure.asked, group.renew_s)]
     if ctx.view.standby_site is not None:
-        bounds += [(moment, evidence_lasts_s(ctx.view)) for moment in (ctx.view.active_at, ctx.view.standby_site.contact)]
+        evidence = (ctx.view.active_at, ctx.view.standby_site.contact, ctx.view.coordination.answered)
+        bounds += [(moment, evidence_lasts_s(ctx.view)) for moment in evidence]
     bounds += [(flight.since, budget_s) for flight in ctx.view.in_flight if isinstance(flight.command, FenceService)]
     return bounds
 

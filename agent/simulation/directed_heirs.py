@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from actions.base import ActionError
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseState, Terms
 from agent.decision.view import ServiceState
 from agent.simulation.consul import Fate
+from agent.simulation.engines import EngineName, turned
 from agent.simulation.host import Host
-from agent.simulation.schedule import Directed, usual
+from agent.simulation.plan import Plan
+from agent.simulation.redis import Server
+from agent.simulation.schedule import WITH_WITNESS, Directed, plan_of, usual
 from agent.simulation.stage import Moves, Stage, writes_lease
 
 MOST_EPOCHS = 10
@@ -101,6 +106,38 @@ def fail_on_two(stage: Stage) -> Moves:
         stage.world.invariants.broken("progress-after-heal", f"{third.name} can lead, and {holder.name} and {heir.name} do not let it")
 
 
+def return_with_older_data(stage: Stage) -> Moves:
+    """The only Redis with all data has held the lease in vain several times, when the last primary returns from an old file."""
+    yield from stage.led()
+    holder, heir, _ = stage.cast()
+    assert isinstance(holder.database, Server)
+    yield 3.0
+    old_file = holder.database.saved
+    yield 3.0
+    holder.database.saved = old_file
+    mended: list[bool] = []
+
+    def refuse(_: Host) -> None:
+        if not mended:
+            raise ActionError("the schedule makes every promotion fail")
+
+    stage.at_step("PromoteService", "promote", refuse)
+    holder.power_off()
+    for _ in range(3):
+        yield from stage.until(lambda: heir.life is not None and heir.life.knowledge.tenure is not None and heir.database.is_running)
+        yield 3.0
+        stage.part_from_consul(heir)
+        yield from stage.until(lambda: not heir.database.is_running)
+        stage.join(heir.name, stage.world.consul.servers)
+    holder.power_on()
+    yield from stage.until(lambda: stage.record is not None and stage.record.is_vacant, 30.0)
+    mended.append(True)
+    yield from stage.until(lambda: stage.record is not None and stage.record.holder == holder.name, 2.0)
+    yield 3.0
+    is_kept = stage.record is not None and stage.record.holder == holder.name
+    stage.expect(not is_kept, "progress-after-heal", "a member with less data keeps the lease, although it may not be promoted")
+
+
 def outdated_standbys(stage: Stage) -> Moves:
     """Both standbys were started with settings that are too low by now. They are started anew while all is well, and can take over."""
     yield from stage.led()
@@ -159,7 +196,13 @@ def stay_starting(stage: Stage) -> Moves:
     third.database.state, third.database.receiving = ServiceState.STARTING, False
 
 
+def _redis_that_saves(seed: int) -> Plan:
+    plan = turned(plan_of(seed, replace(WITH_WITNESS, failsafe=False), lasts_s=85.0), EngineName.REDIS)
+    return replace(plan, saves_every_s=2.0, appends=False)
+
+
 SCHEDULES: tuple[Directed, ...] = (
+    Directed("back-with-older-data", "The last Redis primary returns with less data.", "loss", return_with_older_data, _redis_that_saves),
     Directed("stuck-starting", "A standby stays in recovery without accepting connections.", "late", stay_starting, usual(12.0)),
     Directed("busy-primary", "The primary is too busy to answer for 8 s.", "lab", work_without_answering, usual(patience_s=10.0)),
     Directed("outdated-standbys", "Both standbys were started so that a promotion would end them.", "late", outdated_standbys, usual(50.0)),

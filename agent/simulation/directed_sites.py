@@ -248,6 +248,24 @@ def standby_site_is_off(stage: Stage) -> Moves:
     yield from _leads_in(stage, EAST, SILENCE_S + 25)
 
 
+def replica_outlives_a_recovery(stage: Stage) -> Moves:
+    """East restarts from an old file and is recovered. West's Redis has the later writes, and reaches its upstream before Consul."""
+    yield from _started(stage)
+    yield 15.0 - stage.world.now_s
+    _cut_off(stage, EAST)
+    _power(stage, EAST, on=False)
+    _power(stage, EAST, on=True)
+    yield SILENCE_S + 10
+    stage.world.operator.type(stage.world.hosts["h1"], OrderRequest(OrderKind.RECOVER, "h1", (WEST,)))
+    yield from _leads_in(stage, EAST)
+    yield 2.0
+    stage.join("h4", ("h1", "h2"))
+    yield 3.0
+    _reconnect(stage)
+    yield 3.0
+    stage.expect(stage.world.situation_of("h4") == "diverged", SILENT_LOSS, "the replica with the later writes is not held")
+
+
 def _recover_west_by_mistake(stage: Stage) -> Moves:
     """Only the link is down."""
     yield from _started(stage)
@@ -336,6 +354,10 @@ def _without_persistence(seed: int) -> Plan:
     return replace(_two(80.0, engine=EngineName.REDIS)(seed), saves_every_s=None, appends=False)
 
 
+def _with_rare_saves(seed: int) -> Plan:
+    return replace(_two(115.0, engine=EngineName.REDIS)(seed), saves_every_s=10.0, appends=False, consul_apart=True)
+
+
 def _with_appendonly(seed: int) -> Plan:
     return replace(turned(_three(45.0, ASYNC)(seed), EngineName.REDIS), appends=True, runs_everywhere=False)
 
@@ -382,6 +404,7 @@ SCHEDULES: tuple[Directed, ...] = (
         _two(100.0, ONE_MEMBER),
     ),
     _schedule("standby-site-off", "The standby site is off during a failover and a power cut.", standby_site_is_off, _two(165.0)),
+    _schedule("replica-outlives-recovery", "A cut-off Redis has writes that were given up.", replica_outlives_a_recovery, _with_rare_saves),
     _schedule("mistaken-about-the-site", "A site is assumed down that is only cut off.", mistaken_about_the_site, _two(100.0)),
     _schedule("stale-site-returns", "A site that was recovered by mistake returns much later.", stale_site_returns, _two(113.0)),
     _schedule("both-sites-recovered", "Both sites are recovered in the same second.", both_recovered_at_once, _two(102.0)),

@@ -9,6 +9,7 @@ from agent.decision import candidate, command_builders, conditions, safeguards
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import ServiceState, ServiceView
 from agent.simulation.mutant import Mutant
+from agent.simulation.mutants_orders import returns
 from agent.simulation.mutants_restores import without_acknowledged_position
 from agent.simulation.mutants_service import row
 from agent.simulation.patching import everywhere
@@ -55,6 +56,14 @@ MUTANTS: tuple[Mutant, ...] = (
         "progress-after-heal",
         starts_are_waited_for,
         "stuck-starting",
+    ),
+    Mutant(
+        "waits-with-less-data",
+        "A Redis that has less data than another member keeps the lease for as long as one whose promotion fails.",
+        "loss",
+        "progress-after-heal",
+        returns(safeguards._came_back_with_less, value=False),
+        "back-with-older-data",
     ),
     Mutant("busy-is-dead", "A busy primary is killed as soon as a frozen one.", "lab", "progress-after-heal", busy_is_dead, "busy-primary"),
     Mutant(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
-from agent.decision import candidate, conditions, durability, order_advice, order_plan, safeguards, sites, succession
+from agent.decision import candidate, command_builders, conditions, durability, order_advice, order_plan, safeguards, sites, succession
 from agent.decision.context import Context
 from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord
@@ -13,8 +13,10 @@ from agent.decision.order import OrderRequest
 from agent.decision.view import MemberView, View
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.loop import GroupLoop
+from agent.simulation.losses import NAME as SILENT_LOSS
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_orders import PROGRESS, returns
+from agent.simulation.mutants_service import row
 from agent.simulation.patching import Bend, everywhere, member
 from agent.toolkit.instant import Instant
 
@@ -126,7 +128,7 @@ MUTANTS: tuple[Mutant, ...] = (
         "redis-reloads-for-ever",
         "A Redis that has come back with less data is restarted again, in order to keep the lead in its site.",
         PROGRESS,
-        returns(safeguards._was_restarted, value=False),
+        returns(command_builders.is_outdated, value=False),
         "site-redis-crash",
     ),
     _mutant(
@@ -168,6 +170,13 @@ MUTANTS: tuple[Mutant, ...] = (
         TWO_PRIMARIES,
         returns(sites.is_active, value=True),
         "old-site-boots",
+    ),
+    _mutant(
+        "cut-off-redis-keeps-its-upstream",
+        "A Redis replica that is cut off keeps its upstream while the other site is recovered.",
+        SILENT_LOSS,
+        lambda: row("keep-cut-off", command_builders.nothing),
+        "replica-outlives-recovery",
     ),
     _mutant(
         "site-evidence-lasts",

@@ -75,18 +75,19 @@ class Operator:
             host = world.rng.choice(world.voters)
             request = self.advised(host)
             if OrderKind.RECOVER in kinds:
-                self._repair_if_none_starts()
+                self._repair_damaged_files()
             if request is not None and request.kind in kinds and self._is_true(request):
                 cancel_after_s = world.rng.uniform(0.0, CANCELS_WITHIN_S) if world.rng.random() < cancel_share else None
                 self.type(host, request, think_s=world.rng.uniform(*THINKS_S), cancel_after_s=cancel_after_s, is_truthful=True)
 
         look()
 
-    def _repair_if_none_starts(self) -> None:
-        """`status` says to fix the server's error: no command helps if every member's file is damaged."""
-        servers = [host.database for host in self._world.members if isinstance(host.database, Server)]
-        if servers and all(server.is_unloadable for server in servers):
-            servers[0].is_unloadable, self._world.needs_person = False, True
+    def _repair_damaged_files(self) -> None:
+        """`status` says to fix the server's error: no command helps if every member's file is damaged, or any before the bootstrap."""
+        world = self._world
+        damaged = [host.database for host in world.members if isinstance(host.database, Server) and host.database.is_unloadable]
+        if damaged and (len(damaged) == len(world.members) or not world.highest_epoch):
+            damaged[0].is_unloadable, world.needs_person = False, True
 
     @staticmethod
     def advised(host: Host) -> OrderRequest | None:

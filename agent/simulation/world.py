@@ -103,7 +103,7 @@ class World:
         self.consuls = {self.hosts[servers[0]].site: Consul(self, servers) for servers in plan.consul_clusters}
         self.consul = next(iter(self.consuls.values()))
         """The one in which the newest lease was written."""
-        self._highest_epoch = 0
+        self.highest_epoch = 0
         for consul in self.consuls.values():
             consul.on_commit = partial(self._committed, consul)
         self.replication = self.parts.replication(self)
@@ -112,8 +112,8 @@ class World:
 
     def _committed(self, consul: Consul, commit: Commit) -> None:
         record = Invariants.record_in(commit.after)
-        if record is not None and record.epoch > self._highest_epoch:
-            self._highest_epoch = record.epoch
+        if record is not None and record.epoch > self.highest_epoch:
+            self.highest_epoch = record.epoch
             if consul is not self.consul:
                 self.consul, self.images = consul, []
         if consul is self.consul:
@@ -310,8 +310,17 @@ class World:
         is_blank = all(host.database.is_blank for host in self.members)
         is_destroyed = self.has_restored_disk and not self.invariants.has_complete_candidate()
         is_keyless = lease_key(GROUP) not in self.consul.store.entries
-        self.needs_person = self.needs_person or is_blank or is_destroyed or is_keyless or self._is_only_in_the_standby_site()
+        is_misplaced = self._is_only_in_the_standby_site() or self._chosen_member_lost_data()
+        self.needs_person = self.needs_person or is_blank or is_destroyed or is_keyless or is_misplaced
         return self.needs_person
+
+    def _chosen_member_lost_data(self) -> bool:
+        """The member that an operator chose restarted before its promotion, with less data than the plan showed."""
+        record = Invariants.record_in(self.consul.store.snapshot())
+        if record is None or not record.overrides or (last := record.overrides[-1]).node != record.holder:
+            return False
+        has_led = any(promotion.epoch >= last.epoch and not promotion.is_reserved for promotion in record.promotions)
+        return not has_led and self.hosts[last.node].database.position < last.position
 
     def _is_only_in_the_standby_site(self) -> bool:
         """Every Redis in the active site has restarted with less data than a member of the other site has."""

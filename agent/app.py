@@ -520,7 +520,7 @@ class App:
         if parts.peers is not None:
             await parts.peers.close()
         await parts.journal.close()
-        parts.records.close()
+        await parts.records.close()
         parts.folder.close()
         for name, sentence in last_words.items():
             if sentence is not None:

@@ -6,8 +6,10 @@ stop the agent, so nothing here raises on a full disk.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import re
+from collections import deque
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,6 +28,9 @@ from agent.toolkit.words import size_text
 MAX_FILES = 500
 MAX_BYTES = 1 << 20
 WRITE_TIMEOUT_S = 2.0
+QUIET_S = 1.0
+MAX_PENDING = 100
+"""Writing begins at half of this, even without a pause."""
 
 _NAME = re.compile(r"(\d{8})-[a-z0-9_-]+\.json")
 
@@ -87,7 +92,9 @@ class RecordRing:
     def __init__(self, folder: Path, files: list[Path]) -> None:
         self._folder = folder
         self._files = files
-        self._last: dict[str, tuple[str, ...]] = {}
+        self._pending: deque[DecisionRecord] = deque(maxlen=MAX_PENDING)
+        self._added = asyncio.Event()
+        self._writer: asyncio.Task[None] | None = None
         self._worker = Worker("quorate-records")
 
     @classmethod
@@ -96,31 +103,51 @@ class RecordRing:
         folder = private_folder(state_folder / "records")
         return cls(folder, sorted(file for file in folder.iterdir() if _NAME.fullmatch(file.name)))
 
-    async def offer(self, record: DecisionRecord, signature: tuple[str, ...]) -> Path | None:
-        """Write the record if `signature` (the rule, the commands that are no routine) is not the group's last. None: not written."""
-        group = record.view.group.name
-        if self._last.get(group) == signature:
-            return None
-        try:
-            path = await self._worker.run(lambda ticket: self._write(record, ticket), WRITE_TIMEOUT_S)
-        except (StorageError, CodecError, LateAnswer, OSError):
-            return None
-        self._last[group] = signature
-        return path
+    def add(self, record: DecisionRecord) -> None:
+        """Write the record once no other has come for QUIET_S. Encoding holds the GIL, which would slow down a failover."""
+        self._pending.append(record)
+        self._added.set()
+        if self._writer is None or self._writer.done():
+            self._writer = asyncio.create_task(self._write_when_quiet(), name="write decision records")
 
-    def close(self) -> None:
+    async def flush(self) -> None:
+        """Write all pending records now."""
+        for _ in range(len(self._pending)):
+            if self._pending and not await self._try_to_write(self._pending.popleft()):
+                self._pending.clear()
+
+    async def close(self) -> None:
+        if self._writer is not None:
+            self._writer.cancel()
+        await self.flush()
         self._worker.stop()
 
-    def _write(self, record: DecisionRecord, ticket: Ticket) -> Path | None:
+    async def _write_when_quiet(self) -> None:
+        while self._pending:
+            with contextlib.suppress(TimeoutError):
+                while len(self._pending) < MAX_PENDING // 2:
+                    self._added.clear()
+                    await asyncio.wait_for(self._added.wait(), QUIET_S)
+            await self.flush()
+
+    async def _try_to_write(self, record: DecisionRecord) -> bool:
+        """False if the disk does not respond."""
+        try:
+            with contextlib.suppress(StorageError, CodecError, OSError):
+                await self._worker.run(lambda ticket: self._write(record, ticket), WRITE_TIMEOUT_S)
+        except LateAnswer:
+            return False
+        return True
+
+    def _write(self, record: DecisionRecord, ticket: Ticket) -> None:
         content = dumps(record, indent=1)
         ticket.claim()
         number = int(self._files[-1].name[:8]) + 1 if self._files else 1
         path = self._folder / f"{number:08d}-{record.view.group.name}.json"
         if len(content) > MAX_BYTES:
-            return None
+            return
         while len(self._files) >= MAX_FILES:
             self._files[0].unlink(missing_ok=True)
             del self._files[0]
         replace_file(path, content, durable=False)
         self._files.append(path)
-        return path

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import agent
 from agent.decision.command import RenewLease
 from agent.decision.decide import Decision
@@ -22,7 +20,6 @@ class Recorder:
         self._clock = clock
         self._memory = Memory()
         self._signature: tuple[str, ...] = ()
-        self._writing: set[asyncio.Task[object]] = set()
 
     def decided(self, view: View, decision: Decision, now: Instant) -> None:
         """A turn was taken. What it went in with is kept when what it came out with differs from the turn before."""
@@ -32,10 +29,7 @@ class Recorder:
         if signature == self._signature:
             return
         self._signature = signature
-        record = record_of(memory, view, now, decision, self._clock.wall_s())
-        task = asyncio.create_task(self._ring.offer(record, signature), name="write decision record")
-        self._writing.add(task)
-        task.add_done_callback(self._writing.discard)
+        self._ring.add(record_of(memory, view, now, decision, self._clock.wall_s()))
 
 
 def record_of(memory: Memory, view: View, now: Instant, decision: Decision, wall_s: float) -> DecisionRecord:

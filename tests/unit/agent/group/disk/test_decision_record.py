@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import asyncio
 import json
 from dataclasses import replace
 from pathlib import Path
@@ -19,6 +20,7 @@ from agent.group.disk.decision_record import DecisionRecord, RecordRing, load_re
 from agent.toolkit.codec import CodecError, dumps, from_json, loads, to_json
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import Instant
+from tests.polling import eventually_async
 
 COMMANDS = sorted(
     (c for c in vars(command).values() if isinstance(c, type) and issubclass(c, Command) and c is not Command), key=lambda c: c.__name__
@@ -104,57 +106,62 @@ def names(folder: Path) -> list[str]:
     return sorted(file.name for file in (folder / "records").iterdir())
 
 
-async def test_a_record_is_written_when_the_decision_became_another(tmp_path: Path) -> None:
-    ring = RecordRing.open(tmp_path)
-    path = await ring.offer(RECORD, ("fence",))
-    assert path is not None
-    assert load_record(path) == RECORD
-    assert await ring.offer(RECORD, ("fence",)) is None
-    assert await ring.offer(replace(RECORD, rule="start"), ("start",)) is not None
-    assert await ring.offer(RECORD, ("fence",)) is not None
-    assert names(tmp_path) == ["00000001-pg.json", "00000002-pg.json", "00000003-pg.json"]
-    ring.close()
+async def store(folder: Path, *records: DecisionRecord) -> None:
+    ring = RecordRing.open(folder)
+    for record in records:
+        ring.add(record)
+    await ring.close()
 
 
-async def test_each_group_has_a_decision_of_its_own(tmp_path: Path) -> None:
-    ring = RecordRing.open(tmp_path)
+async def test_records_are_written_in_order_when_the_ring_is_closed(tmp_path: Path) -> None:
     other = replace(RECORD, view=replace(VIEW, group=replace(SPEC, name="redis")))
-    assert await ring.offer(RECORD, ("fence",)) is not None
-    assert await ring.offer(other, ("fence",)) is not None
-    assert await ring.offer(RECORD, ("fence",)) is None
+    await store(tmp_path, RECORD, other)
     assert names(tmp_path) == ["00000001-pg.json", "00000002-redis.json"]
-    ring.close()
+    assert [load_record(tmp_path / "records" / name) for name in names(tmp_path)] == [RECORD, other]
+
+
+async def test_records_are_written_after_a_pause(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(record_module, "QUIET_S", 0.01)
+    ring = RecordRing.open(tmp_path)
+    for name in ("00000001-pg.json", "00000002-pg.json"):
+        ring.add(RECORD)
+        await eventually_async((tmp_path / "records" / name).exists, 5, "the record is written")
+    await ring.close()
+
+
+async def test_without_a_pause_records_wait_until_many_are_pending(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(record_module, "QUIET_S", 3600)
+    monkeypatch.setattr(record_module, "MAX_PENDING", 6)
+    ring = RecordRing.open(tmp_path)
+    ring.add(RECORD)
+    ring.add(RECORD)
+    await asyncio.sleep(0.1)
+    assert names(tmp_path) == []
+    ring.add(RECORD)
+    await eventually_async((tmp_path / "records" / "00000003-pg.json").exists, 5, "all three are written")
+    await ring.close()
 
 
 async def test_the_oldest_records_go_also_those_of_an_earlier_life(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(record_module, "MAX_FILES", 3)
-    for life in range(3):
-        ring = RecordRing.open(tmp_path)
-        for number in range(2):
-            await ring.offer(RECORD, (str(life), str(number)))
-        ring.close()
+    for _ in range(3):
+        await store(tmp_path, RECORD, RECORD)
     (tmp_path / "records" / "note.txt").touch()
-    ring = RecordRing.open(tmp_path)
-    await ring.offer(RECORD, ("last",))
-    ring.close()
+    await store(tmp_path, RECORD)
     assert names(tmp_path) == ["00000005-pg.json", "00000006-pg.json", "00000007-pg.json", "note.txt"]
 
 
 async def test_a_record_that_is_too_large_is_not_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(record_module, "MAX_BYTES", 100)
-    ring = RecordRing.open(tmp_path)
-    assert await ring.offer(RECORD, ("fence",)) is None
+    await store(tmp_path, RECORD)
     assert names(tmp_path) == []
-    ring.close()
 
 
 async def test_a_full_disk_or_a_value_without_json_costs_the_record_and_nothing_else(tmp_path: Path) -> None:
-    ring = RecordRing.open(tmp_path)
+    await store(tmp_path)
     (tmp_path / "records" / "00000001-pg.json.new").symlink_to("/dev/full")
-    assert await ring.offer(RECORD, ("fence",)) is None
-    assert await ring.offer(replace(RECORD, wall_s=float("nan")), ("fence",)) is None
-    assert await ring.offer(RECORD, ("fence",)) is not None
-    ring.close()
+    await store(tmp_path, replace(RECORD, rule="full"), replace(RECORD, wall_s=float("nan")), RECORD)
+    assert [load_record(file) for file in (tmp_path / "records").iterdir()] == [RECORD]
 
 
 @pytest.mark.parametrize(("content", "message"), [(b"{", "invalid JSON"), (b'{"now": 1}', r"\$\.wall_s"), (None, "No such file")])

@@ -13,7 +13,6 @@ from agent.decision.situation import Situation
 from agent.engines.rules import decide
 from agent.group.disk.decision_record import DecisionRecord, RecordRing, load_record
 from agent.group.disk.decision_recorder import Recorder
-from tests.polling import eventually_async
 from tests.unit.agent.reporting.samples import NOW, StillClock, leading_view, record
 
 
@@ -32,7 +31,7 @@ class Kept:
         return decision
 
     async def records(self) -> list[DecisionRecord]:
-        await eventually_async(lambda: not self.recorder._writing, 5, "all is written")
+        await self.ring.flush()
         return [load_record(file) for file in sorted(self.folder.glob("*.json"))]
 
 
@@ -40,7 +39,7 @@ class Kept:
 async def kept(tmp_path: Path) -> AsyncIterator[Kept]:
     one = Kept(tmp_path)
     yield one
-    one.ring.close()
+    await one.ring.close()
 
 
 async def test_a_decision_is_kept_with_all_it_came_from(kept: Kept) -> None:
@@ -87,6 +86,6 @@ async def test_the_rule_is_the_one_whose_sentence_is_told(kept: Kept) -> None:
 
 
 async def test_a_disk_that_takes_nothing_holds_nobody_up(kept: Kept) -> None:
-    kept.ring.close()
+    await kept.ring.close()
     kept.turn(StartService(1))
     assert await kept.records() == []

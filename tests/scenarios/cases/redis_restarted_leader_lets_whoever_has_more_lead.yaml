@@ -6,11 +6,13 @@ given:
 expect:
   situation: promoting
   rules: [fence-failed-promotion]
-  commands: [{FenceService: {cause: Redis restarted without data that pg2 still has}}]
+  commands: [{FenceService: {cause: Redis restarted without data that pg2 still has, hands_over: true}}]
 then:
   - at: 0.2s
-    given: {service: {state: down, position: none, since: 0.1s ago}, outcomes: {FenceService: {ended: 0s ago}}}
+    given:
+      service: {state: down, position: none, since: 0.1s ago}
+      outcomes: {FenceService: {ended: 0s ago, command: {cause: Redis restarted without data that pg2 still has, hands_over: true}}}
     expect:
       situation: crashed
       rules: [give-up]
-      commands: [{VacateLease: {record.cause: "Redis stopped, and pg2 has data that it may not have saved"}}]
+      commands: [{VacateLease: {record.cause: quorate killed its service because Redis restarted without data that pg2 still has}}]

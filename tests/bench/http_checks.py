@@ -1,0 +1,208 @@
+"""Compares the CPU time of HTTP checks with blackbox_exporter's: `python -m tests.bench.http_checks [--checks 500] [--every-s 5]`.
+
+All contenders run at the same time and request the same number of URLs from one server, at the same interval. Each check opens a new
+connection, as both tools always do; the server counts requests and connections, and the table shows both. blackbox_exporter's own
+clients keep their connections and ask for no compression. They stand for Prometheus, and their CPU time is not counted.
+
+quorate is counted in full: scheduling, rise and fall, history and metrics, and on a node in a group also the check worker and the group.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import itertools
+import os
+import statistics
+import sys
+import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import aiohttp
+import yaml
+
+from agent.demo import client
+from agent.demo.supervisor import Program
+from agent.demo.throwaway_postgres import free_port
+from agent.monitoring.worker.handle import PARALLEL
+from agent.toolkit.http_session import open_session
+from agent.toolkit.processes import cpu_time_s, stat_fields
+from tests.bench.service_agents import ServiceAgents, service_agents
+from tests.install import debian, needs
+from tests.install.parts import Part, find_program
+from tests.integration.test_weight import pss_mb, workers_of
+from tests.polling import PATIENCE_S, eventually_async
+
+PACKAGE = "prometheus-blackbox-exporter"
+BLACKBOX = Part(
+    name="blackbox_exporter",
+    purpose="compare the cost of HTTP checks",
+    how=f"put {PACKAGE} on PATH",
+    find=lambda: find_program(PACKAGE),
+    obtain=lambda _: debian.unpack((PACKAGE,), (f"usr/bin/{PACKAGE}",)),
+    cost=f"unpacking {PACKAGE} into the cache (a few seconds)",
+)
+WARM_UP_S = 10
+RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok"
+
+
+class Target:
+    """An HTTP server that offers keep-alive. It counts by the first segment of the path, which names the contender."""
+
+    def __init__(self) -> None:
+        self.url = ""
+        self.requests: Counter[str] = Counter()
+        self.connections: Counter[str] = Counter()
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            for number in itertools.count():
+                name = (await reader.readuntil(b"\r\n\r\n")).split(b"/", 2)[1].decode()
+                self.requests[name] += 1
+                self.connections[name] += number == 0
+                writer.write(RESPONSE)
+        except (asyncio.IncompleteReadError, ConnectionError):
+            writer.close()
+
+
+@dataclass
+class Contender:
+    """One program under the supervisor, by its `name`."""
+
+    name: str
+    title: str
+    address: str
+    is_quorate: bool
+
+
+@dataclass
+class Bench:
+    agents: ServiceAgents
+    target: Target
+    checks: int
+    every_s: int
+
+    def urls(self, name: str) -> list[str]:
+        return [f"{self.target.url}/{name}/{number}" for number in range(self.checks)]
+
+    def start_quorate(self, name: str, title: str, *, has_group: bool) -> Contender:
+        address = f"127.0.0.1:{free_port()}"
+        tree = {
+            "coordination": {"local": {"path": str(self.agents.folder / f"{name}.sqlite")}},
+            "nodes": {name: {"api": address}},
+            "checks": {f"c{n}": {"type": "http", "url": url, "every": f"{self.every_s}s"} for n, url in enumerate(self.urls(name))},
+        }
+        self.agents.start(name, tree | ({"groups": {name: self.agents.group([name])}} if has_group else {}))
+        return Contender(name, title, address, is_quorate=True)
+
+    def start_blackbox(self, name: str, title: str) -> Contender:
+        address, config = f"127.0.0.1:{free_port()}", self.agents.folder / f"{name}.yaml"
+        module = {"prober": "http", "http": {"preferred_ip_protocol": "ip4", "follow_redirects": False}}
+        config.write_text(yaml.safe_dump({"modules": {"http_2xx": module}}), encoding="utf-8")
+        command = [str(BLACKBOX.find()), f"--config.file={config}", f"--web.listen-address={address}"]
+        self.agents.supervisor.start(Program(name, command, self.agents.folder / f"{name}.log"))
+        return Contender(name, title, address, is_quorate=False)
+
+    async def scrape(self, contender: Contender, *, in_batches: bool) -> None:
+        """Request each probe once per interval until cancelled: evenly spaced as Prometheus does, or on whole seconds as quorate does."""
+
+        async def repeat(url: str, offset_s: float) -> None:
+            for due_s in itertools.count(began_s + (int(offset_s) if in_batches else offset_s), self.every_s):
+                await asyncio.sleep(due_s - time.monotonic())
+                async with session.get(f"http://{contender.address}/probe", params={"target": url}) as response:
+                    assert b"\nprobe_success 1\n" in await response.read(), f"{contender.title}: a probe failed"
+
+        began_s = time.monotonic()
+        async with open_session(max_connections=PARALLEL) as session, asyncio.TaskGroup() as tasks:
+            for number, url in enumerate(self.urls(contender.name)):
+                tasks.create_task(repeat(url, self.every_s * number / self.checks))
+
+    def pids(self, contender: Contender) -> tuple[int, ...]:
+        pid = self.agents.pid(contender.name)
+        return pid, *workers_of(pid)
+
+    async def measure(self, contenders: Sequence[Contender], duration_s: float) -> dict[str, float]:
+        """Checks per CPU-second, by contender."""
+        pids = {each.name: self.pids(each) for each in contenders}
+
+        def used_s() -> dict[str, float]:
+            return {name: sum(cpu_time_s(stat_fields(pid)) for pid in each) for name, each in pids.items()}
+
+        before_s, before = used_s(), self.target.requests.copy()
+        await asyncio.sleep(duration_s)
+        return {name: (self.target.requests[name] - before[name]) / (after_s - before_s[name]) for name, after_s in used_s().items()}
+
+
+async def is_ready(contender: Contender) -> bool:
+    """Whether it listens, and for quorate whether all checks are healthy."""
+    if contender.is_quorate:
+        status = await client.ask_status(contender.address)
+        return status is not None and all(check.status == "healthy" for check in status.checks)
+    try:
+        async with open_session() as session, session.get(f"http://{contender.address}/-/healthy") as response:
+            return response.ok
+    except aiohttp.ClientError:
+        return False
+
+
+async def compare(bench: Bench, ours: Sequence[Contender], rounds: int, round_s: float) -> None:
+    spaced = bench.start_blackbox("spaced", "blackbox_exporter, probes evenly spaced")
+    batched = bench.start_blackbox("batched", "blackbox_exporter, one batch a second")
+    contenders = (spaced, batched, *ours)
+    for each in contenders:
+        await eventually_async(lambda each=each: is_ready(each), PATIENCE_S, f"{each.title} is ready")
+    async with asyncio.TaskGroup() as tasks:
+        scrapers = [tasks.create_task(bench.scrape(each, in_batches=each is batched)) for each in (spaced, batched)]
+        await asyncio.sleep(WARM_UP_S)
+        bench.target.requests.clear()
+        bench.target.connections.clear()
+        rates = [await bench.measure(contenders, round_s) for _ in range(rounds)]
+        requests, connections = bench.target.requests.copy(), bench.target.connections.copy()
+        for scraper in scrapers:
+            scraper.cancel()
+    say(f"{bench.checks} checks every {bench.every_s} s; median (range) of {rounds} rounds of {round_s:g} s; load {os.getloadavg()[0]:.1f}")
+    say("| | checks a second | connections a check | checks per CPU-second | relative to spaced | relative to batched | PSS |")
+    say("| --- " * 7 + "|")
+    for each in contenders:
+        await eventually_async(lambda each=each: is_ready(each), PATIENCE_S, f"{each.title} is still healthy")
+        cells = (
+            each.title,
+            f"{requests[each.name] / (rounds * round_s):.0f}",
+            f"{connections[each.name] / requests[each.name]:.2f}",
+            summary([rate[each.name] for rate in rates], 0),
+            *(summary([rate[each.name] / rate[peer.name] for rate in rates], 2) for peer in (spaced, batched)),
+            f"{sum(map(pss_mb, bench.pids(each))):.0f} MB",
+        )
+        say(f"| {' | '.join(cells)} |")
+
+
+def summary(values: Sequence[float], digits: int) -> str:
+    return f"{statistics.median(values):.{digits}f} ({min(values):.{digits}f}-{max(values):.{digits}f})"
+
+
+def say(line: str) -> None:
+    sys.stdout.write(f"{line}\n")
+
+
+async def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m tests.bench.http_checks", description=__doc__)
+    for option, default in (("--checks", 500), ("--every-s", 5), ("--rounds", 3), ("--round-s", 20)):
+        parser.add_argument(option, type=int, default=default)
+    options = parser.parse_args()
+    if needs.prepare_part(BLACKBOX, say) is not None:
+        raise SystemExit(1)
+    target = Target()
+    async with await asyncio.start_server(target.serve, "127.0.0.1", 0, backlog=1024) as server, service_agents() as agents:
+        target.url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        bench = Bench(agents, target, options.checks, options.every_s)
+        ours = (
+            bench.start_quorate("grouped", "quorate in a group: agent and check worker", has_group=True),
+            bench.start_quorate("alone", "quorate in no group: agent only", has_group=False),
+        )
+        await compare(bench, ours, options.rounds, options.round_s)
+
+
+if __name__ == "__main__":
+    asyncio.run(main())

@@ -17,6 +17,7 @@ from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.http_client import HEADER_NAME, HttpClient, HttpUrl, StatusCodes
+from checks.http_request import HttpRequest
 from checks.network import Progress, TargetCheck
 from checks.tls_trust import DAY_S, TlsCheckOptions, time_left
 
@@ -96,15 +97,14 @@ web:
 
     def __init__(self, level: Level, options: HttpOptions) -> None:
         super().__init__(level, options, options.url)
-        self._client = HttpClient(options.url, options.url, options.client_tls)
+        headers = {name: content.get_secret_value() for name, content in options.headers.items()}
+        self._request = HttpRequest(HttpClient(options.url, options.url, options.client_tls), options.method, options.url, headers)
 
     async def _ask(self, progress: Progress) -> Result:
         options = self.options
-        headers = {name: content.get_secret_value() for name, content in options.headers.items()}
         # Nothing of the body matters when no text is expected: it is not waited for.
         limit_bytes = 0 if options.expect_text is None else BODY_LIMIT_BYTES
-        async with self._client.open(progress, headers) as session:
-            answer = await session.ask(options.method, options.url, limit_bytes=limit_bytes)
+        answer = await self._request.send(progress, limit_bytes)
         facts = HttpFacts(answer.code, len(answer.body), answer.took_s, answer.certificate_expires_wall_s)
         answered = f"{options.url} returned HTTP {answer.code}"
         if not answer.is_one_of(options.expect_status):

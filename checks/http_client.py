@@ -8,14 +8,13 @@ from __future__ import annotations
 import re
 import ssl
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from functools import partial
 from typing import Annotated, TypeVar
 
 import aiohttp
-from aiohttp.connector import Connection
 from pydantic import AfterValidator, BeforeValidator, TypeAdapter, ValidationError
 from yarl import URL
 
@@ -79,6 +78,7 @@ class HttpResponse:
     headers: Mapping[str, str]
     took_s: float
     certificate_expires_wall_s: float | None = None
+    """Only `HttpRequest` reads it."""
 
     @property
     def text(self) -> str:
@@ -88,19 +88,6 @@ class HttpResponse:
     def is_one_of(self, expected: StatusCodes) -> bool:
         """Whether its code is among those, or in one of their classes."""
         return any(str(self.code) == each or (each.endswith("xx") and str(self.code)[0] == each[0]) for each in expected)
-
-
-class _Response(aiohttp.ClientResponse):
-    """Reads the server's certificate first, because a short response releases its connection before the caller sees it."""
-
-    certificate_expires_wall_s: float | None = None
-
-    async def start(self, connection: Connection) -> aiohttp.ClientResponse:
-        tls = None if connection.transport is None else connection.transport.get_extra_info("ssl_object")
-        if tls is not None and (chain := tls._sslobj.get_unverified_chain()):  # noqa: SLF001 - the public method (3.13) gives only DER
-            with suppress(ValueError):
-                self.certificate_expires_wall_s = float(ssl.cert_time_to_seconds(chain[0].get_info()["notAfter"]))
-        return await super().start(connection)
 
 
 class HttpClient:
@@ -126,11 +113,11 @@ class HttpClient:
         resolve = partial(resolve_as_step, progress, RESOLVER, at=self.at)
         progress.enter(CONNECTING)
         trace = _tells_when_connected(progress)
-        async with open_session(context, resolve=resolve, headers=headers, trace=trace, response_class=_Response) as session:
+        async with open_session(context, resolve=resolve, headers=headers, trace=trace) as session:
             try:
                 yield HttpSession(self.name, self._url, session, progress)
             except aiohttp.ClientError as error:
-                raise _explain(error, self.name) from None
+                raise explain_client_error(error, self.name) from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,8 +141,7 @@ class HttpSession:
             headers = dict(response.headers)
             if not response.content.at_eof():
                 response.close()
-        expires_wall_s = response.certificate_expires_wall_s if isinstance(response, _Response) else None
-        return HttpResponse(response.status, body, headers, self.progress.elapsed_s - began_s, expires_wall_s)
+        return HttpResponse(response.status, body, headers, self.progress.elapsed_s - began_s)
 
     async def get(self, path: str) -> HttpResponse:
         """A part of the server's API."""
@@ -180,11 +166,16 @@ class HttpSession:
         return HttpResponse(response.status, bytes(kept), dict(response.headers), self.progress.elapsed_s - began_s)
 
 
+def note_connected(progress: Progress) -> None:
+    """From now on a failure means that the server accepted the connection."""
+    progress.awaits = "HTTP"
+    if progress.step == CONNECTING:
+        progress.enter("waiting for the response")
+
+
 def _tells_when_connected(progress: Progress) -> aiohttp.TraceConfig:
     async def connected(*_: object) -> None:
-        progress.awaits = "HTTP"
-        if progress.step == CONNECTING:
-            progress.enter("waiting for the response")
+        note_connected(progress)
 
     trace = aiohttp.TraceConfig()
     trace.on_connection_create_end.append(connected)
@@ -208,7 +199,7 @@ def time_of(answer: HttpResponse, name: str) -> float:
         raise ProbeFailed(Reason.GARBAGE, f"{name} sent no valid Date header") from None
 
 
-def _explain(error: aiohttp.ClientError, name: str) -> ProbeFailed:
+def explain_client_error(error: aiohttp.ClientError, name: str) -> ProbeFailed:
     """What an error of the client means."""
     match error:
         case aiohttp.ClientConnectorCertificateError():

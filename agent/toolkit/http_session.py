@@ -29,7 +29,6 @@ def open_session(
     keepalive_s: float = 15.0,
     headers: Mapping[str, str] | None = None,
     trace: aiohttp.TraceConfig | None = None,
-    response_class: type[aiohttp.ClientResponse] = aiohttp.ClientResponse,
 ) -> aiohttp.ClientSession:
     """`tls` is the context for https URLs. `cache_names` keeps addresses for 10 s. A `max_connections` of 0 is unlimited."""
     connector: aiohttp.BaseConnector
@@ -47,14 +46,18 @@ def open_session(
         cookie_jar=aiohttp.DummyCookieJar(),
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=None),
         trace_configs=None if trace is None else [trace],
-        response_class=response_class,
     )
 
 
 async def read_body(response: aiohttp.ClientResponse, limit_bytes: int) -> bytes:
     """The first `limit_bytes` of the body. The rest is not read."""
+    return await read_stream(response.content, limit_bytes)
+
+
+async def read_stream(content: aiohttp.StreamReader, limit_bytes: int) -> bytes:
+    """The same for a body without a response object."""
     body = bytearray()
-    while len(body) < limit_bytes and (part := await response.content.read(limit_bytes - len(body))):
+    while len(body) < limit_bytes and (part := await content.read(limit_bytes - len(body))):
         body += part
     return bytes(body)
 

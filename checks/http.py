@@ -97,6 +97,7 @@ web:
 
     def __init__(self, level: Level, options: HttpOptions) -> None:
         super().__init__(level, options, options.url)
+        self._is_deep = level is Level.DEEP or options.has_default_level
         headers = {name: content.get_secret_value() for name, content in options.headers.items()}
         self._request = HttpRequest(HttpClient(options.url, options.url, options.client_tls), options.method, options.url, headers)
 
@@ -115,7 +116,7 @@ web:
         return conclude(findings, joined(findings), facts)
 
     def _findings(self, facts: HttpFacts, timeout_s: float) -> Iterator[Finding]:
-        options, is_deep = self.options, self.level is Level.DEEP or self.options.has_default_level
+        options, is_deep = self.options, self._is_deep
         slow_after_s = timeout_s / 2 if is_deep and options.slow_after is None else options.slow_after
         if slow_after_s is not None and facts.took_s > slow_after_s:
             yield degraded(Cause.SLOW_RESPONSE, f"the response took {facts.took_s * 1000:.0f} ms (slow_after: {slow_after_s * 1000:g} ms)")

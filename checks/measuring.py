@@ -90,7 +90,15 @@ def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
     samples: list[Sample] = []
     omitted = 0
     for description, measurement in _declared(kind):
-        values = dict(_values(measurement, facts))
+        read = measurement.read(facts)
+        if read is None:
+            continue
+        if isinstance(read, (int, float)) and not measurement.labels and len(samples) < MAX_SAMPLES:  # most are one number
+            if math.isfinite(read):
+                descriptions.append(description)
+                samples.append(Sample(description.metric, float(read), {}))
+            continue
+        values = dict(_values(read))
         kept = tuple(islice(values.items(), min(MAX_SERIES, MAX_SAMPLES - len(samples))))
         omitted += len(values) - len(kept)
         descriptions += [description] if kept else []
@@ -98,8 +106,7 @@ def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
     return Measured(tuple(descriptions), tuple(samples), omitted)
 
 
-def _values(measurement: Measurement[Any], facts: Facts) -> Iterator[tuple[tuple[str, ...], float]]:
-    read = measurement.read(facts)
+def _values(read: float | Mapping[Any, float | None]) -> Iterator[tuple[tuple[str, ...], float]]:
     for key, value in read.items() if isinstance(read, Mapping) else (((), read),):
         if value is not None and math.isfinite(value):
             yield tuple(_text(label, MAX_LABEL) for label in (key if isinstance(key, tuple) else (key,))), float(value)

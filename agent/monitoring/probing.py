@@ -6,6 +6,7 @@ import asyncio
 import traceback
 from dataclasses import dataclass, replace
 
+from agent.toolkit.waiting import wait_for_future
 from checks.base import AnyCheck, Result, RunLog, Status
 from checks.findings import Cause
 from checks.measuring import NOTHING_MEASURED, Measured, causes_of, measure
@@ -52,10 +53,10 @@ class Prober:
         run_log = RunLog()
         probe = asyncio.create_task(self._probe(timeout_s, run_log), name=f"probe {self.check.kind}")
         try:
-            await asyncio.wait({probe}, timeout=timeout_s + self._grace_s)
+            await wait_for_future(probe, timeout_s + self._grace_s)
             if not probe.done():
                 probe.cancel()
-                await asyncio.wait({probe}, timeout=CANCEL_GRACE_S)
+                await wait_for_future(probe, CANCEL_GRACE_S)
         finally:
             if not probe.done():
                 probe.cancel()
@@ -69,7 +70,9 @@ class Prober:
             return Outcome(result, timed_out=True)
         if (error := probe.exception()) is not None:
             return failed(error, tuple(run_log.lines))
-        result = replace(probe.result(), log=probe.result().log or tuple(run_log.lines), causes=causes_of(probe.result()))
+        result = probe.result()
+        if (causes := causes_of(result)) != result.causes or not result.log:
+            result = replace(result, log=result.log or tuple(run_log.lines), causes=causes)
         try:
             measured = measure(type(self.check), result.facts)
         except Exception as bug:  # noqa: BLE001 - a plugin's; it is logged, and the check's status remains valid

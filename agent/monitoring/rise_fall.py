@@ -54,7 +54,7 @@ class RiseFall:
         good = min(self.good + 1, self.rise)
         if self.is_down and good < self.rise:
             return replace(self, status=Status.UNHEALTHY, good=good, bad=0)
-        return replace(self, status=status, is_down=False, good=good, bad=0, last_good=status)
+        return RiseFall(self.rise, self.fall, status, is_down=False, good=good, bad=0, last_good=status)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +77,8 @@ def step_parts(before: Mapping[str, Part], result: Result, rise: int, fall: int,
     times in a row. Then they are unknown.
     """
     if result.facts is not None:
+        if not result.facts.parts:
+            return {}
         new = Part(RiseFall(rise, fall), now)
         return {name: _step(before.get(name, new), status, now) for name, status in result.facts.parts.items()}
     is_lost = result.status is Status.UNKNOWN

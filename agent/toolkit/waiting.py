@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
@@ -19,6 +19,26 @@ async def wait_for_event(bell: asyncio.Event, within_s: float) -> None:
     try:
         await bell.wait()
     finally:
+        timer.cancel()
+
+
+async def wait_for_future(future: asyncio.Future[Any], within_s: float) -> None:
+    """`asyncio.wait` for a single future, without its sets and counters. Neither the timeout nor a cancellation cancels the future."""
+    if future.done():
+        return
+    loop = future.get_loop()
+    woken = loop.create_future()
+
+    def wake(_: object = None) -> None:
+        if not woken.done():
+            woken.set_result(None)
+
+    future.add_done_callback(wake)
+    timer = loop.call_later(within_s, wake)
+    try:
+        await woken
+    finally:
+        future.remove_done_callback(wake)
         timer.cancel()
 
 

@@ -26,6 +26,7 @@ from agent.monitoring.worker.protocol import LENGTH, Drop, Reply, Run, encode_re
 from agent.monitoring.worker.tracking import OWNER, Tracker, Usage
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.waiting import wait_for_future
 from checks.base import Result, Status
 
 TICK_S = 0.05
@@ -37,6 +38,8 @@ BATCH_WAIT_S = 0.1
 """For up to this long, batched runs wait for one another, so that they reuse connections and do not inflate their latencies."""
 MAX_BATCH = 20
 """With more runs in progress, none waits."""
+GC_AFTER_OBJECTS = 10_000
+"""At Python's default of 700, most collections find only the objects of runs in progress."""
 
 
 def main(arguments: list[str]) -> NoReturn:
@@ -79,6 +82,7 @@ def _serve(channel: int, activity: int) -> None:
     tracker.install(loop)
     reader, writer = loop.run_until_complete(asyncio.open_unix_connection(sock=socket.socket(fileno=channel)))
     gc.freeze()
+    gc.set_threshold(GC_AFTER_OBJECTS)
     loop.run_until_complete(_Worker(tracker, writer).serve(reader))
 
 
@@ -166,8 +170,8 @@ class _Worker:
         return self._lag_s + max(0.0, overdue_s)
 
     async def _answer(self, entry: _Entry, request: Run, after: asyncio.Task[None] | None) -> None:
-        if after is not None and not after.done():
-            await asyncio.wait({after}, timeout=BATCH_WAIT_S)
+        if after is not None:
+            await wait_for_future(after, BATCH_WAIT_S)
         try:
             reply = await self._run(entry, request.timeout_s)
         except MemoryError:
@@ -195,7 +199,8 @@ class _Worker:
         if (outcome.timed_out and busy_s > max(SPINNING_S, timeout_s / 2)) or self._threads_spin(entry, began_s, outcome):
             self._tracker.terminate(ExitReason.SPINNING, usage)
         reply = reply_of(usage.check_id, outcome, entry.prober.check.part)
-        return replace(reply, was_delayed=lag_s - busy_s > max(TICK_S / 2, elapsed_s / 10), delays_others=usage.is_slow)
+        was_delayed = lag_s - busy_s > max(TICK_S / 2, elapsed_s / 10)
+        return replace(reply, was_delayed=was_delayed, delays_others=usage.is_slow) if was_delayed or usage.is_slow else reply
 
     def _threads_spin(self, entry: _Entry, began_s: float, outcome: Outcome) -> bool:
         """Whether threads that outlive this run have used a quarter of a core since the previous run."""

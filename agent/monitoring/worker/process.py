@@ -34,6 +34,7 @@ BYTES_PER_S = 2 << 20
 """The rate at which the agent reads a worker's replies, and likewise its output."""
 MIN_COST_BYTES = 1 << 10
 """Each read counts as at least this many bytes, which limits the number of messages."""
+YIELD_AFTER_BYTES = 8 << 10
 OUTPUT_LINES_PER_MINUTE = 20
 
 
@@ -71,7 +72,8 @@ class WorkerProcess:
     ) -> None:
         self._name, self._clock, self._spawner, self._limits, self._on_failure = name, clock, spawner, limits, on_failure
         self._pending: dict[int, asyncio.Future[Reply | None]] = {}
-        self._loaded: set[int] = set()
+        self._loaded: dict[int, bytes] = {}
+        """For each check that the worker has received, the request for a further run."""
         self._unsent: list[bytes] = []
         self._writer: asyncio.StreamWriter | None = None
         self._busy = asyncio.Event()
@@ -88,8 +90,11 @@ class WorkerProcess:
         """The reply, or None if the process ended first."""
         reply: asyncio.Future[Reply | None] = asyncio.get_running_loop().create_future()
         self._pending[request.check_id] = reply
-        self._send(replace(request, factory=None) if request.check_id in self._loaded else request)
-        self._loaded.add(request.check_id)
+        if request.check_id in self._loaded:
+            self._send(self._loaded[request.check_id])
+        else:
+            self._send(encode_request(request))
+            self._loaded[request.check_id] = encode_request(replace(request, factory=None))
         self._busy.set()
         try:
             return await reply
@@ -98,8 +103,8 @@ class WorkerProcess:
 
     def drop(self, check_id: int) -> None:
         if check_id in self._loaded:
-            self._loaded.remove(check_id)
-            self._send(Drop(check_id))
+            del self._loaded[check_id]
+            self._send(encode_request(Drop(check_id)))
 
     def stop(self) -> None:
         """Let the worker close its checks and exit; kill it after STOP_S."""
@@ -108,11 +113,11 @@ class WorkerProcess:
         self._stopping.set()
         self._end(None)
 
-    def _send(self, request: Run | Drop) -> None:
+    def _send(self, request: bytes) -> None:
         """Requests from the same iteration of the event loop are written together, which wakes the worker once."""
         if not self._unsent:
             asyncio.get_running_loop().call_soon(self._flush)
-        self._unsent.append(encode_request(request))
+        self._unsent.append(request)
 
     def _flush(self) -> None:
         if self._writer is not None and not self._writer.is_closing():
@@ -243,17 +248,21 @@ class WorkerProcess:
 
 
 class _Throttle:
-    """Limits a reader to BYTES_PER_S, with bursts of a tenth of that, and yields to the event loop after every read."""
+    """Limits a reader to BYTES_PER_S, with bursts of a tenth of that, and yields to the event loop after every YIELD_AFTER_BYTES."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._last = clock.now()
         self._debt_s = 0.0
+        self._read_bytes = 0
 
     async def consume(self, size_bytes: int) -> None:
+        self._read_bytes += max(size_bytes, MIN_COST_BYTES)
+        if self._read_bytes < YIELD_AFTER_BYTES:
+            return
         now = self._clock.now()
-        self._debt_s = max(0.0, self._debt_s - observer_elapsed_s(self._last, now)) + max(size_bytes, MIN_COST_BYTES) / BYTES_PER_S
-        self._last = now
+        self._debt_s = max(0.0, self._debt_s - observer_elapsed_s(self._last, now)) + self._read_bytes / BYTES_PER_S
+        self._last, self._read_bytes = now, 0
         await asyncio.sleep(max(0.0, self._debt_s - 0.1))
 
 

@@ -19,7 +19,7 @@ from pydantic import TypeAdapter
 from agent.monitoring.facts import MAX_TEXT, FlatFacts, flatten
 from agent.monitoring.probing import Bug, Outcome
 from checks.base import Facts, Result, Status
-from checks.measuring import NOTHING_MEASURED, Description, Measured
+from checks.measuring import Description, Measured, Sample
 
 MAX_REPLY_BYTES = 128 << 10
 MAX_SENTENCE = 2000
@@ -76,6 +76,22 @@ class FlatCloudspace(FlatFacts):
     access_ends_wall_s: float | None
 
 
+@cache
+def _descriptions_adapter() -> TypeAdapter[tuple[Description, ...]]:
+    return TypeAdapter(tuple[Description, ...])
+
+
+@lru_cache(64)
+def _encode_descriptions(descriptions: tuple[Description, ...]) -> str:
+    return _descriptions_adapter().dump_json(descriptions).decode()
+
+
+@lru_cache(64)
+def _decode_descriptions(text: str) -> tuple[Description, ...]:
+    """Checks of one type share a single copy, which is parsed once."""
+    return _descriptions_adapter().validate_json(text)
+
+
 @dataclass(frozen=True, slots=True)
 class Reply:
     """The outcome of a `Run`."""
@@ -92,7 +108,10 @@ class Reply:
     part: str = ""
     """`Check.part`, which the agent cannot look up for a plugin."""
     causes: tuple[str, ...] = ()
-    measured: Measured = NOTHING_MEASURED
+    descriptions: str = "[]"
+    """`Measured.descriptions` as JSON text, because they rarely change."""
+    samples: tuple[Sample, ...] = ()
+    omitted_samples: int = 0
     was_delayed: bool = field(default=False, kw_only=True)
     """Something else held up the worker during this run, so a bad result may not be the target's fault."""
     delays_others: bool = field(default=False, kw_only=True)
@@ -101,13 +120,7 @@ class Reply:
     @property
     def outcome(self) -> Outcome:
         result = Result(self.status, self.sentence, self.latency_s, self.cloudspace or self.facts, self.log, causes=self.causes)
-        return Outcome(result, self.bug, measured=replace(self.measured, descriptions=_shared(self.measured.descriptions)))
-
-
-@lru_cache(64)
-def _shared(descriptions: tuple[Description, ...]) -> tuple[Description, ...]:
-    """Checks of one type keep a single copy."""
-    return descriptions
+        return Outcome(result, self.bug, measured=Measured(_decode_descriptions(self.descriptions), self.samples, self.omitted_samples))
 
 
 @cache
@@ -117,7 +130,9 @@ def _adapter() -> TypeAdapter[Reply]:
 
 def decode_reply(line: bytes) -> Reply:
     """Raises ValueError if the line is not a valid reply."""
-    return _adapter().validate_json(line)
+    reply = _adapter().validate_json(line)
+    _decode_descriptions(reply.descriptions)
+    return reply
 
 
 def encode_reply(reply: Reply) -> bytes:
@@ -125,7 +140,8 @@ def encode_reply(reply: Reply) -> bytes:
     line = _adapter().dump_json(reply)
     if len(line) >= MAX_REPLY_BYTES:
         note = f"The log and facts of this run exceed {MAX_REPLY_BYTES >> 10} KiB and were omitted"
-        line = _adapter().dump_json(replace(reply, log=(note,), facts=None, cloudspace=None, measured=NOTHING_MEASURED))
+        short = replace(reply, log=(note,), facts=None, cloudspace=None, descriptions="[]", samples=(), omitted_samples=0)
+        line = _adapter().dump_json(short)
     return line + b"\n"
 
 
@@ -144,7 +160,9 @@ def reply_of(check_id: int, outcome: Outcome, part: str) -> Reply:
         None if bug is None else Bug(_text(bug.origin), _text(bug.traceback, MAX_SENTENCE)),
         _text(part),
         result.causes,
-        outcome.measured,
+        _encode_descriptions(outcome.measured.descriptions),
+        outcome.measured.samples,
+        outcome.measured.omitted,
     )
 
 

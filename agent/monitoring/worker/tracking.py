@@ -70,7 +70,7 @@ class Tracker:
         self._began_s = 0.0
 
     def install(self, loop: asyncio.AbstractEventLoop) -> None:
-        _wrap(asyncio.Handle, "_run", self._run_callback)
+        self._wrap_callbacks()
         _wrap(threading.Thread, "start", self._start_thread)
         _wrap(subprocess.Popen, "__init__", self._start_command)
         _wrap(type(loop), "run_in_executor", _run_in_executor)
@@ -105,21 +105,27 @@ class Tracker:
         self._cells[activity.CULPRIT] = 0 if culprit is None else culprit.check_id
         os._exit(1)
 
-    def _run_callback(self, run: Callable[[Any], None], handle: Any) -> None:
-        """CURRENT stays set if the callback raises SystemExit, which ends the worker."""
-        usage: Usage | None = handle._context.get(OWNER)  # noqa: SLF001 - Handle.get_context() needs Python 3.12
-        self._cells[STEPS] += 1
-        self._cells[CURRENT] = 0 if usage is None else usage.check_id
-        if usage is None or not usage.is_plugin:
-            run(handle)
-        else:
-            self._began_s, before_bytes = self.now_s(), self._resident_bytes()
-            run(handle)
-            elapsed_s = self.now_s() - self._began_s
-            usage.busy_s += elapsed_s
-            usage.is_slow |= elapsed_s >= SLOW_S
-            self._record_growth(usage, before_bytes)
-        self._cells[CURRENT] = 0
+    def _wrap_callbacks(self) -> None:
+        """Not with `_wrap`, whose extra call would be paid about 15 times in each run."""
+        run = asyncio.Handle._run  # noqa: SLF001 - every callback passes through it
+
+        def run_callback(handle: Any) -> None:
+            """CURRENT stays set if the callback raises SystemExit, which ends the worker."""
+            usage: Usage | None = handle._context.get(OWNER)  # noqa: SLF001 - Handle.get_context() needs Python 3.12
+            self._cells[STEPS] += 1
+            self._cells[CURRENT] = 0 if usage is None else usage.check_id
+            if usage is None or not usage.is_plugin:
+                run(handle)
+            else:
+                self._began_s, before_bytes = self.now_s(), self._resident_bytes()
+                run(handle)
+                elapsed_s = self.now_s() - self._began_s
+                usage.busy_s += elapsed_s
+                usage.is_slow |= elapsed_s >= SLOW_S
+                self._record_growth(usage, before_bytes)
+            self._cells[CURRENT] = 0
+
+        asyncio.Handle._run = run_callback  # type: ignore[method-assign,assignment]  # noqa: SLF001 - see above
 
     def _start_thread(self, start: Callable[[threading.Thread], None], thread: threading.Thread) -> None:
         usage = OWNER.get() or getattr(self._thread_owner, "usage", None)

@@ -12,13 +12,16 @@ from __future__ import annotations
 import argparse
 import asyncio
 import itertools
+import operator
 import os
 import statistics
 import sys
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
+from typing import NamedTuple
 
 import aiohttp
 import yaml
@@ -29,10 +32,12 @@ from agent.demo.throwaway_postgres import free_port
 from agent.monitoring.worker.handle import PARALLEL
 from agent.toolkit.http_session import open_session
 from agent.toolkit.processes import cpu_time_s, stat_fields
-from tests.bench.service_agents import ServiceAgents, service_agents
+from tests.bench.service_agents import ServiceAgents, group_of, service_agents
 from tests.install import debian, needs
 from tests.install.parts import Part, find_program
-from tests.integration.test_weight import pss_mb, workers_of
+from tests.integration.test_weight import workers_of
+from tests.lab.servers.consul.consul import loopback_cluster
+from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async
 
 PACKAGE = "prometheus-blackbox-exporter"
@@ -67,6 +72,18 @@ class Target:
             writer.close()
 
 
+class Round(NamedTuple):
+    """What one contender did in one period of measurement."""
+
+    checks: int
+    connections: int
+    cpu_s: float
+
+    @property
+    def rate(self) -> float:
+        return self.checks / self.cpu_s
+
+
 @dataclass
 class Contender:
     """One program under the supervisor, by its `name`."""
@@ -81,20 +98,21 @@ class Contender:
 class Bench:
     agents: ServiceAgents
     target: Target
+    consul_urls: Sequence[str]
     checks: int
     every_s: int
 
     def urls(self, name: str) -> list[str]:
         return [f"{self.target.url}/{name}/{number}" for number in range(self.checks)]
 
-    def start_quorate(self, name: str, title: str, *, has_group: bool) -> Contender:
-        address = f"127.0.0.1:{free_port()}"
+    def start_quorate(self, name: str, title: str, *, has_group: bool, has_checks: bool = True) -> Contender:
+        address, urls = f"127.0.0.1:{free_port()}", self.urls(name) if has_checks else ()
         tree = {
-            "coordination": {"local": {"path": str(self.agents.folder / f"{name}.sqlite")}},
+            "coordination": {"consul": {"url": list(self.consul_urls), "prefix": name}},
             "nodes": {name: {"api": address}},
-            "checks": {f"c{n}": {"type": "http", "url": url, "every": f"{self.every_s}s"} for n, url in enumerate(self.urls(name))},
+            "checks": {f"c{n}": {"type": "http", "url": url, "every": f"{self.every_s}s"} for n, url in enumerate(urls)},
         }
-        self.agents.start(name, tree | ({"groups": {name: self.agents.group([name])}} if has_group else {}))
+        self.agents.start(name, tree | ({"groups": {name: group_of([name])}} if has_group else {}))
         return Contender(name, title, address, is_quorate=True)
 
     def start_blackbox(self, name: str, title: str) -> Contender:
@@ -123,16 +141,16 @@ class Bench:
         pid = self.agents.pid(contender.name)
         return pid, *workers_of(pid)
 
-    async def measure(self, contenders: Sequence[Contender], duration_s: float) -> dict[str, float]:
-        """Checks per CPU-second, by contender."""
+    async def measure(self, contenders: Sequence[Contender], duration_s: float) -> dict[str, Round]:
         pids = {each.name: self.pids(each) for each in contenders}
 
-        def used_s() -> dict[str, float]:
-            return {name: sum(cpu_time_s(stat_fields(pid)) for pid in each) for name, each in pids.items()}
+        def totals() -> dict[str, Round]:
+            cpu_s = {name: sum(cpu_time_s(stat_fields(pid)) for pid in each) for name, each in pids.items()}
+            return {name: Round(self.target.requests[name], self.target.connections[name], cpu_s[name]) for name in pids}
 
-        before_s, before = used_s(), self.target.requests.copy()
+        before = totals()
         await asyncio.sleep(duration_s)
-        return {name: (self.target.requests[name] - before[name]) / (after_s - before_s[name]) for name, after_s in used_s().items()}
+        return {name: Round(*map(operator.sub, after, before[name])) for name, after in totals().items()}
 
 
 async def is_ready(contender: Contender) -> bool:
@@ -147,33 +165,47 @@ async def is_ready(contender: Contender) -> bool:
         return False
 
 
-async def compare(bench: Bench, ours: Sequence[Contender], rounds: int, round_s: float) -> None:
+async def compare(bench: Bench, rounds: int, round_s: float) -> None:
     spaced = bench.start_blackbox("spaced", "blackbox_exporter, probes evenly spaced")
     batched = bench.start_blackbox("batched", "blackbox_exporter, one batch a second")
-    contenders = (spaced, batched, *ours)
-    for each in contenders:
-        await eventually_async(lambda each=each: is_ready(each), PATIENCE_S, f"{each.title} is ready")
+    alone = bench.start_quorate("alone", "quorate in no group: the agent", has_group=False)
+    grouped = bench.start_quorate("grouped", "quorate in a group: agent and check worker", has_group=True)
+    idle = bench.start_quorate("idle", "quorate in a group, without checks", has_group=True, has_checks=False)
+    contenders = (spaced, batched, alone, grouped, idle)
+
+    async def wait_until_ready() -> None:
+        for each in contenders:
+            await eventually_async(partial(is_ready, each), PATIENCE_S, f"{each.title} is ready")
+
+    await wait_until_ready()
     async with asyncio.TaskGroup() as tasks:
         scrapers = [tasks.create_task(bench.scrape(each, in_batches=each is batched)) for each in (spaced, batched)]
         await asyncio.sleep(WARM_UP_S)
-        bench.target.requests.clear()
-        bench.target.connections.clear()
-        rates = [await bench.measure(contenders, round_s) for _ in range(rounds)]
-        requests, connections = bench.target.requests.copy(), bench.target.connections.copy()
+        measured = [await bench.measure(contenders, round_s) for _ in range(rounds)]
         for scraper in scrapers:
             scraper.cancel()
+    await wait_until_ready()
+    rows = {each.title: [one[each.name] for one in measured] for each in contenders if each is not idle}
+    rows["the same, minus an agent that runs only the group"] = [
+        one[grouped.name]._replace(cpu_s=one[grouped.name].cpu_s - one[idle.name].cpu_s) for one in measured
+    ]
     say(f"{bench.checks} checks every {bench.every_s} s; median (range) of {rounds} rounds of {round_s:g} s; load {os.getloadavg()[0]:.1f}")
-    say("| | checks a second | connections a check | checks per CPU-second | relative to spaced | relative to batched | PSS |")
-    say("| --- " * 7 + "|")
-    for each in contenders:
-        await eventually_async(lambda each=each: is_ready(each), PATIENCE_S, f"{each.title} is still healthy")
+    print_table(rows, (rows[spaced.title], rows[batched.title]), round_s)
+    if any(sum(one.checks for one in row) < 0.95 * rounds * round_s * bench.checks / bench.every_s for row in rows.values()):
+        say("Some checks did not keep their interval, so the machine is too busy for this number of checks.")
+
+
+def print_table(rows: Mapping[str, Sequence[Round]], peers: Sequence[Sequence[Round]], round_s: float) -> None:
+    say("| | checks a second | connections a check | checks per CPU-second | relative to spaced | relative to batched |")
+    say("| --- " * 6 + "|")
+    for title, row in rows.items():
+        checks = sum(one.checks for one in row)
         cells = (
-            each.title,
-            f"{requests[each.name] / (rounds * round_s):.0f}",
-            f"{connections[each.name] / requests[each.name]:.2f}",
-            summary([rate[each.name] for rate in rates], 0),
-            *(summary([rate[each.name] / rate[peer.name] for rate in rates], 2) for peer in (spaced, batched)),
-            f"{sum(map(pss_mb, bench.pids(each))):.0f} MB",
+            title,
+            f"{checks / (len(row) * round_s):.0f}",
+            f"{sum(one.connections for one in row) / checks:.2f}",
+            summary([one.rate for one in row], 0),
+            *(summary([one.rate / other.rate for one, other in zip(row, peer, strict=True)], 2) for peer in peers),
         )
         say(f"| {' | '.join(cells)} |")
 
@@ -194,14 +226,10 @@ async def main() -> None:
     if needs.prepare_part(BLACKBOX, say) is not None:
         raise SystemExit(1)
     target = Target()
-    async with await asyncio.start_server(target.serve, "127.0.0.1", 0, backlog=1024) as server, service_agents() as agents:
-        target.url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        bench = Bench(agents, target, options.checks, options.every_s)
-        ours = (
-            bench.start_quorate("grouped", "quorate in a group: agent and check worker", has_group=True),
-            bench.start_quorate("alone", "quorate in no group: agent only", has_group=False),
-        )
-        await compare(bench, ours, options.rounds, options.round_s)
+    with loopback_cluster(require_part("Consul"), servers=1) as consul:
+        async with await asyncio.start_server(target.serve, "127.0.0.1", 0, backlog=1024) as server, service_agents() as agents:
+            target.url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            await compare(Bench(agents, target, consul.urls, options.checks, options.every_s), options.rounds, options.round_s)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,8 @@
-"""Runs agents whose groups lead a program that only sleeps, for the benchmarks that measure the agents themselves."""
+"""Runs agents whose groups have no service behind them, for the benchmarks that measure the agents themselves."""
 
 from __future__ import annotations
 
 import contextlib
-import os
-import signal
 import sys
 import tempfile
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -14,7 +12,11 @@ from pathlib import Path
 import yaml
 
 from agent.demo.supervisor import Program, Supervisor
-from agent.watchdog.process import members_of
+
+
+def group_of(members: Sequence[str]) -> dict[str, object]:
+    """The configuration of a group that elects a leader with the default lease, and manages no process or address."""
+    return {"engine": "service", "members": {name: {} for name in members}, "service": {"runs": "everywhere"}}
 
 
 @dataclass
@@ -23,18 +25,6 @@ class ServiceAgents:
 
     folder: Path
     supervisor: Supervisor
-
-    def group(self, members: Sequence[str]) -> dict[str, object]:
-        """The configuration of a group with the default lease. The packet filter of this machine is left alone."""
-        directories = {name: self.folder / "services" / name for name in members}
-        for directory in directories.values():
-            directory.mkdir(parents=True)
-        return {
-            "engine": "service",
-            "members": {name: {"directory": str(directory)} for name, directory in directories.items()},
-            "service": {"runs": "leader", "program": ["/bin/sleep", "3600"]},
-            "fence": ["watchdog"],
-        }
 
     def start(self, node: str, configuration: Mapping[str, object]) -> None:
         """Start the agent, and its watchdog if there are groups."""
@@ -56,14 +46,10 @@ class ServiceAgents:
 
 @contextlib.asynccontextmanager
 async def service_agents() -> AsyncIterator[ServiceAgents]:
-    """Ends all programs afterwards, including the services that the agents started."""
+    """Ends all programs afterwards."""
     with tempfile.TemporaryDirectory(prefix="q-bench-") as name:
         agents = ServiceAgents(Path(name), Supervisor())
         try:
             yield agents
         finally:
             await agents.supervisor.close()
-            for directory in agents.folder.glob("services/*"):
-                for pid in members_of(str(directory), os.geteuid()):
-                    with contextlib.suppress(ProcessLookupError):
-                        os.kill(pid, signal.SIGKILL)

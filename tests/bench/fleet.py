@@ -1,0 +1,156 @@
+"""Measures what a fleet of agents costs, and what it asks of Consul: `python -m tests.bench.fleet [AGENTS ...] [--duration-s 30]`.
+
+For each size (5 and 50 by default), the agents share one configuration and one Consul server, in groups of five with the default lease.
+Everything runs in a new network namespace, so the bytes on its loopback interface are the fleet's traffic, including TCP/IP headers.
+Writes are the entries of Consul's Raft log.
+
+CPU time, traffic and writes are too low if the machine cannot keep up. The last rows therefore show whether the agents kept their cadence.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import base64
+import json
+import os
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.coordination.values import MemberValue, decode, decode_lease
+from agent.decision.lease import LeaseRecord
+from agent.toolkit.processes import cpu_time_s, stat_fields
+from tests.bench.service_agents import ServiceAgents, group_of, service_agents
+from tests.integration.test_weight import pss_mb, status_of
+from tests.lab.servers.consul.consul import ConsulServer, loopback_cluster
+from tests.plugins.left_out import require_part
+from tests.polling import PATIENCE_S, eventually_async
+
+GROUP_SIZE = 5
+RENEW_S = 1.0
+"""The default, which is also the interval of heartbeats."""
+FIRST_PORT = 20_000
+WARM_UP_S = 10
+MIN_CADENCE = 0.9
+OUTER_NAMESPACE = "QUORATE_BENCH_OUTER_NAMESPACE"
+
+
+@dataclass(frozen=True)
+class Totals:
+    """The counters at one moment."""
+
+    at_s: float
+    cpu_s: Mapping[int, float]
+    traffic_bytes: int
+    raft_index: int
+    heartbeats: Mapping[str, MemberValue]
+    leases: Mapping[str, LeaseRecord]
+
+
+def read_totals(consul: ConsulServer, pids: Sequence[int] = ()) -> Totals:
+    entries = json.loads(consul.ask("/v1/kv/?recurse", timeout_s=PATIENCE_S))
+    values = {entry["Key"]: base64.b64decode(entry["Value"] or "") for entry in entries}
+    (loopback,) = (line for line in Path("/proc/net/dev").read_text(encoding="ascii").splitlines() if line.strip().startswith("lo:"))
+    return Totals(
+        time.monotonic(),
+        {pid: cpu_time_s(stat_fields(pid)) for pid in pids},
+        int(loopback.partition(":")[2].split()[0]),
+        int(json.loads(consul.ask("/v1/agent/self", timeout_s=PATIENCE_S))["Stats"]["raft"]["last_log_index"]),
+        {key: member for key, value in values.items() if "/members/" in key and (member := decode(MemberValue, value))},
+        {key: lease for key, value in values.items() if key.endswith("/lease") and (lease := decode_lease(value))},
+    )
+
+
+async def start_fleet(agents: ServiceAgents, consul: ConsulServer, names: Sequence[str]) -> None:
+    """One group after the other, so that the start of one does not starve the leaders of the others."""
+    key = agents.folder / "peer.key"
+    key.write_text(os.urandom(16).hex(), encoding="ascii")
+    key.chmod(0o600)
+    groups = [names[first : first + GROUP_SIZE] for first in range(0, len(names), GROUP_SIZE)]
+    configuration = {
+        "coordination": {"consul": {"url": consul.plan.url}},
+        "api": {"peer_key_file": str(key)},
+        "nodes": {name: {"address": "127.0.0.1", "api": f"127.0.0.1:{FIRST_PORT + number}"} for number, name in enumerate(names)},
+        "groups": {f"g{number}": group_of(members) for number, members in enumerate(groups)},
+    }
+    for count, members in enumerate(groups, start=1):
+        for name in members:
+            agents.start(name, configuration)
+        await eventually_async(lambda count=count: len(read_totals(consul).leases) == count, PATIENCE_S, f"{count} groups have a lease")
+
+
+async def measure(size: int, duration_s: float) -> dict[str, str]:
+    """One column of the table."""
+    names = [f"n{number}" for number in range(size)]
+    with loopback_cluster(require_part("Consul"), servers=1) as cluster:
+        (consul,) = cluster.servers
+        async with service_agents() as agents:
+            await start_fleet(agents, consul, names)
+            await asyncio.sleep(WARM_UP_S)
+            pids = [agents.pid(name) for name in names]
+            before = read_totals(consul, (*pids, consul.pid))
+            await asyncio.sleep(duration_s)
+            after = read_totals(consul, (*pids, consul.pid))
+            elapsed_s = after.at_s - before.at_s
+            cpu = {pid: 100 * (after.cpu_s[pid] - before.cpu_s[pid]) / elapsed_s for pid in after.cpu_s}
+            return {
+                "an agent's CPU, % of one core: median (maximum)": summary([cpu[pid] for pid in pids], 1),
+                "an agent's RSS, MB": summary([status_of(pid)["VmRSS"] / 1024 for pid in pids], 0),
+                "an agent's PSS, MB": summary([pss_mb(pid) for pid in pids], 0),
+                "traffic per agent, kB/s": f"{(after.traffic_bytes - before.traffic_bytes) / elapsed_s / size / 1000:.0f}",
+                "Consul's writes a second": f"{(after.raft_index - before.raft_index) / elapsed_s:.1f}",
+                "Consul's CPU, % of one core": f"{cpu[consul.pid]:.0f}",
+                "Consul's RSS, MB": f"{status_of(consul.pid)['VmRSS'] / 1024:.0f}",
+                **cadence(before, after),
+                "load average": f"{os.getloadavg()[0]:.1f}",
+            }
+
+
+def cadence(before: Totals, after: Totals) -> dict[str, str]:
+    periods = (after.at_s - before.at_s) / RENEW_S
+    heartbeats = [(after.heartbeats[key].beat - member.beat) / periods for key, member in before.heartbeats.items()]
+    renewals = [(after.leases[key].sequence - lease.sequence) / periods for key, lease in before.leases.items()]
+    elections = sum(after.leases[key].epoch - lease.epoch for key, lease in before.leases.items())
+    return {
+        "heartbeats per period, slowest agent": f"{min(heartbeats):.2f}",
+        "renewals per period, slowest leader": f"{min(renewals):.2f}",
+        "new elections": str(elections),
+        "cadence kept": "yes" if min(*heartbeats, *renewals) >= MIN_CADENCE and not elections else "NO: do not use these figures",
+    }
+
+
+def summary(values: Sequence[float], digits: int) -> str:
+    return f"{statistics.median(values):.{digits}f} ({max(values):.{digits}f})"
+
+
+def enter_namespace() -> None:
+    """Run this command again in a new network namespace, unless it already is in one."""
+    own = str(Path("/proc/self/ns/net").readlink())
+    if os.environ.setdefault(OUTER_NAMESPACE, own) == own:
+        as_root = () if os.geteuid() == 0 else ("--map-root-user",)
+        os.execvp("unshare", ("unshare", "--net", *as_root, *sys.orig_argv))  # noqa: S606, S607 - util-linux
+    subprocess.run((require_part("iproute2"), "link", "set", "lo", "up"), check=True, timeout=PATIENCE_S)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m tests.bench.fleet", description=__doc__)
+    parser.add_argument("agents", type=int, nargs="*", default=[5, 50])
+    parser.add_argument("--duration-s", type=int, default=30)
+    options = parser.parse_args()
+    enter_namespace()
+    columns = [asyncio.run(measure(size, options.duration_s)) for size in options.agents]
+    rows = [
+        ("", *(f"{size} agents" for size in options.agents)),
+        ("---",) * (1 + len(columns)),
+        *((title, *(column[title] for column in columns)) for title in columns[0]),
+    ]
+    sys.stdout.writelines(f"| {' | '.join(row)} |\n" for row in rows)
+
+
+if __name__ == "__main__":
+    main()

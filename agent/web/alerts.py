@@ -25,7 +25,7 @@ MOST_IGNORED = 100
 class Approval(BaseModel):
     """The body of POST /api/v1/remediations/RUN/approve."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     who: str = Field(default="", max_length=MAX_WHO)
 

@@ -42,7 +42,7 @@ MAX_WHY = 300
 class IntentBody(BaseModel):
     """The body of POST /api/v1/intents."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     kind: IntentKind
     group: str = Field(max_length=63)
@@ -55,7 +55,7 @@ class IntentBody(BaseModel):
 class OperatorRequest(BaseModel):
     """The body of POST /api/v1/groups/GROUP/restart, and of /api/v1/remediations/pause and /resume."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     who: str = Field(default="", max_length=MAX_WHO)
     why: str = Field(default="", max_length=MAX_WHY)
@@ -64,7 +64,7 @@ class OperatorRequest(BaseModel):
 class SentinelEvent(BaseModel):
     """The body of POST /api/v1/sentinel-event."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     master: str = Field(max_length=MAX_WHO)
     """The master's name in sentinel.conf; empty: the Sentinel speaks of itself."""

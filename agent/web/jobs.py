@@ -22,7 +22,7 @@ MAX_LIMIT = 500
 class PlanBody(BaseModel):
     """The kind of job validates `parameters`."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     subject: Name
     kind: Name

@@ -23,7 +23,7 @@ NodeOrSite = Annotated[Text, Field(pattern=r"^[^,]+$")]
 class Arguments(BaseModel):
     """The arguments of the command. `node` is the member to promote or to rebuild. `assume_down` names nodes and sites."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     kind: OrderKind
     assume_down: tuple[NodeOrSite, ...] = Field(default=(), max_length=MAX_ASSUMED_DOWN)

@@ -22,6 +22,9 @@ SILENT_AFTER_S = 3 * TELL_S
 """Who was heard last so long ago says nothing any more."""
 SETTLE_S = 0.2
 """Between two bulletins at least."""
+READ_GAP_PER_NODE_S = 0.02
+MAX_READ_GAP_S = 2.0
+"""Each read returns all reports. If every node read after every write, the traffic would grow with the cube of the number of nodes."""
 WAIT_S = 10.0
 TRY_AGAIN_S = 1.0
 STOP_S = 1.0
@@ -115,6 +118,7 @@ class HealthReportExchange:
             if not self._lives() <= before:
                 self.tell_soon()
             self._on_news()
+            await asyncio.sleep(min(MAX_READ_GAP_S, READ_GAP_PER_NODE_S * len(self._heard)))
 
     def _lives(self) -> set[str]:
         """Who speaks; whoever is new is answered at once, for what it finds may be old."""

@@ -1,14 +1,17 @@
 from __future__ import annotations
 
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.health_report import NodeHealthReport, ReportedCheck
-from agent.coordination.health_report_exchange import HealthReportExchange
+from agent.coordination.health_report import NodeHealthReport, ReportedCheck, bulletin_key
+from agent.coordination.health_report_exchange import READ_GAP_PER_NODE_S, HealthReportExchange
 from agent.coordination.local.coordinator import LocalCoordinator
+from agent.coordination.values import encode
+from agent.decision.transaction import Operation, Verb
 from agent.toolkit.errors import CoordinationError
 from checks.base import Status
 from tests.polling import eventually_async, holds_async
@@ -76,3 +79,24 @@ async def test_while_the_coordinator_is_away_nothing_fails(two: tuple[Speaker, S
     finally:
         await third.exchange.stop()
         await wires.close()
+
+
+async def test_in_a_large_fleet_one_read_covers_many_reports(tmp_path: Path) -> None:
+    coordinator = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
+    others, listener = [f"other{number}" for number in range(50)], Speaker("n1", coordinator)
+
+    async def report(nodes: list[str], beat: int) -> None:
+        value = encode(NodeHealthReport(beat, "life"))
+        await coordinator.transact(tuple(Operation(Verb.SET, bulletin_key(node), value=value) for node in nodes), 60)
+
+    await report(others, 0)
+    began_s = time.monotonic()
+    listener.exchange.start()
+    try:
+        await eventually_async(lambda: listener.news)
+        await report(others[:1], 1)
+        await eventually_async(lambda: listener.exchange.heard()[others[0]].bulletin.beat == 1)
+        assert listener.news <= 1 + (time.monotonic() - began_s) / (len(others) * READ_GAP_PER_NODE_S)
+    finally:
+        await listener.exchange.stop()
+        await coordinator.close()

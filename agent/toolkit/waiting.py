@@ -22,7 +22,7 @@ async def wait_for_event(bell: asyncio.Event, within_s: float) -> None:
         timer.cancel()
 
 
-async def wait_for_future(future: asyncio.Future[Any], within_s: float) -> None:
+async def wait_for_future(future: asyncio.Future[Any], within_s: float | None) -> None:
     """`asyncio.wait` for a single future, without its sets and counters. Neither the timeout nor a cancellation cancels the future."""
     if future.done():
         return
@@ -34,17 +34,18 @@ async def wait_for_future(future: asyncio.Future[Any], within_s: float) -> None:
             woken.set_result(None)
 
     future.add_done_callback(wake)
-    timer = loop.call_later(within_s, wake)
+    timer = None if within_s is None else loop.call_later(within_s, wake)
     try:
         await woken
     finally:
         future.remove_done_callback(wake)
-        timer.cancel()
+        if timer is not None:
+            timer.cancel()
 
 
 async def shielded(future: asyncio.Future[T]) -> T:
     """Like `asyncio.shield`, which from Python 3.14 on logs a traceback if the future fails after its waiter was cancelled."""
     if not future.done():
         future.add_done_callback(lambda done: done.cancelled() or done.exception())
-        await asyncio.wait({future})
+        await wait_for_future(future, None)
     return future.result()

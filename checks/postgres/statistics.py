@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import cache
 from typing import TypeVar
 
 from pydantic import TypeAdapter
@@ -145,27 +146,29 @@ FROM pg_stat_archiver
 """  # noqa: S608 (made of constants)
 _SIZES = f"SELECT coalesce(json_object_agg(datname, pg_database_size(oid)), '{{}}')::text FROM {_DATABASES}"  # noqa: S608 (the same)
 
-_ACTIVITY_TYPE = TypeAdapter(ActivityFacts)
-_STATISTICS_TYPE = TypeAdapter(Statistics)
-_SIZES_TYPE = TypeAdapter(dict[str, int | None])
+
+@cache
+def _adapter(kind: type[T]) -> TypeAdapter[T]:
+    """Built on first use, because an agent with a check worker imports this module but runs none of its queries."""
+    return TypeAdapter(kind)
 
 
 async def read_activity(connection: Connection, name: str, progress: Progress) -> ActivityFacts:
     """Raises ProbeFailed."""
     progress.enter("reading pg_stat_activity")
-    return await read_answer(connection, bounded_sql(_ACTIVITY, progress.timeout_s), progress.timeout_s, name, _ACTIVITY_TYPE)
+    return await read_answer(connection, bounded_sql(_ACTIVITY, progress.timeout_s), progress.timeout_s, name, _adapter(ActivityFacts))
 
 
 async def read_statistics(connection: Connection, name: str, progress: Progress) -> Statistics | None:
     """None if the server rejects the query or is too slow."""
     progress.enter("reading the statistics")
-    return await _read_optional(connection, _STATISTICS, name, progress, _STATISTICS_TYPE)
+    return await _read_optional(connection, _STATISTICS, name, progress, _adapter(Statistics))
 
 
 async def read_database_sizes(connection: Connection, name: str, progress: Progress) -> Mapping[str, int | None] | None:
     """None if the server rejects the query or is too slow. The server looks at every data file, so do not call this on every run."""
     progress.enter("reading the database sizes")
-    return await _read_optional(connection, _SIZES, name, progress, _SIZES_TYPE)
+    return await _read_optional(connection, _SIZES, name, progress, _adapter(dict[str, int | None]))
 
 
 async def _read_optional(connection: Connection, sql: str, name: str, progress: Progress, kind: TypeAdapter[T]) -> T | None:

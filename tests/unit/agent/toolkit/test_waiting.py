@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from agent.toolkit.waiting import wait_for_event
+from agent.toolkit.waiting import wait_for_event, wait_for_future
 
 
 async def test_a_bell_that_is_rung_ends_the_wait() -> None:
@@ -30,3 +30,17 @@ async def test_who_is_cancelled_meanwhile_leaves_no_timer_behind() -> None:
         await waits
     await wait_for_event(asyncio.Event(), 0.1)
     assert not bell.is_set()
+
+
+async def test_a_future_outlives_the_timeout_and_the_cancellation_of_its_waiter() -> None:
+    future = asyncio.get_running_loop().create_future()
+    waits = asyncio.create_task(wait_for_future(future, None))
+    await wait_for_future(future, 0.001)
+    waits.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await waits
+    assert not future.done()
+    asyncio.get_running_loop().call_soon(future.cancel)
+    async with asyncio.timeout(60):
+        await wait_for_future(future, None)
+    assert future.cancelled()

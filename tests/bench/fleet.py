@@ -12,13 +12,15 @@ from __future__ import annotations
 import argparse
 import asyncio
 import base64
+import contextlib
 import json
 import os
 import statistics
 import subprocess
 import sys
+import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,7 +29,7 @@ from agent.decision.lease import LeaseRecord
 from agent.toolkit.processes import cpu_time_s, stat_fields
 from tests.bench.service_agents import ServiceAgents, group_of, service_agents
 from tests.integration.test_weight import pss_mb, status_of
-from tests.lab.servers.consul.consul import ConsulServer, loopback_cluster
+from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerPlan
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async
 
@@ -38,6 +40,31 @@ FIRST_PORT = 20_000
 WARM_UP_S = 10
 MIN_CADENCE = 0.9
 OUTER_NAMESPACE = "QUORATE_BENCH_OUTER_NAMESPACE"
+
+
+class FleetConsul(ServerPlan):
+    """Consul accepts 200 connections from one address by default, and here all agents have the same."""
+
+    def configuration(self) -> dict[str, object]:
+        return super().configuration() | {"limits": {"http_max_conns_per_client": 5000}}
+
+
+@contextlib.contextmanager
+def running_consul() -> Iterator[ConsulServer]:
+    with tempfile.TemporaryDirectory(prefix="q-consul-") as folder:
+        consul = ConsulServer(FleetConsul("consul", Path(folder), require_part("Consul")))
+        consul.start()
+        try:
+            ConsulCluster([consul]).wait_leader(PATIENCE_S)
+            yield consul
+        finally:
+            consul.kill()
+
+
+def count_connections(port: int) -> int:
+    """Established connections to this port."""
+    rows = (line.split() for line in Path("/proc/net/tcp").read_text(encoding="ascii").splitlines()[1:])
+    return sum(remote.endswith(f":{port:04X}") and state == "01" for _, _, remote, state, *_ in rows)
 
 
 @dataclass(frozen=True)
@@ -82,13 +109,13 @@ async def start_fleet(agents: ServiceAgents, consul: ConsulServer, names: Sequen
         for name in members:
             agents.start(name, configuration)
         await eventually_async(lambda count=count: len(read_totals(consul).leases) == count, PATIENCE_S, f"{count} groups have a lease")
+    await eventually_async(lambda: len(read_totals(consul).heartbeats) == len(names), PATIENCE_S, "every agent has written a heartbeat")
 
 
 async def measure(size: int, duration_s: float) -> dict[str, str]:
     """One column of the table."""
     names = [f"n{number}" for number in range(size)]
-    with loopback_cluster(require_part("Consul"), servers=1) as cluster:
-        (consul,) = cluster.servers
+    with running_consul() as consul:
         async with service_agents() as agents:
             await start_fleet(agents, consul, names)
             await asyncio.sleep(WARM_UP_S)
@@ -103,6 +130,7 @@ async def measure(size: int, duration_s: float) -> dict[str, str]:
                 "an agent's RSS, MB": summary([status_of(pid)["VmRSS"] / 1024 for pid in pids], 0),
                 "an agent's PSS, MB": summary([pss_mb(pid) for pid in pids], 0),
                 "traffic per agent, kB/s": f"{(after.traffic_bytes - before.traffic_bytes) / elapsed_s / size / 1000:.0f}",
+                "connections to Consul per agent": f"{count_connections(consul.plan.http_port) / size:.1f}",
                 "Consul's writes a second": f"{(after.raft_index - before.raft_index) / elapsed_s:.1f}",
                 "Consul's CPU, % of one core": f"{cpu[consul.pid]:.0f}",
                 "Consul's RSS, MB": f"{status_of(consul.pid)['VmRSS'] / 1024:.0f}",

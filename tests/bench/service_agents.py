@@ -1,0 +1,55 @@
+"""Runs agents whose groups have no service behind them, for the benchmarks that measure the agents themselves."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import tempfile
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import yaml
+
+from agent.demo.supervisor import Program, Supervisor
+
+
+def group_of(members: Sequence[str]) -> dict[str, object]:
+    """The configuration of a group that elects a leader with the default lease, and manages no process or address."""
+    return {"engine": "service", "members": {name: {} for name in members}, "service": {"runs": "everywhere"}}
+
+
+@dataclass
+class ServiceAgents:
+    """Each agent runs under the supervisor by the name of its node."""
+
+    folder: Path
+    supervisor: Supervisor
+
+    def start(self, node: str, configuration: Mapping[str, object]) -> None:
+        """Start the agent, and its watchdog if there are groups."""
+        state, file, quorate = self.folder / "state" / node, self.folder / f"{node}.yaml", [sys.executable, "-m", "agent"]
+        state.mkdir(parents=True, mode=0o700)
+        file.write_text(yaml.safe_dump({"state_dir": str(state.parent), **configuration}), encoding="utf-8")
+        if "groups" in configuration:
+            watchdog = [*quorate, "watchdog", "--state-dir", str(state)]
+            self.supervisor.start(Program(f"watchdog {node}", watchdog, self.folder / f"{node}.watchdog.log"))
+        self.supervisor.start(Program(node, [*quorate, "agent", "--config", str(file), "--node", node], self.folder / f"{node}.log"))
+
+    def pid(self, name: str) -> int:
+        """Of a program that has run without a restart."""
+        program = self.supervisor.programs[name]
+        assert not program.restarts, f"{name} has exited:\n{program.log.read_text(encoding='utf-8')[-2000:]}"
+        assert program.pid is not None
+        return program.pid
+
+
+@contextlib.asynccontextmanager
+async def service_agents() -> AsyncIterator[ServiceAgents]:
+    """Ends all programs afterwards."""
+    with tempfile.TemporaryDirectory(prefix="q-bench-") as name:
+        agents = ServiceAgents(Path(name), Supervisor())
+        try:
+            yield agents
+        finally:
+            await agents.supervisor.close()

@@ -101,6 +101,14 @@ def test_scenario_with_sites(name: str) -> None:
     run(name, SITES_RUN_S)
 
 
+@pytest.mark.timeout(RUN_S + 20)
+def test_an_upgrade_and_a_downgrade_lose_no_row() -> None:
+    has_the_release = ["git", "cat-file", "-e", "a0dbccb"]
+    if subprocess.run(has_the_release, check=False, capture_output=True, cwd=ROOT, timeout=PATIENCE_S).returncode:
+        left_out("the previous release, needed to test an upgrade", "use a clone with the full history: git fetch --unshallow")
+    run("versions_mixed")
+
+
 def test_the_watchdog_fences_on_a_busy_host() -> None:
     """`make lab` has twenty, each within 500 ms."""
     command = [sys.executable, "-m", "tests.lab", "fences", "--runs", "1", "--output", "json"]

@@ -1,27 +1,34 @@
-"""The node's state directory: two files per group, and a lock that admits only one agent.
+"""The node's state directory: the files of each group, and a lock that admits only one agent.
 
 State on which other nodes' safety depends (a vote, a takeover, a promotion) is durable BEFORE it is sent. The high-water mark (epoch,
 sequence) has its own file, written without fsync, so a power failure can lose only its latest value.
 
 A missing or corrupt file yields a state marked `lost`, never a crash or a guess. A vote then counts as outstanding until a withdrawal has
 committed, and the caller clears the mark. Each state records the boot, machine and incarnation that wrote it.
+
+Version 0.1 regards a state with an unknown field as corrupt. To allow a downgrade, newer fields are written only once they are in use. The
+two that always are, `joined_epoch` and a lease record's `acknowledged`, have their own files.
 """
 
 from __future__ import annotations
 
 import contextlib
 import fcntl
+import json
 import os
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 import structlog
 
 from agent.decision.failsafe import KeptPromise
 from agent.decision.high_water_mark import NOWHERE, HighWaterMark, Seen
 from agent.decision.lease import LeaseRecord
+from agent.decision.lease_record import Acknowledged
 from agent.decision.view import LastHookRun
-from agent.toolkit.codec import CodecError, dumps, loads
+from agent.toolkit.codec import CodecError, dumps, loads, to_json
 from agent.toolkit.errors import AlreadyRunning
 from agent.toolkit.files import PerhapsWritten, StorageError, failed, private_folder, reason_of, replace_file
 from agent.toolkit.threads import LateAnswer, Ticket, Worker
@@ -32,6 +39,8 @@ MAX_PROMOTIONS = 1000
 SAVE_TIMEOUT_S = 5.0
 HEIGHT_TIMEOUT_S = 0.2
 """For the mere height: each renewal stops for it before its deadline goes to the watchdog, and a disk may hang."""
+NEWER_FIELDS = ("joined_epoch", "recovered_epoch", "site", "move_epoch", "acknowledged", "overrides")
+"""The fields of a state and of its lease records that version 0.1 does not know."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,12 +150,14 @@ class StateFolder:
         height = self._read_height(group)
         try:
             state = loads(GroupState, self._file(group).read_bytes())
+            joined_epoch = max(state.joined_epoch, self._read_joined_epoch(group))
         except FileNotFoundError:
             return GroupState(highest=height, lost=True)
         except (OSError, CodecError):
             self._begin_anew(group, "is corrupt")
             return GroupState(highest=height, lost=True)
-        state = replace(state, highest=max(state.highest, height))
+        state = replace(state, highest=max(state.highest, height), joined_epoch=joined_epoch)
+        state = replace(state, kept_records=self._with_acknowledged(group, state.kept_records))
         if state.writer is None or state.writer.machine != self.writer.machine:
             self._begin_anew(group, "was written on another machine")
             return replace(state, lost=True, session=None)
@@ -166,7 +177,7 @@ class StateFolder:
         """Durable: remember `state`, or raise `StorageError`. Else: note its `highest` alone; whether that was written."""
         if durable:
             state = replace(state, writer=self.writer, own_promotions=state.own_promotions[-MAX_PROMOTIONS:])
-            await self._write(self._file(group), dumps(state), durable)
+            await self._write(self._file(group), _encode(state), durable, first=lambda: self._write_separate_fields(group, state))
             return True
         try:
             await self._write(self._height_file(group), dumps(state.highest), durable)
@@ -174,11 +185,12 @@ class StateFolder:
             return False
         return True
 
-    async def _write(self, file: Path, content: bytes, durable: bool) -> None:
+    async def _write(self, file: Path, content: bytes, durable: bool, first: Callable[[], None] = lambda: None) -> None:
         timeout_s = SAVE_TIMEOUT_S if durable else HEIGHT_TIMEOUT_S
 
         def write(ticket: Ticket) -> None:
             ticket.claim()
+            first()
             replace_file(file, content, durable)
 
         try:
@@ -208,6 +220,28 @@ class StateFolder:
         except (OSError, CodecError):
             return HighWaterMark()
 
+    def _read_joined_epoch(self, group: str) -> int:
+        try:
+            return loads(int, self._joined_file(group).read_bytes())
+        except FileNotFoundError:
+            return 0
+
+    def _with_acknowledged(self, group: str, records: tuple[LeaseRecord, ...]) -> tuple[LeaseRecord, ...]:
+        try:
+            by_nonce = loads(dict[str, Acknowledged], self._acknowledged_file(group).read_bytes())
+        except (OSError, CodecError):
+            return records
+        return tuple(replace(record, acknowledged=by_nonce.get(record.nonce, record.acknowledged)) for record in records)
+
+    def _write_separate_fields(self, group: str, state: GroupState) -> None:
+        """This costs an fsync only if `joined_epoch` has changed. A kept record is resumed only within one boot, so it needs none."""
+        if by_nonce := {record.nonce: record.acknowledged for record in state.kept_records if record.acknowledged is not None}:
+            replace_file(self._acknowledged_file(group), dumps(by_nonce), durable=False)
+        with contextlib.suppress(OSError, CodecError):
+            if self._read_joined_epoch(group) == state.joined_epoch:
+                return
+        replace_file(self._joined_file(group), dumps(state.joined_epoch), durable=True)
+
     def close(self) -> None:
         """Let the folder go."""
         self._worker.stop()
@@ -220,6 +254,23 @@ class StateFolder:
 
     def _height_file(self, group: str) -> Path:
         return self.path / "groups" / f"{group}.height.json"
+
+    def _joined_file(self, group: str) -> Path:
+        return self.path / "groups" / f"{group}.joined.json"
+
+    def _acknowledged_file(self, group: str) -> Path:
+        return self.path / "groups" / f"{group}.acknowledged.json"
+
+
+def _encode(state: GroupState) -> bytes:
+    """The state file, without the fields that have their own files and the newer ones that are not in use."""
+    records = tuple(replace(record, acknowledged=None) for record in state.kept_records)
+    fields: Any = to_json(replace(state, joined_epoch=0, kept_records=records))
+    for each in (fields, *fields["kept_records"]):
+        for name in NEWER_FIELDS:
+            if not each.get(name):
+                each.pop(name, None)
+    return json.dumps(fields, separators=(",", ":")).encode()
 
 
 def _take_lock(path: Path) -> int:

@@ -32,7 +32,7 @@ def on_disk(stage: Stage) -> GroupState:
 
 @pytest.fixture
 def writes(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
-    """Whether each write to the disk was durable."""
+    """Whether each write to the disk was durable. The first epoch that a node sees is also written to a file of its own, once."""
     seen: list[bool] = []
     real = replace_file
 
@@ -54,14 +54,14 @@ async def test_a_new_epoch_is_durable_and_a_sequence_costs_no_fsync(
 ) -> None:
     for epoch, sequence in ((2, 5), (2, 6), (2, 6), (2, 4), (1, 99), (3, 1)):
         await remembered.note_seen(epoch, sequence)
-    assert writes == [True, False, True]
+    assert writes == [True, True, False, True]
     assert on_disk(stage).highest == HighWaterMark(3, 1)
 
 
 async def test_the_height_at_which_the_sync_set_changed_is_durable(remembered: PersistentGroupState, writes: list[bool]) -> None:
     for sequence, sync_set in ((1, ()), (2, ("pg2",)), (3, ("pg2",)), (4, None), (5, ("pg2",)), (6, ("pg3",)), (7, ()), (8, ())):
         await remembered.note_seen(1, sequence, sync_set)
-    assert writes == [True, True, False, False, False, True, True, False]
+    assert writes == [True, True, True, False, False, False, True, True, False]
 
 
 async def test_the_shared_terms_of_before_outlive_a_restart(remembered: PersistentGroupState, stage: Stage) -> None:
@@ -111,10 +111,10 @@ async def test_promises_like_the_one_on_the_disk_cost_no_fsync(remembered: Persi
     """It counts anew from each start of the agent, so that it outlasts every answer that was given in its name."""
     for _ in range(3):
         await remembered.note_promise(KeptPromise(4, "pg2", 3.0))
-    assert writes == [True]
+    assert writes == [True, True]
     assert (on_disk(stage).promise, on_disk(stage).highest) == (KeptPromise(4, "pg2", 3.0), HighWaterMark(4, 0))
     await remembered.note_promise(KeptPromise(4, "pg2", 5.0))
-    assert writes == [True, True]
+    assert writes == [True, True, True]
 
 
 async def test_a_promise_that_is_over_leaves_the_disk_with_what_it_forbade(remembered: PersistentGroupState, stage: Stage) -> None:
@@ -181,7 +181,7 @@ async def test_what_the_disk_refused_is_not_remembered(
 ) -> None:
     """It is asked again, and must not pass the second time because memory says that it is there."""
 
-    def refuse(*_: object) -> None:
+    def refuse(*_: object, **__: object) -> None:
         raise StorageError("the disk is full")
 
     before = remembered.state

@@ -15,6 +15,7 @@ import pytest
 import structlog
 
 from agent.decision.high_water_mark import HighWaterMark
+from agent.decision.lease_record import Acknowledged, LeaseRecord, LeaseState, Override, Position, Terms
 from agent.group.disk import state_folder as node_state
 from agent.group.disk.state_folder import GroupState, OwnPromotion, SentVote, StateFolder, TakeoverIntent, Writer
 from agent.toolkit.errors import AlreadyRunning
@@ -252,3 +253,50 @@ async def test_a_state_is_plain_json_for_a_person(path: Path, open_folder: OpenF
     raw = json.loads((path / "groups" / "pg.json").read_bytes())
     assert raw["vote"] == {"epoch": 3, "down": True, "over_index": 17, "settled": False}
     assert stat.S_IMODE((path / "groups" / "pg.json").stat().st_mode) == 0o600
+
+
+# ---------------------------------------------------------------------------------------------------- upgrades and downgrades
+
+FIELDS_OF_0_1 = (
+    "highest coordinator vote takeover own_promotions took_writes session lost promise kept_records told shared shared_before writer"
+)
+RECORD_FIELDS_OF_0_1 = (
+    "group holder incarnation epoch sequence nonce terms state voters votes_needed sync_set had_all promotions paused heir final_position "
+    "wrote_to debts system_identifier prior_wait_s cause forced_epochs shared protocol"
+)
+RECORD = LeaseRecord("pg", "a", "boot-1", 3, 7, "n7", Terms(5.0, 0.5), LeaseState.HELD, ("a", "b", "c"), 2)
+
+
+async def test_a_leaders_state_has_no_field_that_version_0_1_rejects(path: Path, open_folder: OpenFolder) -> None:
+    state = replace(FULL, joined_epoch=1, kept_records=(replace(RECORD, acknowledged=Acknowledged("a", 2, 4096)),))
+    await open_folder().save("pg", state, durable=True)
+    raw = json.loads((path / "groups" / "pg.json").read_bytes())
+    assert set(raw) == set(FIELDS_OF_0_1.split())
+    assert set(raw["kept_records"][0]) == set(RECORD_FIELDS_OF_0_1.split())
+    assert open_folder().load("pg") == replace(state, writer=WRITER)
+
+
+async def test_the_state_after_a_recovery_and_a_site_move_is_kept(open_folder: OpenFolder) -> None:
+    record = replace(RECORD, overrides=(Override(3, "a", 2, Position(1, 4096)),))
+    state = replace(FULL, joined_epoch=3, recovered_epoch=3, site="west", move_epoch=4, kept_records=(record,), writer=WRITER)
+    await open_folder().save("pg", state, durable=True)
+    assert open_folder().load("pg") == state
+
+
+@pytest.mark.parametrize("name", ["pg.json", "pg.joined.json"])
+async def test_a_lost_state_does_not_inherit_the_joined_epoch(path: Path, open_folder: OpenFolder, name: str) -> None:
+    await open_folder().save("pg", replace(FULL, joined_epoch=2), durable=True)
+    (path / "groups" / name).write_bytes(b"{")
+    folder = open_folder()
+    await folder.save("pg", folder.load("pg"), durable=True)
+    assert open_folder().load("pg") == GroupState(lost=True, writer=WRITER)
+
+
+async def test_a_new_epoch_is_not_saved_without_the_joined_epoch(path: Path, open_folder: OpenFolder) -> None:
+    """A state without a joined epoch counts as having joined in its highest epoch, which may be that of an override."""
+    folder = open_folder()
+    await folder.save("pg", FULL, durable=True)
+    (path / "groups" / "pg.joined.json.new").symlink_to("/dev/full")
+    with pytest.raises(StorageError):
+        await folder.save("pg", replace(FULL, highest=HighWaterMark(4, 0), joined_epoch=3), durable=True)
+    assert open_folder().load("pg").highest == FULL.highest

@@ -155,7 +155,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_sites.py::test_a_switchover_to_a_site",
     ),
     "backups with S3, schedules and faults": ("integration/test_backup_faults.py",),
-    "resource usage, the demo, and the benchmark's own tests": (
+    "resource usage, the demo, and one run of the benchmark for each tool": (
         "bench/",
         "integration/test_demo.py",
         "integration/test_load.py",

@@ -82,7 +82,7 @@ DEFAULT = tuple(replace(tier, markers="not extended") for tier in _WITH_SERVERS)
 ALL = (
     *_WITH_SERVERS,
     Tier("unit", min(CORES, 4), label=f"unit, {needs.NEWEST_PYTHON}", python=f"Python {needs.NEWEST_PYTHON}"),
-    Tier("bench", 1),  # its pure parts; what measures the peers is no test: `make bench`
+    Tier("bench", 1),
     Tier("lab", 1, markers="walk", label="walks"),
 )
 

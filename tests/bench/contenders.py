@@ -1,10 +1,7 @@
-"""Who takes part in the bench, and with which settings. Pure: values only; each product's own file turns them into its files.
+"""The tools that the benchmark compares, each with its default settings and with tuned ones. Only values; the drivers apply them.
 
-Consul by default removes a dead server from itself after some 10 s, deregisters its host and drops all sessions of that host
-(autopilot's cleanup_dead_servers). With Consul's server on the primary's host, as here, that cuts Patroni's lease short: it takes over
-sooner, and in a cut before the old primary has stepped down. So that each program's own lease is measured, all rows but one have it off.
-
-"Fastest allowed" is what the program's own validation lets through, not what anybody should run.
+Every class of settings has `period_s`, the interval of the tool's loop, over which the moment of the fault is spread, and `timeout_s`,
+after which the tool regards a silent primary as dead.
 """
 
 from __future__ import annotations
@@ -13,6 +10,7 @@ import enum
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from tests.bench.faults import Fault
 from tests.bench.services import POSTGRES, PROXY_PAIR, REDIS, Service
 
 
@@ -22,13 +20,24 @@ class Product(enum.Enum):
     QUORATE = "quorate"
     PATRONI = "Patroni"
     REPMGR = "repmgrd"
-    SENTINEL = "Redis Sentinel"
+    SENTINEL = "Sentinel"
     KEEPALIVED = "keepalived"
 
 
 @dataclass(frozen=True)
+class ConsulSettings:
+    """With `cleanup_dead_servers`, Consul removes a dead server and destroys the sessions of its host, which shortens Patroni's lease."""
+
+    raft_multiplier: int = 5
+    cleanup_dead_servers: bool = True
+
+    def __str__(self) -> str:
+        return f"`raft_multiplier` {self.raft_multiplier}, `cleanup_dead_servers` {'on' if self.cleanup_dead_servers else 'off'}"
+
+
+@dataclass(frozen=True)
 class PatroniSettings:
-    """Patroni's dynamic settings, in seconds; `session_checks` are Consul's health checks that its session is bound to."""
+    """Patroni's dynamic settings. `session_checks` are the health checks of Consul that its session depends on."""
 
     ttl_s: int = 30
     loop_wait_s: int = 10
@@ -38,12 +47,22 @@ class PatroniSettings:
 
     @property
     def period_s(self) -> float:
-        return float(self.loop_wait_s)
+        return self.loop_wait_s
+
+    @property
+    def timeout_s(self) -> float:
+        return self.ttl_s
+
+    def __str__(self) -> str:
+        return (
+            f"`ttl` {self.ttl_s}, `loop_wait` {self.loop_wait_s}, `retry_timeout` {self.retry_timeout_s}, "
+            f"`primary_start_timeout` {self.primary_start_timeout_s}, `consul.checks` {', '.join(self.session_checks) or 'none'}"
+        )
 
 
 @dataclass(frozen=True)
 class RepmgrSettings:
-    """repmgrd's settings, in seconds."""
+    """repmgrd's settings."""
 
     monitor_interval_s: int = 2
     reconnect_attempts: int = 6
@@ -51,44 +70,88 @@ class RepmgrSettings:
 
     @property
     def period_s(self) -> float:
-        return float(self.monitor_interval_s)
+        return self.monitor_interval_s
+
+    @property
+    def timeout_s(self) -> float:
+        return self.monitor_interval_s + self.reconnect_attempts * self.reconnect_interval_s
+
+    def __str__(self) -> str:
+        return (
+            f"`monitor_interval_secs` {self.monitor_interval_s}, `reconnect_attempts` {self.reconnect_attempts}, "
+            f"`reconnect_interval` {self.reconnect_interval_s}"
+        )
 
 
 @dataclass(frozen=True)
 class SentinelSettings:
-    """When a Sentinel calls a silent master down; all else as it is by default."""
+    """Sentinel's settings."""
 
-    down_after_ms: int
+    down_after_ms: int = 30_000
+    period_s = 1.0
 
     @property
-    def period_s(self) -> float:
-        return 1.0
+    def timeout_s(self) -> float:
+        return self.down_after_ms / 1000
+
+    def __str__(self) -> str:
+        return f"`down-after-milliseconds` {self.down_after_ms}"
 
 
 @dataclass(frozen=True)
 class KeepalivedSettings:
-    """How often the one with the address says so, and how often the service is asked: 1 s each by default, whole seconds for the latter."""
+    """keepalived's settings. The interval of its script is in whole seconds."""
 
     advert_int_s: float = 1.0
     check_interval_s: int = 1
 
     @property
     def period_s(self) -> float:
-        return float(self.check_interval_s)
+        return self.check_interval_s
+
+    @property
+    def timeout_s(self) -> float:
+        return 3 * self.advert_int_s
+
+    def __str__(self) -> str:
+        return f"`advert_int` {self.advert_int_s:g}, the script's `interval` {self.check_interval_s}"
+
+
+@dataclass(frozen=True)
+class CheckSettings:
+    """quorate's health check of a proxy."""
+
+    every_ms: int = 5000
+    timeout_ms: int = 2000
+    fall: int = 3
 
 
 @dataclass(frozen=True)
 class QuorateSettings:
-    """quorate's lease, as durations of its configuration, and its durability."""
+    """quorate's lease, and for a proxy its health check."""
 
-    ttl: str = "2s"
-    renew: str = "400ms"
-    fence_budget: str = "300ms"
-    durability: str = "async"
+    ttl_ms: int = 5000
+    renew_ms: int = 1000
+    fence_budget_ms: int = 500
+    check: CheckSettings | None = None
 
     @property
     def period_s(self) -> float:
-        return 1.0
+        return self.renew_ms / 1000
+
+    @property
+    def timeout_s(self) -> float:
+        return self.ttl_ms / 1000
+
+    def __str__(self) -> str:
+        lease = f"`ttl` {_duration(self.ttl_ms)}, `renew` {_duration(self.renew_ms)}, `fence_budget` {_duration(self.fence_budget_ms)}"
+        if self.check is None:
+            return lease
+        return f"{lease}, the check's `every` {_duration(self.check.every_ms)}, `fall` {self.check.fall}"
+
+
+def _duration(milliseconds: int) -> str:
+    return f"{milliseconds} ms" if milliseconds % 1000 else f"{milliseconds // 1000} s"
 
 
 Settings = PatroniSettings | RepmgrSettings | SentinelSettings | KeepalivedSettings | QuorateSettings
@@ -96,57 +159,72 @@ Settings = PatroniSettings | RepmgrSettings | SentinelSettings | KeepalivedSetti
 
 @dataclass(frozen=True)
 class Contender:
-    """A row of the table. `name`: its word on the command line; the fault's moment is spread over its settings' `period_s`."""
+    """One row of a table. It is compared with quorate's row of the same `category`."""
 
-    name: str
     product: Product
-    label: str
+    service: Service
     settings: Settings
-    service: Service = POSTGRES
-    consul_cleans_up: bool = False
+    is_tuned: bool
+    is_sync: bool = False
+
+    @property
+    def name(self) -> str:
+        """Its name on the command line and in the stored results, such as `patroni-tuned-sync` or `quorate-redis-defaults`."""
+        tool = f"quorate-{self.service.name}" if self.product is Product.QUORATE else self.product.value.lower()
+        return f"{tool}-{self.category.replace(', ', '-')}"
+
+    @property
+    def category(self) -> str:
+        return ("tuned" if self.is_tuned else "defaults") + (", sync" if self.is_sync else "")
+
+    @property
+    def consul(self) -> ConsulSettings:
+        """Consul's own defaults, or what docs/install.md recommends."""
+        return ConsulSettings(1, cleanup_dead_servers=False) if self.is_tuned else ConsulSettings()
 
     @property
     def uses_consul(self) -> bool:
         return self.product in {Product.QUORATE, Product.PATRONI}
 
+    @property
+    def faults(self) -> tuple[Fault, ...]:
+        return tuple(fault for fault in Fault if self.uses_consul or fault is not Fault.HOST_DEAD_CONSUL_LEADER)
 
+    def runs_alone(self, fault: Fault) -> bool:
+        """Whether the result may be so short, or a timeout so tight, that other runs on the machine would distort it."""
+        if fault.is_about_safety:
+            return self.settings.timeout_s < 1
+        return self.product is Product.QUORATE or self.settings.timeout_s < 5 or (self.is_tuned and fault is Fault.SERVICE_KILLED)
+
+
+_SHORT_LEASE = QuorateSettings(2000, 400, 300)
+_FASTEST_PATRONI = PatroniSettings(20, 1, 3, 0, session_checks=("serfHealth",))
 _ALL = (
-    Contender("quorate", Product.QUORATE, "quorate, lease 2 s, renew 400 ms, async", QuorateSettings()),
-    Contender("quorate-sync", Product.QUORATE, "quorate, lease 2 s, renew 400 ms, sync", QuorateSettings(durability="sync")),
-    Contender("patroni-defaults", Product.PATRONI, "Patroni + Consul, defaults", PatroniSettings()),
-    Contender(
-        "patroni-all-defaults",
-        Product.PATRONI,
-        "Patroni, defaults, and Consul's cleanup_dead_servers at its default (on)",
-        PatroniSettings(),
-        consul_cleans_up=True,
-    ),
-    Contender(
-        "patroni-fastest",
-        Product.PATRONI,
-        "Patroni, fastest allowed (ttl 20, loop 1, retry 3, primary_start_timeout 0)",
-        PatroniSettings(20, 1, 3, 0),
-    ),
-    Contender(
-        "patroni-fastest-serf",
-        Product.PATRONI,
-        "Patroni, fastest + serfHealth",
-        PatroniSettings(20, 1, 3, 0, session_checks=("serfHealth",)),
-    ),
-    Contender("repmgrd-defaults", Product.REPMGR, "repmgrd, defaults", RepmgrSettings()),
-    Contender("repmgrd-fast", Product.REPMGR, "repmgrd, fast (monitor 1, attempts 1, interval 1)", RepmgrSettings(1, 1, 1)),
-    Contender("quorate-redis", Product.QUORATE, "quorate, lease 2 s, renew 400 ms", QuorateSettings(), REDIS),
-    Contender("sentinel-5000", Product.SENTINEL, "Redis Sentinel, down-after-milliseconds 5000", SentinelSettings(5000), REDIS),
-    Contender("sentinel-1000", Product.SENTINEL, "Redis Sentinel, down-after-milliseconds 1000", SentinelSettings(1000), REDIS),
-    Contender("quorate-vip", Product.QUORATE, "quorate, lease 2 s, renew 400 ms", QuorateSettings(), PROXY_PAIR),
-    Contender(
-        "quorate-vip-fast",
-        Product.QUORATE,
-        "quorate, lease 500 ms, renew 150 ms",
-        QuorateSettings("500ms", "150ms", "100ms"),
-        PROXY_PAIR,
-    ),
-    Contender("keepalived-defaults", Product.KEEPALIVED, "keepalived, advert_int 1 s (default)", KeepalivedSettings(), PROXY_PAIR),
-    Contender("keepalived-fast", Product.KEEPALIVED, "keepalived, advert_int 0.1 s", KeepalivedSettings(0.1), PROXY_PAIR),
+    Contender(Product.QUORATE, POSTGRES, QuorateSettings(), is_tuned=False),
+    Contender(Product.PATRONI, POSTGRES, PatroniSettings(), is_tuned=False),
+    Contender(Product.REPMGR, POSTGRES, RepmgrSettings(), is_tuned=False),
+    Contender(Product.QUORATE, POSTGRES, QuorateSettings(), is_tuned=False, is_sync=True),
+    Contender(Product.PATRONI, POSTGRES, PatroniSettings(), is_tuned=False, is_sync=True),
+    Contender(Product.QUORATE, POSTGRES, _SHORT_LEASE, is_tuned=True),
+    Contender(Product.PATRONI, POSTGRES, _FASTEST_PATRONI, is_tuned=True),
+    Contender(Product.REPMGR, POSTGRES, RepmgrSettings(1, 1, 1), is_tuned=True),
+    Contender(Product.QUORATE, POSTGRES, _SHORT_LEASE, is_tuned=True, is_sync=True),
+    Contender(Product.PATRONI, POSTGRES, _FASTEST_PATRONI, is_tuned=True, is_sync=True),
+    Contender(Product.QUORATE, REDIS, QuorateSettings(), is_tuned=False),
+    Contender(Product.SENTINEL, REDIS, SentinelSettings(), is_tuned=False),
+    Contender(Product.QUORATE, REDIS, _SHORT_LEASE, is_tuned=True),
+    Contender(Product.SENTINEL, REDIS, SentinelSettings(1000), is_tuned=True),
+    Contender(Product.QUORATE, PROXY_PAIR, QuorateSettings(check=CheckSettings()), is_tuned=False),
+    Contender(Product.KEEPALIVED, PROXY_PAIR, KeepalivedSettings(), is_tuned=False),
+    Contender(Product.QUORATE, PROXY_PAIR, QuorateSettings(500, 150, 100, CheckSettings(200, 300, 1)), is_tuned=True),
+    Contender(Product.KEEPALIVED, PROXY_PAIR, KeepalivedSettings(0.1), is_tuned=True),
 )
 CONTENDERS: Mapping[str, Contender] = {contender.name: contender for contender in _ALL}
+
+
+def contenders_of(service: Service) -> list[Contender]:
+    return [contender for contender in _ALL if contender.service is service]
+
+
+def quorate_beside(peer: Contender) -> Contender:
+    return next(each for each in contenders_of(peer.service) if each.product is Product.QUORATE and each.category == peer.category)

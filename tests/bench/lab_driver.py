@@ -7,21 +7,20 @@ for all. quorate runs so for every service; so do the peers of all services but 
 
 from __future__ import annotations
 
-import dataclasses
 from abc import abstractmethod
 from collections.abc import Sequence
 from pathlib import Path
 
 from pydantic import JsonValue
 
+from tests.bench.contenders import ConsulSettings
 from tests.bench.driver import Driver
 from tests.bench.faults import Fault
-from tests.bench.scene import LEADER
+from tests.bench.scene import LEADER, with_settings
 from tests.bench.services import Service
 from tests.lab.host import LabHost
 from tests.lab.lab import Lab
 from tests.lab.scenario import Expect, HostPart, Scenario, Start
-from tests.lab.steps import CLIENT
 
 VIP = "192.0.2.100/24"
 
@@ -29,12 +28,12 @@ VIP = "192.0.2.100/24"
 class BenchLab(Lab):
     """A lab whose Consul is the bench's."""
 
-    consul_cleans_up = False
+    consul_settings = ConsulSettings()
 
     def make_hosts(self) -> None:
         super().make_hosts()
         for host in self.hosts.values():
-            host.consul = dataclasses.replace(host.consul, quick_gossip=False, cleans_up=self.consul_cleans_up)
+            host.consul = with_settings(host.consul, self.consul_settings)
 
 
 def scenario_of(service: Service, group: dict[str, JsonValue], consul_leader: str | None = None) -> Scenario:
@@ -79,8 +78,6 @@ class LabDriver(Driver):
             host.kill_service()
         elif fault in {Fault.HOST_DEAD, Fault.HOST_DEAD_CONSUL_LEADER}:
             host.crash()
-        elif fault is Fault.CUT_OFF:
-            self.lab.network.partition([LEADER], [*others, CLIENT])
         elif fault is Fault.CUT_FROM_MEMBERS:
             self.lab.network.partition([LEADER], others)
         else:

@@ -20,7 +20,7 @@ API_PORT = 8008
 WELL = {"running", "streaming"}
 
 
-def configuration(host: Host, settings: PatroniSettings, data_dir: Path, bin_dir: Path) -> dict[str, object]:
+def configuration(host: Host, settings: PatroniSettings, data_dir: Path, bin_dir: Path, *, is_sync: bool) -> dict[str, object]:
     """What Patroni reads on this host; the dynamic part counts on the one that bootstraps."""
     parameters = {name: value for name, value in POSTGRES_SETTINGS.items() if name != "listen_addresses"}
     dynamic = {
@@ -28,7 +28,8 @@ def configuration(host: Host, settings: PatroniSettings, data_dir: Path, bin_dir
         "loop_wait": settings.loop_wait_s,
         "retry_timeout": settings.retry_timeout_s,
         "primary_start_timeout": settings.primary_start_timeout_s,
-        "postgresql": {"parameters": parameters, "use_pg_rewind": True},
+        "synchronous_mode": is_sync,
+        "postgresql": {"parameters": parameters},
     }
     return {
         "scope": "main",
@@ -56,10 +57,11 @@ class Patroni(PostgresPeer):
 
     agent_units = ("patroni",)
 
-    def __init__(self, scene: Scene, settings: PatroniSettings, program: Path) -> None:
+    def __init__(self, scene: Scene, settings: PatroniSettings, program: Path, *, is_sync: bool) -> None:
         super().__init__(scene)
         self._settings = settings
         self._program = program
+        self._is_sync = is_sync
 
     def start_service(self) -> None:
         """The first alone, so that it is the one that bootstraps and leads."""
@@ -76,7 +78,8 @@ class Patroni(PostgresPeer):
         folder = self.scene.folder / host.name
         folder.mkdir()
         file = folder / "patroni.yml"
-        file.write_text(json.dumps(configuration(host, self._settings, folder / "data", self.scene.bin_dir)), encoding="utf-8")
+        tree = configuration(host, self._settings, folder / "data", self.scene.bin_dir, is_sync=self._is_sync)
+        file.write_text(json.dumps(tree), encoding="utf-8")
         host.keep("patroni", [*as_postgres(), str(self._program), str(file)], folder / "patroni.log")
 
     def _says_well(self) -> bool:
@@ -86,4 +89,6 @@ class Patroni(PostgresPeer):
             return False
         members = json.loads(done.stdout)["members"]
         leads = any(member["name"] == LEADER and member["role"] == "leader" for member in members)
+        if self._is_sync and not any(member["role"] == "sync_standby" for member in members):
+            return False
         return leads and len(members) == len(self.scene.hosts) and all(member["state"] in WELL for member in members)

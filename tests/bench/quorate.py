@@ -1,20 +1,24 @@
-"""quorate on the bench: the lab as its own tests use it, with the same faults, the same client and the same Consul as the peers have."""
+"""quorate's driver: the lab as its own tests use it, with the same faults, client and Consul as the other tools."""
 
 from __future__ import annotations
 
-from tests.bench.contenders import QuorateSettings
+from tests.bench.contenders import Contender, QuorateSettings
 from tests.bench.lab_driver import LabDriver, scenario_of
-from tests.bench.services import Service
+from tests.lab.engines.service import ServiceLab
 from tests.lab.host import LabHost
 
 
 class Quorate(LabDriver):
     """An agent on each host."""
 
-    def __init__(self, service: Service, settings: QuorateSettings, consul_leader: str, *, consul_cleans_up: bool) -> None:
-        lease = {"ttl": settings.ttl, "renew": settings.renew, "fence_budget": settings.fence_budget}
-        super().__init__(scenario_of(service, {"durability": settings.durability, "lease": dict(lease)}, consul_leader))
-        self.lab.consul_cleans_up = consul_cleans_up
+    def __init__(self, contender: Contender, settings: QuorateSettings, consul_leader: str) -> None:
+        lease = {"ttl": f"{settings.ttl_ms}ms", "renew": f"{settings.renew_ms}ms", "fence_budget": f"{settings.fence_budget_ms}ms"}
+        durability = "sync" if contender.is_sync else "async"
+        super().__init__(scenario_of(contender.service, {"durability": durability, "lease": dict(lease)}, consul_leader))
+        self.lab.consul_settings = contender.consul
+        if (check := settings.check) is not None:
+            assert isinstance(self.lab.engine, ServiceLab)
+            self.lab.engine.check |= {"every": f"{check.every_ms}ms", "timeout": f"{check.timeout_ms}ms", "fall": check.fall}
 
     def start(self) -> None:
         self.lab.start()

@@ -1,63 +1,95 @@
-"""What a run of the bench found, and where it is kept: one JSON object a line, so that an interrupted bench goes on where it was."""
+"""The results of the benchmark and their files.
+
+Each run is appended to a log at once, so that an interrupted benchmark resumes. A complete set of runs is published in the repository, and
+the README and the manual are generated from it.
+"""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 
+from agent.toolkit.codec import dumps, loads, to_json
 from tests.bench.faults import Fault
 
 FILE = "runs.jsonl"
+PUBLISHED = Path(__file__).with_name("published.json")
 LATE_S = 1.0
-"""A run whose sampler was blind for longer is not counted."""
+"""A run whose sampler was late by more than this in total does not count."""
 
 
 @dataclass(frozen=True)
 class Run:
-    """One fault on one contender. `outage_s`: the writer's longest gap, as it stood at the end when not `recovered`.
-    `lost`: acknowledged rows that the newest primary lacks; None: there was none to ask.
-    """
+    """One fault under one contender."""
 
     contender: str
     fault: Fault
     outage_s: float
+    """The client's longest gap. Unless it `recovered`, this is the gap so far."""
     recovered: bool
+    failed_over: bool
     overlap_s: float
     overlap_went_on: bool
     acknowledged: int
     lost: int | None
+    """Acknowledged rows that the newest primary lacks; None if there was none to query."""
     blind_s: float
     load: float
     at: str
 
     @property
     def counts(self) -> bool:
-        """Whether its sampler saw enough."""
         return self.blind_s <= LATE_S
+
+
+@dataclass(frozen=True)
+class Machine:
+    """Where the runs were made."""
+
+    cores: int
+    memory_gib: int
+    kernel: str
+    versions: Mapping[str, str]
+
+
+@dataclass(frozen=True)
+class Published:
+    """The runs that the README and the manual show."""
+
+    machine: Machine
+    runs: tuple[Run, ...]
 
 
 Cells = Mapping[tuple[str, Fault], Sequence[Run]]
 
 
 def keep(folder: Path, run: Run) -> None:
-    """Add a run; it is on disk when this returns."""
     folder.mkdir(parents=True, exist_ok=True)
-    with (folder / FILE).open("a", encoding="utf-8") as file:
-        file.write(json.dumps({**asdict(run), "fault": run.fault.value}) + "\n")
+    with (folder / FILE).open("ab") as file:
+        file.write(dumps(run) + b"\n")
 
 
 def kept(folder: Path) -> list[Run]:
-    """All runs of this folder; a last line that was cut short is none."""
+    """All runs in this directory, without a last line that is incomplete."""
     file = folder / FILE
-    text = file.read_text(encoding="utf-8") if file.exists() else ""
-    lines = text[: text.rfind("\n") + 1].splitlines()
-    return [Run(**{**entry, "fault": Fault(entry["fault"])}) for entry in map(json.loads, lines)]
+    content = file.read_bytes() if file.exists() else b""
+    return [loads(Run, line) for line in content[: content.rfind(b"\n") + 1].splitlines()]
+
+
+def publish(results: Published, file: Path = PUBLISHED) -> None:
+    """Write one run on each line."""
+    runs = ",\n".join(json.dumps(to_json(run)) for run in results.runs)
+    file.write_text(f'{{"machine": {json.dumps(to_json(results.machine))}, "runs": [\n{runs}\n]}}\n', encoding="utf-8")
+
+
+def published(file: Path = PUBLISHED) -> Published | None:
+    return loads(Published, file.read_bytes()) if file.exists() else None
 
 
 def by_cell(runs: Iterable[Run]) -> dict[tuple[str, Fault], list[Run]]:
-    """Runs that count, by contender and fault."""
+    """The runs that count, by contender and fault."""
     cells: dict[tuple[str, Fault], list[Run]] = {}
     for run in runs:
         if run.counts:

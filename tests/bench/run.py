@@ -12,30 +12,31 @@ import random
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 
 from tests.bench.contenders import Contender
-from tests.bench.driver import Driver
+from tests.bench.driver import START_WITHIN_S, Driver
 from tests.bench.faults import Fault
 from tests.bench.results import Run
 from tests.bench.scene import LEADER
 from tests.bench.table import BOUND_S
 from tests.lab import measures
 from tests.lab.measures import Acknowledged, Samples
-from tests.lab.network import LabFailed
 from tests.lab.wire import now_ns
+from tests.polling import eventually
 
 WATCH_S = BOUND_S + 20
-"""An outage is waited for this long."""
-SETTLED_S = 4.0
-"""So long the writer must get its rows again before an outage counts as over."""
+"""How long an outage is watched."""
+SETTLED_S = 2.0
+"""A failover is complete after this long without a gap or a second primary."""
 GAP_S = 0.3
 """A longer pause between two rows is part of an outage."""
 SURELY_OVER_S = 1.0
-"""A pause longer than this at the end of the watch: the outage has not ended."""
-OVERLAP_SHOWN_S = 8.0
-"""An overlap is watched for this long, then it `went on`."""
-WRITES_BEFORE_S = 2.0
+"""If the last row is older than this at the end, the outage has not ended."""
+OVERLAP_SHOWN_S = 5.0
+"""How long a split brain is watched."""
+NO_FAILOVER_S = 20.0
+"""If there is no new primary this long after the tool's own timeout, the tool does not fail over."""
+WRITES_BEFORE_S = 1.0
 LOOK_S = 0.25
 
 _never = threading.Event()
@@ -62,66 +63,55 @@ class Sight:
         """Members that took a write, or had the address, within the last half second."""
         return {name for name, spans in self.samples.spans.items() if spans and self.at_ns - spans[-1].last_answered_ns < 500_000_000}
 
+    def failover_ns(self, fault_ns: int) -> int | None:
+        """When another member accepted its first write after the fault."""
+        after_s = measures.new_primary_after_s(self.samples, LEADER, fault_ns)
+        return None if after_s is None else fault_ns + int(after_s * 1e9)
+
     def newest_leader(self) -> str | None:
-        """Of those, the one that was the last to begin; None: there is none."""
+        """Of the members that accept writes, the one that began last."""
         return max(self.taken_lately_by(), key=lambda name: self.samples.spans[name][0].first_sent_ns, default=None)
 
 
 def run(contender: Contender, fault: Fault, driver_of: DriverOf) -> Run:
-    """Do it. LabFailed or AssertionError when the stage itself did not come to stand."""
+    """Raises LabFailed, ConsulNotReady or AssertionError if the environment does not start."""
     with driver_of(contender, fault) as driver:
         driver.start()
         _wait(WRITES_BEFORE_S + random.uniform(0, contender.settings.period_s))  # noqa: S311 (spread over the loop's phase)
-        before = look(driver)
-        if before.taken_lately_by() != {LEADER} or before.open_gap_s > GAP_S:
-            raise LabFailed(f"before the fault {sorted(before.taken_lately_by())} took writes, the last row {before.open_gap_s:.1f} s ago")
+        eventually(lambda: _is_healthy(look(driver)), START_WITHIN_S, f"only {LEADER} accepts writes")
         fault_ns = now_ns()
         driver.do(fault)
-        seen = watch(driver, fault, fault_ns)
+        while not is_decided(seen := look(driver), fault, fault_ns, contender.settings.timeout_s):
+            _wait(LOOK_S)
         return judge(driver, contender, fault, fault_ns, seen)
 
 
 def look(driver: Driver) -> Sight:
-    """Read what client and samplers have written."""
-    ledger = measures.read_ledger(driver.ledger.read_text(encoding="ascii"))
-    samples = measures.read_samples("".join(_whole_lines(file) for file in driver.samples if file.exists()))
-    return Sight(ledger, samples, now_ns())
+    """Read what the client and the samplers have written."""
+    at_ns = now_ns()
+    return Sight(measures.read_ledger(driver.ledger.read_text(encoding="ascii")), measures.read_sample_files(driver.samples), at_ns)
 
 
-def _whole_lines(file: Path) -> str:
-    text = file.read_text(encoding="ascii")
-    return text[: text.rfind("\n") + 1]
+def _is_healthy(seen: Sight) -> bool:
+    return seen.taken_lately_by() == {LEADER} and seen.open_gap_s < GAP_S
 
 
-def watch(driver: Driver, fault: Fault, fault_ns: int) -> Sight:
-    """Until it is over, at most WATCH_S and what an overlap is watched beyond."""
-    is_over = _safety_is_over if fault.is_about_safety else _outage_is_over
-    longest_s = WATCH_S + (OVERLAP_SHOWN_S if fault.is_about_safety else 0.0)
-    deadline_ns = fault_ns + int(longest_s * 1e9)
-    while not is_over(seen := look(driver), fault_ns) and seen.at_ns < deadline_ns:
-        _wait(LOOK_S)
-    return seen
+def is_decided(seen: Sight, fault: Fault, fault_ns: int, timeout_s: float) -> bool:
+    """Whether the run can end. `timeout_s` is the tool's own."""
+    elapsed_s = (seen.at_ns - fault_ns) / 1e9
+    if elapsed_s > WATCH_S + OVERLAP_SHOWN_S:
+        return True
+    if not fault.is_about_safety:
+        return elapsed_s > SETTLED_S and _has_no_gap(seen)
+    if (began_ns := seen.failover_ns(fault_ns)) is None:
+        return elapsed_s > timeout_s + NO_FAILOVER_S and _has_no_gap(seen)
+    return (seen.at_ns - began_ns) / 1e9 > (OVERLAP_SHOWN_S if LEADER in seen.taken_lately_by() else SETTLED_S)
 
 
-def _outage_is_over(seen: Sight, fault_ns: int) -> bool:
-    """The writer has had its rows without a gap for a while, and a while has passed since the fault."""
+def _has_no_gap(seen: Sight) -> bool:
     since_ns = seen.at_ns - int(SETTLED_S * 1e9)
-    if since_ns < fault_ns:
-        return False
-    late = [row.at_ns for row in seen.ledger if row.at_ns >= since_ns]
-    marks = [since_ns, *late, seen.at_ns]
+    marks = [since_ns, *(row.at_ns for row in seen.ledger if row.at_ns >= since_ns), seen.at_ns]
     return max(b - a for a, b in itertools.pairwise(marks)) / 1e9 < GAP_S
-
-
-def _safety_is_over(seen: Sight, fault_ns: int) -> bool:
-    """Another member has taken writes for as long as an overlap is watched."""
-    begun = [
-        span.first_answered_ns
-        for name, spans in seen.samples.spans.items()
-        for span in spans
-        if name != LEADER and span.first_sent_ns > fault_ns
-    ]
-    return bool(begun) and seen.at_ns - min(begun) > OVERLAP_SHOWN_S * 1e9
 
 
 def judge(driver: Driver, contender: Contender, fault: Fault, fault_ns: int, seen: Sight) -> Run:
@@ -133,6 +123,7 @@ def judge(driver: Driver, contender: Contender, fault: Fault, fault_ns: int, see
         fault=fault,
         outage_s=round(seen.outage_s(fault_ns), 3),
         recovered=seen.open_gap_s < SURELY_OVER_S,
+        failed_over=seen.failover_ns(fault_ns) is not None,
         overlap_s=round(measures.overlap_s(seen.samples), 3),
         overlap_went_on=len(seen.taken_lately_by()) > 1,
         acknowledged=len(seen.ledger),

@@ -1,7 +1,7 @@
 """The peers' stage: three hosts, a Consul server on each, the client's host with writer and sampler, and the faults. Built on tests/lab.
 
-One scene is one run: it is made, broken once, measured and removed. Consul is the lab's (raft_multiplier 1) but for its gossip, which is
-Consul's own. Postgres' settings are the lab's. Nothing of a scene outlives it: its hosts die with this process.
+One scene is one run: it is made, broken once, measured and removed. Postgres has the lab's settings. The hosts end with this
+process.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ from types import TracebackType
 from typing import Self
 
 from agent.demo.throwaway_postgres import _SETTINGS as THROWAWAY_SETTINGS
+from tests.bench.contenders import ConsulSettings
+from tests.bench.driver import START_WITHIN_S
 from tests.bench.faults import Fault
 from tests.lab.client import Plan
 from tests.lab.network import ROOT, Host, LabFailed, Network
@@ -44,6 +46,11 @@ HBA = (
     "host replication all 192.0.2.0/24 trust",
     "host all all 127.0.0.1/32 trust",
 )
+
+
+def with_settings(plan: ServerPlan, settings: ConsulSettings) -> ServerPlan:
+    """Gossip has Consul's default timing, on which serfHealth depends."""
+    return dataclasses.replace(plan, quick_gossip=False, raft_multiplier=settings.raft_multiplier, cleans_up=settings.cleanup_dead_servers)
 
 
 class HostedServer(ConsulServer):
@@ -80,18 +87,17 @@ class Scene:
 
     # ------------------------------------------------------------------ what runs
 
-    def start_consul(self, binary: Path, leader: str, *, cleans_up: bool) -> ConsulCluster:
-        """Three servers; the one of `leader` leads them. Returns when it takes writes. `cleans_up`: contenders.py says why it matters."""
+    def start_consul(self, binary: Path, leader: str, settings: ConsulSettings) -> ConsulCluster:
+        """Three servers; the one of `leader` leads them. Returns when it takes writes."""
         addresses = [host.address for host in self.hosts.values()]
         plans = plans_of(list(self.hosts), addresses, self.folder / "consul", binary)
         servers = []
         for plan, host in zip(plans, self.hosts.values(), strict=True):
-            asked_from_there = dataclasses.replace(plan, prefix=tuple(host.enter([])), quick_gossip=False, cleans_up=cleans_up)
+            asked_from_there = dataclasses.replace(with_settings(plan, settings), prefix=tuple(host.enter([])))
             servers.append(HostedServer(asked_from_there, host))
         cluster = ConsulCluster(servers)
         cluster.start()
-        cluster.wait_leader()
-        cluster.make_leader(servers[list(self.hosts).index(leader)])
+        cluster.make_leader(servers[list(self.hosts).index(leader)], START_WITHIN_S)
         return cluster
 
     def start_client(self) -> None:
@@ -136,8 +142,6 @@ class Scene:
             kill_postgres(host)
         elif fault in {Fault.HOST_DEAD, Fault.HOST_DEAD_CONSUL_LEADER}:
             host.crash()
-        elif fault is Fault.CUT_OFF:
-            self.network.partition([LEADER], [*others, self.client.name])
         elif fault is Fault.CUT_FROM_MEMBERS:
             self.network.partition([LEADER], others)
         else:

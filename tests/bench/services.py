@@ -1,31 +1,24 @@
-"""What is failed over in the bench: each service has its own contenders and its own table. Pure: values only.
-
-A service's `engine` is quorate's word for it and the lab's: the lab makes it, asks it and judges it (tests/lab/engines).
-"""
+"""The services that the benchmark fails over. Each has its own contenders and its own table."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True)
 class Service:
-    """`part`: what tests/install/needs.py gets for it. `programs`: whose versions stand above its table, as machine.py knows them."""
+    """`engine` is quorate's and the lab's name for it, and `part` its name in tests/install/needs.py."""
 
+    name: str
+    title: str
     engine: str
     part: str
-    programs: tuple[str, ...]
     behind_vip: bool = False
-    """Two members that keep no rows, one address for both, and a witness; else three members, each asked on its own address."""
-
-    @property
-    def safety_heading(self) -> str:
-        """What the columns about safety show."""
-        return "duplicate VIP in s" if self.behind_vip else "split brain in s, rows lost"
+    """Two members without data, a VIP and a witness. Otherwise there are three members, and the client tries each one's address."""
 
 
-POSTGRES = Service("postgres", "Postgres 15", ("Patroni", "repmgr", "Consul", "Postgres"))
-REDIS = Service("redis", "Redis", ("Redis", "Consul"))
-PROXY_PAIR = Service("service", "Traefik", ("keepalived", "Traefik", "Consul"), behind_vip=True)
-SERVICES: Mapping[str, Service] = {service.engine: service for service in (POSTGRES, REDIS, PROXY_PAIR)}
+POSTGRES = Service("postgres", "Postgres", "postgres", "repmgr")
+"""Every tool runs the same Postgres, which is the one that repmgr is installed with."""
+REDIS = Service("redis", "Redis", "redis", "Redis")
+PROXY_PAIR = Service("vip", "VIP for two proxies", "service", "Traefik", behind_vip=True)
+SERVICES = (POSTGRES, REDIS, PROXY_PAIR)

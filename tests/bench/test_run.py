@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from tests.bench.run import Sight
-from tests.lab.measures import read_samples
+import pytest
+
+from tests.bench.faults import Fault
+from tests.bench.run import Sight, is_decided
+from tests.lab.measures import Acknowledged, read_samples
 
 SECOND_NS = 1_000_000_000
+FAULT_NS = 100 * SECOND_NS
 OLD = "took h1 1 2\ntook h1 8000000000 8000000001\n"
 NEW = "took h2 5000000000 5000000001\ntook h2 7900000000 7900000001\n"
 
@@ -23,3 +27,30 @@ def test_of_two_leaders_the_one_that_began_last_is_the_newest() -> None:
 def test_who_has_stopped_leads_no_more() -> None:
     assert sight("took h1 1 2\nended h1 3\n" + NEW).newest_leader() == "h2"
     assert sight("took h1 1 2\nended h1 3\n").newest_leader() is None
+
+
+def watched(elapsed_s: float, *, old_until_s: float, new_from_s: float | None = None) -> Sight:
+    """The fault is at 0. The client writes every 0.1 s while a member accepts writes."""
+    spans_s = {"h1": (-1.0, min(old_until_s, elapsed_s))} | ({} if new_from_s is None else {"h2": (new_from_s, elapsed_s)})
+    ticks = {name: range(round(first_s * 10), round(last_s * 10) + 1) for name, (first_s, last_s) in spans_s.items()}
+    took = [(name, FAULT_NS + tick * SECOND_NS // 10) for name, each in ticks.items() for tick in each]
+    ledger = [Acknowledged(number, at_ns, at_ns) for number, at_ns in enumerate(sorted(at_ns for _, at_ns in took))]
+    samples = read_samples("".join(f"took {name} {at_ns} {at_ns}\n" for name, at_ns in took))
+    return Sight(ledger, samples, FAULT_NS + int(elapsed_s * SECOND_NS))
+
+
+@pytest.mark.parametrize(
+    ("fault", "old_until_s", "new_from_s", "ends_at_s"),
+    [
+        pytest.param(Fault.HOST_DEAD, 0, 6, 8, id="writes have resumed"),
+        pytest.param(Fault.HOST_DEAD, 0, None, 85, id="an outage without an end"),
+        pytest.param(Fault.CUT_FROM_MEMBERS, 5, 6, 8, id="the old primary is fenced"),
+        pytest.param(Fault.CUT_FROM_MEMBERS, 99, 6, 11, id="a split brain"),
+        pytest.param(Fault.AGENT_KILLED, 99, None, 25, id="nothing happens"),
+        pytest.param(Fault.AGENT_KILLED, 5, None, 85, id="fenced without a failover"),
+    ],
+)
+def test_a_run_ends_when_its_result_is_known(fault: Fault, old_until_s: float, new_from_s: float | None, ends_at_s: float) -> None:
+    before, after = (watched(ends_at_s + offset_s, old_until_s=old_until_s, new_from_s=new_from_s) for offset_s in (-0.5, 0.5))
+    assert not is_decided(before, fault, FAULT_NS, timeout_s=5)
+    assert is_decided(after, fault, FAULT_NS, timeout_s=5)

@@ -8,23 +8,29 @@ from typing import Any, cast
 
 import pytest
 
-from tests.bench import keepalived, machine, patroni, repmgr, results
+from agent.configuration.model import Defaults, Lease
+from tests.bench import keepalived, patroni, repmgr, results
 from tests.bench.contenders import (
     CONTENDERS,
+    CheckSettings,
     KeepalivedSettings,
     PatroniSettings,
     Product,
     QuorateSettings,
     RepmgrSettings,
     SentinelSettings,
+    quorate_beside,
 )
 from tests.bench.faults import HEADINGS, Fault
 from tests.bench.lab_driver import scenario_of
-from tests.bench.services import PROXY_PAIR, REDIS, SERVICES, Service
+from tests.bench.parts import parts_of
+from tests.bench.scene import with_settings
+from tests.bench.services import PROXY_PAIR, REDIS
 from tests.bench.test_table import RUN
 from tests.install import needs
 from tests.lab.engines.sentinel import configuration
 from tests.lab.network import Host
+from tests.lab.servers.consul.consul import ServerPlan
 
 HOST = cast("Host", SimpleNamespace(name="h2", address="192.0.2.12"))
 SETTINGS_OF = {
@@ -42,13 +48,29 @@ def test_a_contender_has_the_settings_of_its_product(name: str) -> None:
     assert CONTENDERS[name].name == name
 
 
-@pytest.mark.parametrize("service", SERVICES.values(), ids=SERVICES)
-def test_a_service_has_quorate_beside_its_peers(service: Service) -> None:
-    products = {contender.product for contender in CONTENDERS.values() if contender.service is service}
-    assert Product.QUORATE in products
-    assert len(products) > 1
-    assert service.part in needs.PARTS
-    assert set(service.programs) <= set(machine.PROGRAMS)
+@pytest.mark.parametrize("name", CONTENDERS)
+def test_a_contender_is_comparable_with_quorate(name: str) -> None:
+    contender = CONTENDERS[name]
+    assert quorate_beside(contender).consul == contender.consul
+    assert set(parts_of(contender)) <= set(needs.PARTS)
+
+
+def test_quorates_default_rows_have_the_products_defaults() -> None:
+    settings, lease = QuorateSettings(), Lease()
+    assert (settings.ttl_ms, settings.renew_ms, settings.fence_budget_ms) == (
+        lease.ttl * 1000,
+        lease.renew * 1000,
+        lease.fence_budget * 1000,
+    )
+    check, defaults = CheckSettings(), Defaults()
+    assert (check.every_ms, check.timeout_ms, check.fall) == (defaults.every * 1000, defaults.timeout * 1000, defaults.fall)
+
+
+def test_the_default_rows_change_no_timing_of_consul() -> None:
+    plan = with_settings(ServerPlan("h1", Path("/x"), Path("/consul"), cleans_up=False), CONTENDERS["patroni-defaults"].consul)
+    tree = cast("Any", plan.configuration())
+    assert tree["performance"]["raft_multiplier"] == 5
+    assert not {"autopilot", "gossip_lan"} & set(tree)
 
 
 def test_a_pair_has_one_address_and_a_witness() -> None:
@@ -70,8 +92,10 @@ def test_patroni_keeps_its_own_rule_of_times(contender: Any) -> None:
 
 
 def test_patroni_reads_what_the_row_says() -> None:
-    tree = cast("Any", patroni.configuration(HOST, PatroniSettings(20, 1, 3, 0, ("serfHealth",)), Path("/x/data"), Path("/pg")))
+    settings = PatroniSettings(20, 1, 3, 0, ("serfHealth",))
+    tree = cast("Any", patroni.configuration(HOST, settings, Path("/x/data"), Path("/pg"), is_sync=True))
     dynamic = tree["bootstrap"]["dcs"]
+    assert dynamic["synchronous_mode"] is True
     assert (dynamic["ttl"], dynamic["loop_wait"], dynamic["retry_timeout"], dynamic["primary_start_timeout"]) == (20, 1, 3, 0)
     assert tree["consul"] == {"host": "192.0.2.12:8500", "checks": ["serfHealth"]}
     assert tree["postgresql"]["listen"] == "192.0.2.12:5432"

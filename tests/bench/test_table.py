@@ -1,24 +1,26 @@
-"""Runs to tables: medians, ranges, what has no end, what nobody counted, and the marks of the page. Starts nothing."""
+"""From runs to the tables, the README's section and the chart. Starts nothing."""
 
 from __future__ import annotations
 
-import dataclasses
+from dataclasses import replace
+from pathlib import Path
+from xml.etree import ElementTree as ET
 
 import pytest
 
-from tests.bench import table
-from tests.bench.__main__ import PAGE
+from tests.bench import chart, report, results, table
 from tests.bench.contenders import CONTENDERS
 from tests.bench.faults import Fault
-from tests.bench.results import Run, by_cell
-from tests.bench.services import POSTGRES, PROXY_PAIR, SERVICES, Service
-from tests.bench.table import Circumstances
+from tests.bench.results import Machine, Published, Run, by_cell
+from tests.bench.services import POSTGRES, PROXY_PAIR, REDIS
+from tests.tidy import written
 
 RUN = Run(
-    contender="quorate",
+    contender="quorate-postgres-tuned",
     fault=Fault.HOST_DEAD,
     outage_s=3.0,
     recovered=True,
+    failed_over=True,
     overlap_s=0.0,
     overlap_went_on=False,
     acknowledged=400,
@@ -27,110 +29,125 @@ RUN = Run(
     load=1.0,
     at="2026-11-21T12:00:00+00:00",
 )
-FAULTS = list(Fault)
+ENDLESS = replace(RUN, outage_s=80.1, recovered=False)
+SPLIT = replace(RUN, overlap_s=5.16, overlap_went_on=True)
+COMPLETE = Published(
+    Machine(2, 24, "6.1.0", {"quorate": "0.1.0"}),
+    tuple(
+        replace(RUN, contender=name, fault=fault, outage_s=contender.settings.timeout_s + 0.25)
+        for name, contender in CONTENDERS.items()
+        for fault in contender.faults
+    ),
+)
 
 
 def runs(*outages_s: float) -> list[Run]:
-    return [dataclasses.replace(RUN, outage_s=outage_s) for outage_s in outages_s]
+    return [replace(RUN, outage_s=outage_s) for outage_s in outages_s]
 
 
-def only_row(*found: Run) -> table.Row:
-    (row,) = table.rows(CONTENDERS.values(), FAULTS, by_cell(found))
-    return row
+def row(text: str, beginning: str) -> list[str]:
+    (line,) = (line for line in text.splitlines() if line.startswith(f"| {beginning} |"))
+    return line.strip("| ").split(" | ")
 
 
-def test_a_cell_is_the_median_and_the_range() -> None:
-    assert table.outage_cell(runs(9.04, 2.0, 3.0)) == "3.0 (2.0-9.0)"
+@pytest.mark.parametrize(
+    ("found", "text"),
+    [
+        (runs(19.04, 0.414, 3.0), "3.00 (0.41-19.0)"),
+        (runs(66.6), "66.6"),
+        ([], "-"),
+        ([ENDLESS], "> 60"),
+        ([*runs(3.0, 4.0), ENDLESS], "4.00 (3.00-> 60)"),
+        ([*runs(3.0), ENDLESS], "> 60 (3.00-> 60)"),
+    ],
+)
+def test_downtime_is_the_median_and_the_range(found: list[Run], text: str) -> None:
+    assert table.outage_cell(found) == text
 
 
-def test_a_single_run_has_no_range() -> None:
-    assert table.outage_cell(runs(3.04)) == "3.0"
+@pytest.mark.parametrize(
+    ("found", "text"),
+    [
+        ([RUN], "0 s, 0 lost"),
+        ([RUN, SPLIT, replace(RUN, lost=7)], "> 5.2 s, 7 lost"),
+        ([replace(RUN, overlap_s=0.004)], "0.004 s, 0 lost"),
+        ([RUN, replace(RUN, lost=None)], "0 s, unknown lost"),
+        ([replace(RUN, lost=3), replace(RUN, lost=None)], "0 s, at least 3 lost"),
+        ([], "-"),
+    ],
+)
+def test_safety_is_the_worst_run(found: list[Run], text: str) -> None:
+    assert table.safety_cell(found, POSTGRES) == text
 
 
-def test_what_was_not_measured_is_no_number() -> None:
-    assert table.outage_cell([]) == "-"
-    assert table.safety_cell([], POSTGRES) == "-"
+def test_a_proxy_has_no_rows_to_lose() -> None:
+    assert table.safety_cell([replace(SPLIT, lost=None)], PROXY_PAIR) == "> 5.2 s"
 
 
-def test_an_outage_without_an_end_is_no_number_of_seconds() -> None:
-    endless = dataclasses.replace(RUN, outage_s=80.1, recovered=False)
-    assert table.outage_cell([endless]) == "> 60"
-    assert table.outage_cell([*runs(3.0, 4.0), endless]) == "4.0 (3.0-> 60)"
-    assert table.outage_cell([*runs(3.0), endless]) == "> 60 (3.0-> 60)", "half of them never ended: there is no middle"
+@pytest.mark.parametrize(
+    ("fault", "peer", "quorate", "advantage"),
+    [
+        (Fault.HOST_DEAD, runs(1.0, 1.5), runs(2.0, 3.0), "faster"),
+        (Fault.HOST_DEAD, runs(1.0, 2.5), runs(2.0, 3.0), "faster, but the ranges overlap"),
+        (Fault.HOST_DEAD, runs(2.001), runs(2.004), ""),
+        (Fault.HOST_DEAD, runs(30.0), [ENDLESS], "faster"),
+        (Fault.HOST_DEAD, [replace(ENDLESS, outage_s=1.0)], runs(2.0), ""),
+        (Fault.CUT_FROM_MEMBERS, [RUN], [SPLIT], "less split brain"),
+        (Fault.CUT_FROM_MEMBERS, [replace(RUN, lost=5)], [replace(RUN, lost=70)], "fewer rows lost"),
+        (Fault.CUT_FROM_MEMBERS, [SPLIT], [replace(RUN, lost=70)], ""),
+        (Fault.CUT_FROM_MEMBERS, [replace(RUN, lost=None)], [replace(RUN, lost=70)], ""),
+        (Fault.AGENT_KILLED, [replace(RUN, failed_over=False)], [RUN], "needs no failover"),
+        (Fault.AGENT_KILLED, [replace(ENDLESS, failed_over=False)], [RUN], ""),
+        (Fault.AGENT_KILLED, [RUN], [RUN], ""),
+    ],
+)
+def test_where_a_peer_wins(fault: Fault, peer: list[Run], quorate: list[Run], advantage: str) -> None:
+    assert table.advantage(fault, peer, quorate) == advantage
 
 
-def test_a_late_end_is_told_as_it_was() -> None:
-    assert table.outage_cell(runs(66.6)) == "66.6"
-
-
-def test_of_safety_the_worst_run_is_told() -> None:
-    worst = dataclasses.replace(RUN, overlap_s=8.16, overlap_went_on=True)
-    lossy = dataclasses.replace(RUN, lost=7)
-    assert table.safety_cell([RUN, worst, lossy], POSTGRES) == "**8.2 and more**; lost **7**"
-    assert table.safety_cell([RUN], POSTGRES) == "0; lost 0"
-
-
-def test_an_overlap_too_short_for_a_digit_is_not_told_as_none() -> None:
-    assert table.safety_cell([dataclasses.replace(RUN, overlap_s=0.01)], POSTGRES) == "**0.01**; lost 0"
-
-
-def test_lost_rows_that_nobody_could_count_are_not_told_as_none() -> None:
-    assert table.safety_cell([dataclasses.replace(RUN, lost=None)], POSTGRES) == "0; lost unknown"
-    both = [dataclasses.replace(RUN, lost=None), dataclasses.replace(RUN, lost=3)]
-    assert table.safety_cell(both, POSTGRES) == "0; lost **3** and unknown"
-
-
-def test_who_keeps_no_rows_loses_none() -> None:
-    twice = dataclasses.replace(RUN, overlap_s=8.1, overlap_went_on=True, lost=None)
-    assert table.safety_cell([twice], PROXY_PAIR) == "**8.1 and more**"
-    assert "lost" not in table.markdown(PROXY_PAIR, [], FAULTS)
-
-
-def test_the_row_says_how_many_runs_a_cell_has() -> None:
-    killed = dataclasses.replace(RUN, fault=Fault.SERVICE_KILLED)
-    assert only_row(*runs(1.0, 2.0)).cells[-1] == "2"
-    assert only_row(*runs(1.0, 2.0), killed).cells[-1] == "1-2"
-
-
-def test_a_blind_run_is_not_counted() -> None:
-    assert only_row(*runs(3.0), dataclasses.replace(RUN, outage_s=50.0, blind_s=1.5)).cells[1] == "3.0"
-
-
-def test_the_outages_faults_show_their_own_safety() -> None:
-    bad = dataclasses.replace(RUN, overlap_s=2.0, lost=4)
-    assert only_row(RUN, bad).cells[-2] == "**2.0**; lost **4**"
-
-
-def test_consuls_leader_says_nothing_about_who_uses_no_consul() -> None:
-    row = only_row(dataclasses.replace(RUN, contender="repmgrd-fast"))
-    assert row.cells[FAULTS.index(Fault.HOST_DEAD_CONSUL_LEADER)] == table.DOES_NOT_APPLY
-
-
-def test_who_was_not_measured_has_no_row() -> None:
-    assert table.rows(CONTENDERS.values(), FAULTS, {}) == []
-
-
-def test_every_line_of_the_table_has_as_many_cells() -> None:
-    text = table.markdown(POSTGRES, [only_row(RUN)], FAULTS)
+def test_a_peer_is_compared_with_quorate_in_its_own_category() -> None:
+    text = table.comparison(REDIS, by_cell(COMPLETE.runs))
+    assert row(text, "tuned | Sentinel")[3:5] == ["1.25; **wins: faster**", "as host dead; **wins: faster**"]
+    assert row(text, "defaults | Sentinel")[3:5] == ["30.2", "as host dead"]
     assert len({line.count("|") for line in text.splitlines()}) == 1
 
 
-def test_only_what_is_between_the_marks_is_replaced() -> None:
-    begin, end = table.marks(POSTGRES)
-    section = table.section(POSTGRES, [only_row(RUN)], FAULTS, Circumstances("2026-11-21", "2 cores", "Consul 1.19.2"), ["a note"])
-    renewed = table.replace_section(f"before\n{begin}\nold\n{end}\nafter\n", POSTGRES, section)
-    assert renewed.startswith(f"before\n{begin}\n")
-    assert renewed.endswith(f"- a note\n{end}\nafter\n")
-    assert "old" not in renewed
-    assert "Measured 2026-11-21 on 2 cores." in renewed
-    assert table.replace_section(renewed, POSTGRES, section) == renewed
+def test_a_run_with_a_late_sampler_does_not_count() -> None:
+    text = table.comparison(POSTGRES, by_cell([RUN, replace(RUN, outage_s=50.0, blind_s=1.5)]))
+    assert row(text, "tuned | quorate")[2:4] == ["-", "3.00"]
+    assert len(text.splitlines()) == 3, "a contender without runs has no row"
 
 
-def test_a_page_without_marks_is_left_alone() -> None:
-    with pytest.raises(ValueError, match="marks"):
-        table.replace_section("nothing here", POSTGRES, "new")
+def test_damage_in_a_timed_fault_is_shown() -> None:
+    text = table.comparison(POSTGRES, by_cell([RUN, replace(RUN, overlap_s=2.0, lost=4)]))
+    assert row(text, "tuned | quorate")[-1] == "2.0 s, 4 lost"
 
 
-@pytest.mark.parametrize("service", SERVICES.values(), ids=SERVICES)
-def test_the_page_has_a_place_for_every_service(service: Service) -> None:
-    assert table.replace_section(PAGE.read_text(encoding="utf-8"), service, "new\n").count("new\n") >= 1
+def test_the_headline_has_both_leases_and_hides_no_loss() -> None:
+    lossy = replace(RUN, contender="quorate-postgres-tuned-sync", fault=Fault.AGENT_KILLED, lost=2)
+    text = report.headline(replace(COMPLETE, runs=(*COMPLETE.runs, lossy)))
+    assert row(text, "the primary's host dies")[1:] == ["5.25 s", "2.25 s"]
+    assert "writes lost were 2." in " ".join(text.split())
+
+
+def test_an_overloaded_machine_is_reported() -> None:
+    assert "overloaded" not in report.comparison(COMPLETE)
+    assert "overloaded" in report.comparison(replace(COMPLETE, runs=tuple(replace(run, load=9.0) for run in COMPLETE.runs)))
+
+
+def test_the_bars_are_proportional_to_the_medians() -> None:
+    svg = ET.fromstring(chart.draw(by_cell(COMPLETE.runs)))  # noqa: S314 - generated above
+    bars = [float(shape.attrib["width"]) for shape in svg if shape.get("class") in {"own", "peer"}]
+    medians_s = (5.25, 30.2, 62.2, 2.25, 20.2, 2.25)
+    assert bars[::2] == pytest.approx([chart.BAR_PX * each / 62.2 for each in medians_s], abs=0.1)
+
+
+def test_the_pages_are_generated_from_the_published_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    results.publish(COMPLETE, tmp_path / "published.json")
+    stored = results.published(tmp_path / "published.json")
+    assert stored == COMPLETE
+    monkeypatch.setattr(results, "published", lambda: stored)
+    files = written.files()
+    assert report.headline(COMPLETE) in files["README.md"]
+    assert report.comparison(COMPLETE) in files["docs/measurements.md"]
+    assert files[report.CHART].startswith("<svg")

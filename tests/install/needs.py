@@ -49,6 +49,8 @@ NEWEST_PYTHON = "3.14"
 NEWEST_VENV = environment.VENV / f"python{NEWEST_PYTHON}"
 LOCK = ROOT / "requirements.lock"
 WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes() + repr(DEBIAN_PYTHONS).encode()).hexdigest()[:12]}"
+PATRONI = "patroni[consul,psycopg3]>=4.1,<4.2"
+PATRONI_VENV = cache_bin().parent / "patroni-4.1"
 SQLITE_SCHEMA = "usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql"
 SQLITE_BACKEND = "usr/lib/*/pdns/libgsqlite3backend.so"
 POSTGRES_BIN = "usr/lib/postgresql/15/bin"
@@ -157,6 +159,22 @@ def _find_oldest_client() -> Path | None:
 def _obtain_oldest_client(_: Say) -> None:
     client = ("--no-deps", "--target", str(OLDEST_CLIENT), "redis==6.0.0")
     run(sys.executable, "-m", "pip", "install", "--quiet", *client, error_mark="ERROR:")
+
+
+def _find_patroni() -> Path | None:
+    program = PATRONI_VENV / "bin/patroni"
+    return program if program.exists() and program.with_name("python").exists() else None
+
+
+def _obtain_patroni(_: Say) -> None:
+    run(sys.executable, "-m", "venv", "--clear", str(PATRONI_VENV), timeout_s=120)
+    run(str(PATRONI_VENV / "bin/python"), "-m", "pip", "install", "--quiet", PATRONI, error_mark="ERROR:")
+
+
+def _find_repmgr() -> Path | None:
+    """It is an extension of the system's Postgres 15."""
+    program = Path("/", POSTGRES_BIN, "repmgr")
+    return program if program.exists() else None
 
 
 def _obtain_newest_python(_: Say) -> None:
@@ -295,6 +313,15 @@ PARTS: Mapping[str, Part] = {
         ),
         _unpacked("PgBouncer", "send clients to the leader through a real PgBouncer", "pgbouncer", "usr/sbin/pgbouncer"),
         _unpacked("keepalived", "have a real keepalived hold a VIP where the leader is", "keepalived", "usr/sbin/keepalived"),
+        Part(
+            name="Patroni",
+            purpose="compare its failovers with quorate's",
+            how="let make test-all or make bench install it from PyPI",
+            find=_find_patroni,
+            obtain=_obtain_patroni,
+            cost=f"pip install {PATRONI} (into its own virtualenv in the cache, about 20 s)",
+        ),
+        _installed("repmgr", "compare its failovers with quorate's", "postgresql-15 postgresql-15-repmgr", _find_repmgr),
         _installed("Docker", "have containers led and fenced by a real Docker Engine", "docker.io", lambda: find_program("dockerd")),
         Part(
             name="Compose",

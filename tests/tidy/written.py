@@ -1,4 +1,5 @@
 """Generates text from the code: the reference tables of the manual, the examples in config/quorate.yaml, and config/schema.json.
+It also generates the benchmark's tables and chart from its published results.
 
 python -m tests.tidy.written
 """
@@ -24,6 +25,7 @@ from agent.reporting.metric_table import TABLE as METRICS
 from checks.base import AnyCheck, Level
 from checks.loading import known_kinds, load_kind
 from checks.measuring import describe
+from tests.bench import report, results
 from tests.tidy.picture import redraw
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -123,11 +125,14 @@ def files() -> Mapping[str, str]:
         "docs/metrics.md": {"metrics": metric_table()},
         "docs/commands.md": {"commands": command_reference()},
     }
+    images: dict[str, str] = {}
+    if (published := results.published()) is not None:
+        parts, images = parts | report.sections(published), report.images(published)
     texts = {path: (ROOT / path).read_text(encoding="utf-8") for path in parts}
     for path, written in parts.items():
         for name, part in written.items():
             texts[path] = renewed(texts[path], name, part)
-    return {**texts, "docs/rules.md": redraw((ROOT / "docs/rules.md").read_text(encoding="utf-8"))}
+    return {**texts, **images, "docs/rules.md": redraw((ROOT / "docs/rules.md").read_text(encoding="utf-8"))}
 
 
 def main() -> int:

@@ -46,6 +46,7 @@ class ServiceLab:
     named_by = LeaderIsNamedBy.LEASE
 
     def __init__(self) -> None:
+        self.check = dict(CHECK)
         self._vip = ""
 
     def what_is_missing(self) -> tuple[str, str] | None:
@@ -83,7 +84,7 @@ class ServiceLab:
         section: Tree = {"runs": "everywhere", "port": PORT, "health": ["edge"]}
         own: dict[str, Tree] = {host.name: {"directory": str(directory(host)), "program": [*program(host)]} for host in members}
         names = [host.name for host in members]
-        return Keys(section, own, {"edge": {**CHECK, "on": names}, "edge-ready": {**READY, "on": names}})
+        return Keys(section, own, {"edge": {**self.check, "on": names}, "edge-ready": {**READY, "on": names}})
 
     def plan(self, folder: Path, members: Sequence[LabHost], vip: str | None, every_s: float) -> Plan:
         self._vip = vip or ""

@@ -29,7 +29,7 @@ class Sentinel(LabPeer):
         master, members = self.lab.hosts[LEADER], self.lab.members()
         for host in members:
             start_redis(host, *([] if host is master else ["--replicaof", master.address, str(PORT)]))
-        eventually(self.lab.all_streaming, START_WITHIN_S, "both replicas follow the master")
+        eventually(lambda: self.lab.engine.is_complete(master, members), START_WITHIN_S, "both replicas follow the master")
         for host in members:
             configure_sentinel(host, master.address, self._settings.down_after_ms)
             start_sentinel(host)

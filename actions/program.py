@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import pwd
 import signal
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
@@ -34,6 +35,13 @@ class Rights(TypedDict, total=False):
     user: int
     group: int
     extra_groups: list[int]
+
+
+def rights_of_user(os_user: str, *, with_groups: bool) -> Rights:
+    """`with_groups` adds the user's supplementary groups. Raises KeyError if the user does not exist."""
+    account = pwd.getpwnam(os_user)
+    groups = os.getgrouplist(os_user, account.pw_gid) if with_groups else []
+    return {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}
 
 
 class Tail:

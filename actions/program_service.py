@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import os
-import pwd
 import subprocess
 from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout
 from actions.command import kept_environment, run_well
-from actions.program import Rights
+from actions.program import Rights, rights_of_user
 
 
 def rights_of(os_user: str | None) -> Rights:
@@ -22,12 +21,10 @@ def rights_of(os_user: str | None) -> Rights:
     if os_user is None:
         return {}
     try:
-        found = pwd.getpwnam(os_user)
+        rights = rights_of_user(os_user, with_groups=True)
     except KeyError:
         raise ActionError(f"system user {os_user} does not exist") from None
-    if found.pw_uid == os.geteuid():
-        return {}
-    return {"user": found.pw_uid, "group": found.pw_gid, "extra_groups": os.getgrouplist(os_user, found.pw_gid)}
+    return {} if rights["user"] == os.geteuid() else rights
 
 
 def begin(program: tuple[str, ...], folder: Path, log_file: Path, rights: Rights) -> subprocess.Popen[bytes]:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import pwd
 import re
 import signal
 from collections.abc import Collection
@@ -18,7 +17,7 @@ from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance_process import Process, last_lines, signal_process, until
-from actions.program import Rights
+from actions.program import Rights, rights_of_user
 from actions.redis import files
 from actions.redis.action import RedisAction
 from actions.redis.instance import Address, RedisInstance
@@ -113,8 +112,7 @@ async def _launch(instance: RedisInstance) -> None:
     """Run the server in its data directory, in a session of its own, as nobody's child: it outlives whoever started it."""
     rights: Rights = {}
     if instance.os_user is not None and os.geteuid() == 0:
-        user = pwd.getpwnam(instance.os_user)
-        rights = {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
+        rights = rights_of_user(instance.os_user, with_groups=False)
     words = (instance.program, str(instance.config_file), "--dir", str(instance.data_dir))
     environment = {"PATH": os.environ.get("PATH", os.defpath)}
     log = os.open(instance.log_file, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW, 0o600)

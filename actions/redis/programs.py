@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import os
-import pwd
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout
 from actions.ownership import give_path
-from actions.program import Rights, Tail, run_to_end
+from actions.program import Rights, Tail, rights_of_user, run_to_end
 from actions.redis.instance import RedisInstance
 from agent.toolkit.words import reason_of
 
@@ -32,8 +31,7 @@ def rights_of(instance: RedisInstance) -> Rights:
     if os.geteuid() != 0:
         return {}
     if instance.os_user is not None:
-        user = pwd.getpwnam(instance.os_user)
-        return {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
+        return rights_of_user(instance.os_user, with_groups=False)
     owner = instance.data_dir.stat() if instance.data_dir.exists() else None
     return {} if owner is None or owner.st_uid == 0 else {"user": owner.st_uid, "group": owner.st_gid, "extra_groups": []}
 

@@ -12,7 +12,7 @@ import typer
 
 from agent.cli.job_progress import JobCommand, client_for
 from agent.cli.main import NO
-from agent.cli.operator_commands import DetachOption, ReasonOption
+from agent.cli.operator_requests import DetachOption, ReasonOption
 from agent.cli.options import (
     DEFAULT_FILE,
     Asked,

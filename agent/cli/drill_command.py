@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from agent.cli.job_progress import JobCommand, client_for
-from agent.cli.operator_commands import DetachOption, ReasonOption, YesOption, agrees
+from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption, agrees
 from agent.cli.options import Asked, GroupOrAllArgument, Refused, asking, refuse_with_site
 from agent.cli.site_drill import SiteDrill
 from agent.toolkit.errors import UsageError

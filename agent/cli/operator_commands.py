@@ -10,18 +10,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import getpass
-import json
-import os
-import socket
 import sys
-import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from agent.cli.operator_requests import (
+    DetachOption,
+    ReasonOption,
+    YesOption,
+    agrees,
+    follow_intent,
+    group_status,
+    refuse_stranger,
+    submit_intent,
+)
 from agent.cli.options import (
     Asked,
     GroupArgument,
@@ -38,26 +42,15 @@ from agent.cli.options import (
     say,
     say_json,
 )
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
-from agent.toolkit.instant import has_passed
-from agent.toolkit.words import without_controls
 
 if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
     from agent.configuration.model import Configuration
     from agent.coordination.intents import StoredIntent
-    from agent.reporting.status import GroupStatus
 
-POLL_S = 0.25
-WAIT_S = 120.0
-"""Longer than the core lets an intent live: it always ends before."""
 
 app = typer.Typer()
 
-ReasonOption = Annotated[str, typer.Option("--reason", "-r", metavar="TEXT", help="Reason, recorded with your user name.")]
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
-DetachOption = Annotated[bool, typer.Option("--detach", help="Return as soon as the job has started.")]
 NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return as soon as the request is submitted.")]
 
 
@@ -96,7 +89,7 @@ def switchover(
     Example: quorate switchover pg-main --to pg2 --reason "kernel update of pg1"
     """
     if site is not None:
-        from agent.cli.override_commands import Confirmation  # noqa: PLC0415 - it imports this module
+        from agent.cli.orders import Confirmation  # noqa: PLC0415 - slow; only when a command runs
         from agent.cli.site_move import SiteRequest, move_to_site  # noqa: PLC0415 - the same
 
         refuse_with_site({"--to": to, "--no-wait": no_wait})
@@ -140,7 +133,7 @@ def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) 
     client = asked.client(configuration)
     if order.kind == "switchover":
         with contextlib.suppress(NobodyAnswered):  # the request itself reports that
-            status = _status(client, order.group)
+            status = group_status(client, order.group)
             for site in status.sites:
                 if order.node in site.nodes and site.coordinator_up is not None and not site.is_active:
                     raise Refused(f"{order.node} is in the standby site. Use `quorate switchover {order.group} --site {site.name}`")
@@ -150,77 +143,6 @@ def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) 
         raise Refused("cancelled")
     identity = submit_intent(client, order.kind, order.group, order.node, order.reason)
     _report(order, asked.output, identity, follow_intent(client, order.group, identity) if order.wait else None)
-
-
-def submit_intent(client: ApiClient, kind: str, group: str, node: str | None, reason: str) -> str:
-    """Returns the request's ID."""
-    answer = client.post("/api/v1/intents", {"kind": kind, "group": group, "node": node, "who": who(), "why": reason})
-    identity = str(json.loads(answer.body)["identity"])
-    note(f"submitted the {kind} request for {group} to {answer.node} (ID {identity})")
-    return identity
-
-
-def agrees(question: str) -> bool:
-    return prompt(f"{question} [y/N]").lower() in {"y", "yes"}
-
-
-def prompt(question: str) -> str:
-    """Ask on standard error, so that standard output holds only the result. typer's own prompt writes a blank there."""
-    typer.echo(f"{without_controls(question)}: ", nl=False, err=True)
-    typed = sys.stdin.readline()
-    if not typed:
-        raise typer.Abort
-    return typed.strip()
-
-
-def refuse_stranger(configuration: Configuration, group: str, node: str, option: str) -> None:
-    """Raise UsageError, with the nearest name, unless the node is a member. The message begins with `option`."""
-    from agent.configuration.wording import nearest  # noqa: PLC0415 - slow; only when a command runs
-
-    members = configuration.groups[group].members
-    if node not in members:
-        raise UsageError(f"{option}{node} is not a member of {group}{nearest(node, members)}; members: {', '.join(sorted(members))}")
-
-
-def who() -> str:
-    """The person as far as this host knows: under sudo the one who called it."""
-    try:
-        user = os.environ.get("SUDO_USER") or getpass.getuser()
-    except (KeyError, OSError):
-        user = str(os.getuid())
-    return f"{user}@{socket.gethostname()}"
-
-
-def follow_intent(
-    client: ApiClient, group: str, identity: str, interrupted: Callable[[], bool] = lambda: False, label: str = ""
-) -> StoredIntent | None:
-    """Poll until the request has ended, and print each change after `label`. None after an interrupt. Raises NobodyAnswered."""
-    from agent.coordination.intents import StoredIntent  # noqa: PLC0415 - slow; only when a command runs
-
-    shown, silence, clock = "", "", SystemClock()
-    end = clock.now().after(WAIT_S)
-    while not has_passed(end, clock.now()):
-        if interrupted():
-            return None
-        try:
-            intent = client.read(StoredIntent, f"/api/v1/intents/{group}/{identity}")
-            if intent.outcome is not None:
-                return intent
-            status = _status(client, group)
-            seen = f"{status.sentence} (leader: {status.leader or 'none'}, epoch {status.epoch})"
-        except NobodyAnswered as error:
-            seen = silence = str(error)
-        if seen != shown:
-            note(f"  {label}{seen}")
-            shown = seen
-        time.sleep(POLL_S)
-    raise NobodyAnswered(silence or f"the request did not finish within {WAIT_S:.0f} s. See: quorate status {group}")
-
-
-def _status(client: ApiClient, group: str) -> GroupStatus:
-    from agent.reporting.status import GroupStatus  # noqa: PLC0415 - slow; only when a command runs
-
-    return client.read(GroupStatus, f"/api/v1/groups/{group}")
 
 
 def _report(order: IntentRequest, output: Output, identity: str, ended: StoredIntent | None) -> None:
@@ -251,13 +173,13 @@ def restart(
 
     Example: quorate restart pg-main pg2 --reason "max_connections"
     """
-    from agent.cli.job_progress import JobCommand, client_for  # noqa: PLC0415 - it imports this module
+    from agent.cli.job_progress import JobCommand, client_for  # noqa: PLC0415 - slow; only when a command runs
 
     configuration = asked.configuration()
     client = client_for(asked, configuration, group)
     name = member or own_node(configuration, asked.node)
     refuse_stranger(configuration, group, name, "")
-    seen = _status(client, group)
+    seen = group_status(client, group)
     is_leader = seen.leader == name and not seen.paused
     if is_leader:
         for warning in seen.warnings:

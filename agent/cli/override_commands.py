@@ -6,14 +6,11 @@ Exit codes: 0 done, 1 refused or failed, 3 unknown, 130 interrupted.
 
 from __future__ import annotations
 
-import sys
-from dataclasses import asdict, dataclass
-from http import HTTPStatus
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.operator_commands import ReasonOption, YesOption, agrees, prompt, refuse_stranger, who
+from agent.cli.operator_requests import ReasonOption, YesOption, refuse_stranger
 from agent.cli.options import (
     Asked,
     GroupArgument,
@@ -22,22 +19,19 @@ from agent.cli.options import (
     Refused,
     SiteOption,
     asking,
-    note,
     refuse_unknown,
     refuse_with_site,
     say,
     say_json,
 )
+from agent.cli.orders import Arguments, Confirmation, plan_order, print_plan, submit_order, unconfirmed
 from agent.toolkit.errors import UsageError
 
 if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
     from agent.cli.override_progress import Result
     from agent.configuration.model import Configuration
     from agent.reporting.orders import PlanStatus
-    from agent.reporting.status import OrderStatus
 
-MAX_REASON = 300
 
 app = typer.Typer()
 
@@ -48,31 +42,6 @@ AssumeDownOption = Annotated[
     typer.Option("--assume-down", metavar="NODES", help="Comma-separated nodes or sites that you know to be down.", show_default=False),
 ]
 AcceptOption = Annotated[bool, typer.Option("--accept-data-loss", help="With --yes, confirm a plan that may lose data.")]
-
-
-@dataclass(frozen=True, slots=True)
-class Arguments:
-    """What to plan, as the API takes it."""
-
-    kind: str
-    node: str | None
-    assume_down: tuple[str, ...] = ()
-    restored: bool = False
-    rewind: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Confirmation:
-    """The options that all three commands have."""
-
-    reason: str
-    dry_run: bool
-    yes: bool
-    accepts_loss: bool
-
-    def __post_init__(self) -> None:
-        if len(self.reason) > MAX_REASON:
-            raise UsageError(f"--reason: expected at most {MAX_REASON} characters")
 
 
 @asking(app)
@@ -150,7 +119,7 @@ def reinit(
 
 def _promote(group: str | None, site: str | None, arguments: Arguments, given: Confirmation, asked: Asked) -> None:
     if site is not None:
-        from agent.cli.site_move import SiteRequest, move_to_site  # noqa: PLC0415 - it imports this module
+        from agent.cli.site_move import SiteRequest, move_to_site  # noqa: PLC0415 - slow; only when a command runs
 
         refuse_with_site({"--to": arguments.node, "--restored": arguments.restored})
         move_to_site(SiteRequest(arguments.kind, site, group, arguments.assume_down), given, asked)
@@ -191,54 +160,6 @@ def _validate(configuration: Configuration, group: str, arguments: Arguments) ->
     refuse_stranger(configuration, group, arguments.node or "", "" if arguments.kind == "reinit" else "--to ")
     if arguments.node in arguments.assume_down:
         raise UsageError(f"{arguments.node} cannot be both promoted and assumed down")
-
-
-def plan_order(client: ApiClient, group: str, arguments: Arguments, site: str | None = None) -> tuple[str, PlanStatus]:
-    """The node that made the plan, and the plan. With `site`, the agent chooses the member."""
-    from agent.reporting.orders import PlanStatus  # noqa: PLC0415 - slow; only when a command runs
-
-    unknown_route = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
-    body = asdict(arguments) | ({} if site is None else {"site": site})
-    answer = client.post(f"/api/v1/groups/{group}/orders/plan", body, also=unknown_route, is_repeatable=True)
-    if answer.status not in unknown_route:
-        return answer.node, answer.parsed(PlanStatus)
-    if answer.sentence == "unknown group":
-        raise Refused(f"the agent on {answer.node} does not know the group {group}. Check its configuration, and restart it")
-    raise Refused(f"the agent on {answer.node} is too old for this command. Finish the upgrade first")
-
-
-def submit_order(client: ApiClient, group: str, arguments: Arguments, plan: PlanStatus, reason: str) -> OrderStatus:
-    """`client` must be that of the node that made the plan."""
-    from agent.reporting.status import OrderStatus  # noqa: PLC0415 - slow; only when a command runs
-
-    body = asdict(arguments) | {"token": plan.token, "accept_data_loss": plan.needs_acceptance, "who": who(), "why": reason}
-    answer = client.post(f"/api/v1/groups/{group}/orders", body)
-    order = answer.parsed(OrderStatus)
-    note(f"submitted the {arguments.kind} order for {group} to {answer.node} (ID {order.identity})")
-    return order
-
-
-def print_plan(plan: PlanStatus, output: Output) -> None:
-    from agent.reporting.orders import loss_text  # noqa: PLC0415 - slow; only when a command runs
-
-    show = note if output is Output.JSON else say
-    show(f"Plan for {plan.command}:")
-    for number, step in enumerate(plan.steps, start=1):
-        show(f"  {number}. {step}")
-    show(f"{loss_text(plan.loss)}.")
-    for warning in plan.warnings:
-        show(f"Warning: {warning}")
-
-
-def unconfirmed(name: str, given: Confirmation, *, needs_acceptance: bool) -> str:
-    """Ask the operator unless the options confirm the plan. Returns the reason why it is not confirmed, if any."""
-    if given.yes and (given.accepts_loss or not needs_acceptance):
-        return ""
-    if sys.stdin is None or not sys.stdin.isatty():
-        options = "--yes --accept-data-loss" if needs_acceptance else "--yes"
-        return f"nothing was changed, because there is no terminal to confirm the plan. To confirm it, pass {options}"
-    is_confirmed = prompt(f'Type "{name}" to accept this and continue') == name if needs_acceptance else agrees("Continue?")
-    return "" if is_confirmed else "cancelled; nothing was changed"
 
 
 def _report(group: str, arguments: Arguments, plan: PlanStatus, result: Result, output: Output, identity: str | None = None) -> None:

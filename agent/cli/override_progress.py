@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from agent.cli.api_client import ApiClient
 from agent.cli.main import CANNOT_TELL, INTERRUPTED, NO, OK
-from agent.cli.operator_commands import POLL_S, WAIT_S, who
+from agent.cli.operator_requests import POLL_S, WAIT_S, who
 from agent.cli.options import NobodyAnswered, Refused, note
 from agent.decision.command import IntentOutcome
 from agent.decision.order import ABANDONED_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.operator_commands import ReasonOption, who
+from agent.cli.operator_requests import ReasonOption, who
 from agent.cli.options import DEFAULT_FILE, Asked, ConfigOption, Output, asking, load_configuration, say, say_json
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from agent.cli.operator_commands import DetachOption, ReasonOption, YesOption
+from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption
 from agent.cli.options import Asked, GroupArgument, Refused, asking
 from agent.cli.override_commands import AcceptOption, AssumeDownOption, DryRunOption
 from agent.cli.restore_options import RepoOption, TimelineOption, TimeOption, target_of

@@ -16,9 +16,9 @@ import typer
 
 from agent.cli.api_client import ApiClient
 from agent.cli.main import CANNOT_TELL, INTERRUPTED, NO, OK
-from agent.cli.operator_commands import follow_intent, submit_intent
+from agent.cli.operator_requests import follow_intent, submit_intent
 from agent.cli.options import Asked, NobodyAnswered, Output, Refused, say, say_json
-from agent.cli.override_commands import Arguments, Confirmation, plan_order, print_plan, submit_order, unconfirmed
+from agent.cli.orders import Arguments, Confirmation, plan_order, print_plan, submit_order, unconfirmed
 from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from agent.cli.job_progress import JobCommand, split_client
-from agent.cli.operator_commands import DetachOption, ReasonOption, who
+from agent.cli.operator_requests import DetachOption, ReasonOption, who
 from agent.cli.options import Asked, NobodyAnswered, Output, asking, say, say_json
 from agent.cli.traffic_view import traffic_lines
-from agent.reporting.traffic_status import TrafficStatus, WeightsAccepted
+from agent.reporting.traffic_status import CONFIRM_S, TrafficStatus, WeightsAccepted
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import has_passed
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from agent.cli.api_client import ApiClient
 
 POLL_S = 0.2
-CONFIRM_S = 15.0
 
 app = typer.Typer()
 

@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any
 
 from actions.ownership import give_path
+from actions.program import rights_of_user
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import has_passed
@@ -150,10 +151,7 @@ def _readable_copy(bin_dir: Path) -> Path:
 
 def _as_os_user() -> dict[str, Any]:
     """Arguments for subprocess that drop root's rights."""
-    if OS_USER is None:
-        return {}
-    account = pwd.getpwnam(OS_USER)
-    return {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": [], "cwd": "/"}
+    return {} if OS_USER is None else {**rights_of_user(OS_USER, with_groups=False), "cwd": "/"}
 
 
 def own(path: Path) -> None:

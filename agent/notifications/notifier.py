@@ -31,6 +31,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
+from agent.toolkit.restarting import keep_running
 
 log = structlog.get_logger()
 
@@ -179,16 +180,7 @@ class Notifier:
 
 def _kept(name: str, run: Callable[[], Coroutine[None, None, None]]) -> asyncio.Task[None]:
     """A task that goes on after an error of any kind: who tells people of failures must not fail silently."""
-
-    async def keep() -> None:
-        while True:
-            try:
-                return await run()
-            except Exception:
-                log.exception("notifications.broken", part=name)
-            await asyncio.sleep(BROKEN_S)
-
-    return asyncio.create_task(keep(), name=f"notifications {name}")
+    return asyncio.create_task(keep_running(run, BROKEN_S, "notifications.broken", part=name), name=f"notifications {name}")
 
 
 def page_of(configuration: Configuration, node: str) -> str:

@@ -7,6 +7,9 @@ from dataclasses import dataclass
 
 from agent.decision.traffic import LastRollout
 
+CONFIRM_S = 15.0
+"""How long a rollout or an operator's change waits for every proxy to confirm the weights."""
+
 
 @dataclass(frozen=True, slots=True)
 class SideStatus:
@@ -59,6 +62,9 @@ class TrafficStatus:
     """The operator who has set the weights by hand, if any."""
     why: str = ""
     problem: str = ""
+    """Why the coordinator's weights cannot be used."""
+    disk_problem: str = ""
+    """Why this node cannot save the weights. They are applied nevertheless."""
 
     @property
     def weights(self) -> Mapping[str, int]:

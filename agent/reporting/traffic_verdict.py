@@ -23,4 +23,7 @@ def traffic_verdict(status: TrafficStatus) -> Verdict | None:
         why = f"{status.who} has set the weights, so an unhealthy side keeps its traffic"
         step = Step("To follow the checks again", f"quorate traffic {name} --release")
         return Verdict(Level.FAIR, f"traffic {name}: balance is overridden", why, step)
+    if status.disk_problem:
+        step = Step("Make the state directory writable. Otherwise a restart during a coordinator outage would apply older weights")
+        return Verdict(Level.FAIR, f"traffic {name}: this node cannot save the weights", status.disk_problem, step)
     return None

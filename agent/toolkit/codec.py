@@ -23,6 +23,8 @@ from enum import Enum
 from functools import cache
 from typing import Any, TypeVar, cast
 
+from agent.toolkit.words import shorten
+
 CLASS = "class"
 """The key of a class name; a Python keyword, so no field has it."""
 
@@ -322,8 +324,7 @@ def _read_bytes(raw: object) -> bytes:
 
 
 def _shown(raw: object) -> str:
-    text = repr(raw)
-    return text if len(text) <= 60 else f"{text[:57]}..."
+    return shorten(repr(raw), 60)
 
 
 _SCALARS: dict[Any, Reader] = {

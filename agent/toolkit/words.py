@@ -23,7 +23,12 @@ def escape_controls(json_text: str) -> str:
 def clean(text: str, most: int = LONGEST) -> str:
     """Text from outside as one bounded printable line."""
     line = " ".join("".join(character if character.isprintable() else " " for character in text[: 10 * most]).split())
-    return line if len(line) <= most else f"{line[: most - 1]}\u2026"
+    return shorten(line, most)
+
+
+def shorten(text: str, most: int) -> str:
+    """At most `most` characters, of which the last is an ellipsis if any were cut."""
+    return text if len(text) <= most else f"{text[: most - 1]}\u2026"
 
 
 def quoted(text: str) -> str:

@@ -47,8 +47,10 @@ class Traffic:
         self.splits: dict[str, TrafficSplit] = {}
         self._watching: asyncio.Task[None] | None = None
         self._snapshot: Snapshot | None = None
-        self.is_cut_off = False
-        """The last request to the coordinator has failed."""
+
+    @property
+    def is_cut_off(self) -> bool:
+        return any(split.is_connected is False for split in self.splits.values())
 
     async def take(self, configuration: Configuration) -> None:
         """Use this configuration from now on. The proxy of a split that was removed keeps its weights."""
@@ -62,7 +64,8 @@ class Traffic:
                 continue
             module = await asyncio.to_thread(import_module, "agent.traffic.split")
             self.splits[name] = await module.TrafficSplit.start(self._tools, name, configuration)
-            self.splits[name].hear(self._snapshot)
+            if self._snapshot is not None:
+                self.splits[name].hear(self._snapshot)
         if names:
             self._watching = self._watching or asyncio.create_task(self._watch(), name="traffic")
         else:
@@ -74,7 +77,7 @@ class Traffic:
         return tuple(split.status() for _, split in sorted(self.splits.items()))
 
     async def stop(self) -> None:
-        watching, self._watching, self._snapshot, self.is_cut_off = self._watching, None, None, False
+        watching, self._watching, self._snapshot = self._watching, None, None
         if watching is not None and watching.cancel():
             await asyncio.wait({watching}, timeout=RETRY_S)
         await asyncio.gather(*(split.stop() for split in self.splits.values()))
@@ -90,7 +93,6 @@ class Traffic:
                 self._snapshot = await request
             except CoordinationError:
                 self._snapshot = None
-            self.is_cut_off = self._snapshot is None
             for split in self.splits.values():
                 split.hear(self._snapshot)
             await asyncio.sleep(RETRY_S if self._snapshot is None else GAP_S)

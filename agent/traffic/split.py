@@ -46,7 +46,8 @@ class TrafficSplit:
         self.store = SplitStore(tools.coordinator, name)
         self.keys: SplitKeys | None = None
         """As last read, however long ago."""
-        self.is_connected = False
+        self.is_connected: bool | None = None
+        """Whether the coordinator answered the last request; None before the first."""
         self._file = StateFile(tools.directory, name)
         self._state = SplitState()
         self._report: ProxyReport | None = None
@@ -148,13 +149,14 @@ class TrafficSplit:
             has_fallen_back=state.has_fallen_back,
             who="" if record is None else record.who,
             why="" if record is None else record.why,
-            problem=("" if keys is None else self.record_problem(keys)) or self._file.problem,
+            problem="" if keys is None else self.record_problem(keys),
+            disk_problem=self._file.problem,
         )
 
     def _proxy_status(self, node: str) -> ProxyStatus:
         is_own = node == self._tools.node
         report = self._report if is_own else None if self.keys is None else self.keys.reports.get(node)
-        is_reporting = is_own or (self.is_connected and node in self._tools.gates.living())
+        is_reporting = is_own or (self.is_connected is True and node in self._tools.gates.living())
         problem = "" if report is None else report.problem
         if not is_reporting and self.is_connected and (report is None or report.actual != self._state.weights):
             problem = "its agent is unreachable, so the proxy keeps its last weights"

@@ -15,6 +15,7 @@ from agent.engines.rules import ENGINES, decide
 from agent.group.disk.decision_record import DecisionRecord, rule_names
 from agent.toolkit.codec import Json, to_json
 from agent.toolkit.errors import UsageError
+from agent.toolkit.words import shorten
 
 MAX_DIFFERENCES = 50
 """More tell nothing new: the two have little in common."""
@@ -91,5 +92,4 @@ def _listed(names: tuple[str, ...]) -> str:
 
 
 def _shown(value: Json) -> str:
-    text = "nothing" if value is None else repr(value)
-    return text if len(text) <= MAX_SHOWN else f"{text[: MAX_SHOWN - 3]}..."
+    return "nothing" if value is None else shorten(repr(value), MAX_SHOWN)

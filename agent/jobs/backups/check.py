@@ -20,6 +20,7 @@ from agent.jobs.host import Host
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
 from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.restarting import keep_running
 from checks.base import Status
 
 log = structlog.get_logger()
@@ -66,7 +67,8 @@ class BackupCheck:
         if host.node in host.configuration.groups[self._group].members:
             tool = await asyncio.to_thread(backup_tool_of, host.configuration, self._group, host.node)
             loops += [lambda: self._follow_role(tool), lambda: self._inspect(tool), lambda: self._serve(tool)]
-        self._tasks = [asyncio.create_task(_keep_running(loop), name=f"backup check of {self._group}") for loop in loops]
+        name = f"backup check of {self._group}"
+        self._tasks = [asyncio.create_task(keep_running(loop, AFTER_BUG_S, "jobs.internal_error"), name=name) for loop in loops]
 
     async def stop(self) -> None:
         await self._cancel()
@@ -182,15 +184,6 @@ class BackupCheck:
         finally:
             await _end(task)
         return 0
-
-
-async def _keep_running(loop: Callable[[], Coroutine[None, None, None]]) -> None:
-    while True:
-        try:
-            await loop()
-        except Exception:
-            log.exception("jobs.internal_error")
-        await asyncio.sleep(AFTER_BUG_S)
 
 
 async def _end(*tasks: asyncio.Task[object]) -> None:

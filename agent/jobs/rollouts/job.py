@@ -23,6 +23,7 @@ from agent.jobs.rollouts.observer import StepObserver, reports_for, unconfirmed
 from agent.jobs.rules import BEAT_S
 from agent.reporting.job_status import JobOutcome
 from agent.reporting.status import lasting
+from agent.reporting.traffic_status import CONFIRM_S
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.option_types import Duration
@@ -33,7 +34,6 @@ from agent.traffic.split import TrafficSplit
 POLL_S = 0.25
 READY_S = 60.0
 """How long a rollout waits for both sides and all proxies. The checks of a side that was just deployed need time."""
-CONFIRM_S = 15.0
 LIMIT_MARGIN_S = 3600.0
 """A step ends by its own rules. Its limit only bounds the wait for a coordinator that is down."""
 

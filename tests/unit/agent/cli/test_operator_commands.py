@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli import operator_commands
+from agent.cli import operator_requests
 from agent.decision.command import IntentOutcome
 from agent.decision.view import IntentKind
 from tests.unit.agent.cli.conftest import Run
@@ -68,7 +68,7 @@ def test_progress_is_shown_while_it_waits(quorate: Run, config: Path, face: Face
             identity, intent = next(iter(face.intents.items()))
             face.intents[identity] = type(intent)(intent.kind, None, 3, intent.who, intent.why, 0.0, IntentOutcome.DONE, "pg2 leads")
 
-    monkeypatch.setattr(operator_commands.time, "sleep", poll)
+    monkeypatch.setattr(operator_requests.time, "sleep", poll)
     ran = quorate("switchover", "pg-main", "--config", config)
     assert (ran.code, ran.out, len(polls)) == (0, "done: pg2 leads\n", 2)
     assert ran.err.count("leader: pg1, epoch 3") == 1, "each change once"
@@ -76,7 +76,7 @@ def test_progress_is_shown_while_it_waits(quorate: Run, config: Path, face: Face
 
 def test_waiting_has_an_end(quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch) -> None:
     face.ends_as = None
-    monkeypatch.setattr(operator_commands, "WAIT_S", 0.5)
+    monkeypatch.setattr(operator_requests, "WAIT_S", 0.5)
     ran = quorate("pause", "pg-main", "--config", config)
     assert ran.code == 3
     assert "did not finish" in ran.err
@@ -85,14 +85,14 @@ def test_waiting_has_an_end(quorate: Run, config: Path, face: Face, monkeypatch:
 def test_it_has_an_end_also_when_each_question_takes_long(quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch) -> None:
     face.ends_as = None
     clock = ShiftedClock()
-    monkeypatch.setattr(operator_commands, "SystemClock", lambda: clock)
+    monkeypatch.setattr(operator_requests, "SystemClock", lambda: clock)
     polls: list[float] = []
 
     def poll(seconds: float) -> None:
         polls.append(seconds)
         clock.shift_s += 50.0  # nodes that are cut off cost seconds each
 
-    monkeypatch.setattr(operator_commands.time, "sleep", poll)
+    monkeypatch.setattr(operator_requests.time, "sleep", poll)
     assert quorate("pause", "pg-main", "--config", config).code == 3
     assert len(polls) == 3
 

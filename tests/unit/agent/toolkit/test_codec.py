@@ -156,7 +156,7 @@ def test_a_missing_field_takes_its_default() -> None:
         (Mapping[str, int], 7, "$: 7 is not a list"),
         (int | None, "x", "$: 'x' is not an integer"),
         (int | float, 1, "$: matches several types"),
-        (str, 10**100, "..."),
+        (str, 10**100, "0\u2026 is not"),
         (type(None), 0, "$: 0 is not null"),
     ],
     ids=str,

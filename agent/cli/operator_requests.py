@@ -1,0 +1,105 @@
+"""What the commands that change a group share: their options, the confirmation, the operator's name, and requests to the leader."""
+
+from __future__ import annotations
+
+import getpass
+import json
+import os
+import socket
+import sys
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from agent.cli.options import NobodyAnswered, note
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.errors import UsageError
+from agent.toolkit.instant import has_passed
+from agent.toolkit.words import without_controls
+
+if TYPE_CHECKING:
+    from agent.cli.api_client import ApiClient
+    from agent.configuration.model import Configuration
+    from agent.coordination.intents import StoredIntent
+    from agent.reporting.status import GroupStatus
+
+POLL_S = 0.25
+WAIT_S = 120.0
+"""Longer than an agent keeps a request open."""
+
+ReasonOption = Annotated[str, typer.Option("--reason", "-r", metavar="TEXT", help="Reason, recorded with your user name.")]
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
+DetachOption = Annotated[bool, typer.Option("--detach", help="Return as soon as the job has started.")]
+
+
+def submit_intent(client: ApiClient, kind: str, group: str, node: str | None, reason: str) -> str:
+    """Returns the request's ID."""
+    answer = client.post("/api/v1/intents", {"kind": kind, "group": group, "node": node, "who": who(), "why": reason})
+    identity = str(json.loads(answer.body)["identity"])
+    note(f"submitted the {kind} request for {group} to {answer.node} (ID {identity})")
+    return identity
+
+
+def agrees(question: str) -> bool:
+    return prompt(f"{question} [y/N]").lower() in {"y", "yes"}
+
+
+def prompt(question: str) -> str:
+    """Ask on standard error, so that standard output holds only the result. typer's own prompt writes a blank there."""
+    typer.echo(f"{without_controls(question)}: ", nl=False, err=True)
+    typed = sys.stdin.readline()
+    if not typed:
+        raise typer.Abort
+    return typed.strip()
+
+
+def refuse_stranger(configuration: Configuration, group: str, node: str, option: str) -> None:
+    """Raise UsageError, with the nearest name, unless the node is a member. The message begins with `option`."""
+    from agent.configuration.wording import nearest  # noqa: PLC0415 - slow; only when a command runs
+
+    members = configuration.groups[group].members
+    if node not in members:
+        raise UsageError(f"{option}{node} is not a member of {group}{nearest(node, members)}; members: {', '.join(sorted(members))}")
+
+
+def who() -> str:
+    """The person as far as this host knows: under sudo the one who called it."""
+    try:
+        user = os.environ.get("SUDO_USER") or getpass.getuser()
+    except (KeyError, OSError):
+        user = str(os.getuid())
+    return f"{user}@{socket.gethostname()}"
+
+
+def follow_intent(
+    client: ApiClient, group: str, identity: str, interrupted: Callable[[], bool] = lambda: False, label: str = ""
+) -> StoredIntent | None:
+    """Poll until the request has ended, and print each change after `label`. None after an interrupt. Raises NobodyAnswered."""
+    from agent.coordination.intents import StoredIntent  # noqa: PLC0415 - slow; only when a command runs
+
+    shown, silence, clock = "", "", SystemClock()
+    end = clock.now().after(WAIT_S)
+    while not has_passed(end, clock.now()):
+        if interrupted():
+            return None
+        try:
+            intent = client.read(StoredIntent, f"/api/v1/intents/{group}/{identity}")
+            if intent.outcome is not None:
+                return intent
+            status = group_status(client, group)
+            seen = f"{status.sentence} (leader: {status.leader or 'none'}, epoch {status.epoch})"
+        except NobodyAnswered as error:
+            seen = silence = str(error)
+        if seen != shown:
+            note(f"  {label}{seen}")
+            shown = seen
+        time.sleep(POLL_S)
+    raise NobodyAnswered(silence or f"the request did not finish within {WAIT_S:.0f} s. See: quorate status {group}")
+
+
+def group_status(client: ApiClient, group: str) -> GroupStatus:
+    from agent.reporting.status import GroupStatus  # noqa: PLC0415 - slow; only when a command runs
+
+    return client.read(GroupStatus, f"/api/v1/groups/{group}")

@@ -5,6 +5,8 @@ The script asks the service for the page that the clients ask for, and so does q
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import os
 import signal
 from pathlib import Path
@@ -78,9 +80,11 @@ class Keepalived(LabPeer):
         )
 
     def kill_agent(self, host: LabHost) -> None:
-        """All its processes: the first one alone would take the address away in its end."""
-        for pid in members_of(str(_folder(host)), 0):
-            os.kill(pid, signal.SIGKILL)
+        """Stop all its processes first. Otherwise the VRRP process may see its parent die, and remove the address before it is killed."""
+        pids = members_of(str(_folder(host)), 0)
+        for number, pid in itertools.product((signal.SIGSTOP, signal.SIGKILL), pids):
+            with contextlib.suppress(ProcessLookupError):  # the script has ended
+                os.kill(pid, number)
 
     def _start(self, host: LabHost) -> None:
         folder = _folder(host)

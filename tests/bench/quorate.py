@@ -15,6 +15,7 @@ class Quorate(LabDriver):
         lease = {"ttl": f"{settings.ttl_ms}ms", "renew": f"{settings.renew_ms}ms", "fence_budget": f"{settings.fence_budget_ms}ms"}
         durability = "sync" if contender.is_sync else "async"
         super().__init__(scenario_of(contender.service, {"durability": durability, "lease": dict(lease)}, consul_leader))
+        self._is_behind_vip = contender.service.behind_vip
         self.lab.consul_settings = contender.consul
         if (check := settings.check) is not None:
             assert isinstance(self.lab.engine, ServiceLab)
@@ -24,4 +25,8 @@ class Quorate(LabDriver):
         self.lab.start()
 
     def kill_agent(self, host: LabHost) -> None:
-        host.kill_unit("agent", stay_dead=True)
+        """With a VIP, the watchdog dies too, because keepalived loses both its parent process and its VRRP process."""
+        units = ("agent", "watchdog") if self._is_behind_vip else ("agent",)
+        host.freeze(*units)
+        for unit in units:
+            host.kill_unit(unit, stay_dead=True)

@@ -57,7 +57,8 @@ def loss_cell(runs: Sequence[Run]) -> str:
 def safety_cell(runs: Sequence[Run], service: Service) -> str:
     if not runs:
         return NOT_MEASURED
-    return overlap_cell(runs) if service.behind_vip else f"{overlap_cell(runs)}, {loss_cell(runs)} lost"
+    damage = overlap_cell(runs) if service.behind_vip else f"{overlap_cell(runs)}, {loss_cell(runs)} lost"
+    return damage if all(run.recovered for run in runs) else f"{damage}, outage > {BOUND_S:.0f} s"
 
 
 def runs_of(contender: Contender, fault: Fault, cells: Cells) -> Sequence[Run]:
@@ -73,16 +74,17 @@ def advantage(fault: Fault, peer: Sequence[Run], quorate: Sequence[Run]) -> str:
         if median_s(peer) >= median_s(quorate):
             return ""
         return "faster" if downtimes_s(peer)[-1] < downtimes_s(quorate)[0] else "faster, but the ranges overlap"
-    theirs, ours = _damage(peer), _damage(quorate)
-    if theirs != ours:
-        return "" if theirs > ours else "less split brain" if theirs[0] < ours[0] else "fewer rows lost"
+    for reason, their, our in zip(("less split brain", "recovers", "fewer rows lost"), _damage(peer), _damage(quorate), strict=True):
+        if their != our:
+            return reason if their < our else ""
     is_undisturbed = all(run.recovered and not run.failed_over for run in peer)
     return "needs no failover" if is_undisturbed and any(run.failed_over for run in quorate) else ""
 
 
-def _damage(runs: Sequence[Run]) -> tuple[float, float]:
-    """A loss that could not be counted is no advantage."""
-    return max(run.overlap_s for run in runs), max(math.inf if run.lost is None else run.lost for run in runs)
+def _damage(runs: Sequence[Run]) -> tuple[float, bool, float]:
+    """The worst split brain, whether an outage had no end, and the worst loss. A loss that could not be counted is no advantage."""
+    lost = max(math.inf if run.lost is None else run.lost for run in runs)
+    return max(run.overlap_s for run in runs), not all(run.recovered for run in runs), lost
 
 
 def _cell(contender: Contender, fault: Fault, cells: Cells) -> str:

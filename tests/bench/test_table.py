@@ -73,6 +73,7 @@ def test_downtime_is_the_median_and_the_range(found: list[Run], text: str) -> No
         ([replace(RUN, overlap_s=0.004)], "0.004 s, 0 lost"),
         ([RUN, replace(RUN, lost=None)], "0 s, unknown lost"),
         ([replace(RUN, lost=3), replace(RUN, lost=None)], "0 s, at least 3 lost"),
+        ([RUN, ENDLESS], "0 s, 0 lost, outage > 60 s"),
         ([], "-"),
     ],
 )
@@ -98,6 +99,7 @@ def test_a_proxy_has_no_rows_to_lose() -> None:
         (Fault.CUT_FROM_MEMBERS, [replace(RUN, lost=None)], [replace(RUN, lost=70)], ""),
         (Fault.AGENT_KILLED, [replace(RUN, failed_over=False)], [RUN], "needs no failover"),
         (Fault.AGENT_KILLED, [replace(ENDLESS, failed_over=False)], [RUN], ""),
+        (Fault.AGENT_KILLED, [replace(RUN, lost=5)], [ENDLESS], "recovers"),
         (Fault.AGENT_KILLED, [RUN], [RUN], ""),
     ],
 )

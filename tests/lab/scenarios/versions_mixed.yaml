@@ -12,7 +12,7 @@ before:
       python -m compileall -qq $LAB/released
       for host in h1 h2 h3; do ln -s $LAB/released $LAB/$host/installed; done
       cat > $LAB/versions.sh <<'END'
-      api=http://192.0.2.1${QUORATE_NODE#h}:8480
+      api=http://192.0.2.1$(hostname | tr -d h):8480
       runs() {  # this or released: only this version reports the replay lag
         local status version=released
         status=$(curl -sf $api/api/v1/status -H "Authorization: Bearer $(cat $QUORATE_TOKEN_FILE)") || return

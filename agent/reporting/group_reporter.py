@@ -138,6 +138,8 @@ class GroupReporter:
         """Intents that are being finished: the coordinator may show them as gone before the answer is here."""
         self._closing: dict[type[Command], Order] = {}
         """The same for orders, by the type of the command that closes them."""
+        self._withdraws_a_vote = False
+        """Whether the last `CastVote` replaces a vote for a failover. An agent also sends one if it cannot remember its vote."""
         self._holder: str | None = None
         """Of the last lease that this node trusted. It outlives the coordinator's data."""
         self._promoted: Promoted | None = None
@@ -160,6 +162,9 @@ class GroupReporter:
         for command in decision.commands:
             if isinstance(command, FenceService) and decision.situation is Situation.HUNG:
                 self._killed = f"{KILLED} because {command.cause}"
+            elif isinstance(command, CastVote):
+                vote = view.votes.get(view.node)
+                self._withdraws_a_vote = vote is not None and vote.down and vote.epoch == command.epoch
         writes = self._look_at_writes(view, decision.sync_wait, now)
         ending = {command.identity for command in decision.commands if isinstance(command, FinishIntent)}
         self._ending.update({intent.identity: intent for intent in view.intents if intent.identity in ending})
@@ -251,7 +256,7 @@ class GroupReporter:
         self._metrics.action_ended(type(command), _outcome(finished), finished.duration_s)
         if not finished.ok:
             self._note(EventKind.COMMAND_FAILED, f"{command.stored_as} failed: {finished.sentence}", now)
-        elif isinstance(command, CastVote):
+        elif isinstance(command, CastVote) and (command.down or self._withdraws_a_vote):
             self._note(EventKind.VOTE_CAST if command.down else EventKind.VOTE_WITHDRAWN, finished.sentence, now)
         elif type(command) in KINDS:
             self._note(KINDS[type(command)], finished.sentence, now, epoch=_epoch_of(command))

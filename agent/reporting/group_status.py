@@ -10,7 +10,7 @@ from agent.decision.group import FenceLayer
 from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.quorum import counted_votes, is_fresh
 from agent.decision.sites import has_answered, is_reachable, with_all_heartbeats
-from agent.decision.view import MemberView, ServiceState, View, VipState
+from agent.decision.view import EndpointView, MemberView, ServiceState, View, VipState, VipView
 from agent.decision.wording import state_text
 from agent.reporting.failover_warnings import failover_warnings
 from agent.reporting.orders import order_status
@@ -140,6 +140,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
     leader, _ = leadership(view, now)
     role = _role(view, name, leader)
     problem = _problem(view, seen, role, leader, now)
+    routes, signposts = ((), ()) if seen is None else _routing(view, seen, is_current=problem not in UNHEARD)
     return MemberStatus(
         name=name,
         state=ServiceState.UNKNOWN if seen is None else seen.state,
@@ -152,8 +153,8 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         has_archive_gap=seen is not None and problem not in UNHEARD and bool(seen.archive_gap),
         problem=problem,
         heartbeat_age_s=None if seen is None else max(0.0, observer_elapsed_s(seen.moved, now)),
-        routes=() if seen is None else tuple(VipStatus(r.name, r.state, r.present, r.rival, r.sentence) for r in seen.routes),
-        signposts=() if seen is None else seen.signposts,
+        routes=tuple(VipStatus(r.name, r.state, r.present, r.rival, r.sentence) for r in routes),
+        signposts=signposts,
         strangers=() if seen is None else seen.strangers,
         last_error="" if seen is None or problem in UNHEARD or seen.last_error in problem else seen.last_error,
         replay_lag_bytes=None if seen is None or problem in UNHEARD else seen.replay_lag_bytes,
@@ -163,6 +164,15 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         site=view.group.site_of(name) or "",
         agent_version=seen.version if seen is not None and view.standby_site is not None else "",
     )
+
+
+def _routing(view: View, seen: MemberView, *, is_current: bool) -> tuple[tuple[VipView, ...], tuple[EndpointView, ...]]:
+    """A member's VIPs, and its DNS records and proxies. They may have moved since a stale heartbeat, so their state is unknown."""
+    if is_current:
+        return seen.routes, seen.signposts
+    if seen.name == view.node:
+        return view.routes, view.signposts
+    return tuple(VipView(route.name, None) for route in seen.routes), tuple(EndpointView(each.name) for each in seen.signposts)
 
 
 def _role(view: View, name: str, leader: str | None) -> Role:

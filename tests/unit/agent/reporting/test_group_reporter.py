@@ -38,7 +38,7 @@ from agent.decision.order import DataLoss, OpenOrder, Order, OrderKind, OrderReq
 from agent.decision.safeguards import KILLED
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
-from agent.decision.view import Intent, IntentKind, ServiceState, View, VipView
+from agent.decision.view import Intent, IntentKind, ServiceState, View, VipView, VoteView
 from agent.engines.rules import decide
 from agent.reporting.events import Event, EventLog
 from agent.reporting.group_reporter import GroupReporter, tell_signpost
@@ -74,6 +74,7 @@ class Told:
         self.is_writable = True
         self.orders: tuple[OpenOrder, ...] = ()
         self.sites: Sites | None = None
+        self.votes: dict[str, VoteView] = {}
 
     def turn(self, held: LeaseRecord | None = OVER, *commands: Command, situation: Situation = Situation.VACANT) -> None:
         """A turn of pg2 that sees this lease."""
@@ -89,6 +90,7 @@ class Told:
     def view(self, held: LeaseRecord | None) -> View:
         seen = leading_view()
         seen = replace(seen, node="pg2", tenure=None, orders=self.orders, group=replace(seen.group, sites=self.sites))
+        seen = replace(seen, votes={**seen.votes, **self.votes})
         if not self.is_writable:
             members = {name: replace(member, state=ServiceState.STANDBY) for name, member in seen.members.items()}
             seen = replace(seen, service=replace(seen.service, state=ServiceState.STANDBY), members=members)
@@ -174,7 +176,6 @@ async def test_the_death_of_the_service_has_a_name_of_its_own(told: Told) -> Non
         (RejoinService(3, "pg1", RejoinMode.COPY), EventKind.MEMBER_REJOINED, 3),
         (FinishIntent(3, "i", 1, IntentOutcome.DONE, ""), EventKind.INTENT_FINISHED, 3),
         (CastVote(3, down=True, over_index=0, evidence=""), EventKind.VOTE_CAST, 3),
-        (CastVote(3, down=False, over_index=0, evidence=""), EventKind.VOTE_WITHDRAWN, 3),
         (WriteReceipt(3, (Debt(2, "pg1", 5.0),), 0), EventKind.RECEIPT_WRITTEN, 3),
         (FenceRemotely(3, "pg1", 2), EventKind.SERVICE_FENCED_REMOTELY, 3),
         (takes(), EventKind.LEASE_TAKEN, 4),
@@ -186,6 +187,26 @@ async def test_what_was_done_is_an_event(told: Told, command: Command, kind: Eve
     told.turn()
     told.end(command)
     assert told.events[-1] == (kind, epoch, "words")
+
+
+@pytest.mark.parametrize(
+    ("stored", "is_event"),
+    [
+        (VoteView("pg2", 7, 3, down=True), True),
+        (None, False),
+        (VoteView("pg2", 7, 3, down=False), False),
+        (VoteView("pg2", 7, 2, down=True), False),
+    ],
+)
+async def test_only_a_vote_that_was_cast_is_reported_as_withdrawn(told: Told, stored: VoteView | None, *, is_event: bool) -> None:
+    """An agent with a new state directory overwrites its vote as a precaution."""
+    told.votes = {} if stored is None else {"pg2": stored}
+    withdrawal = CastVote(3, down=False, over_index=0 if stored is None else stored.index, evidence="")
+    told.turn(OVER, withdrawal)
+    told.votes = {"pg2": VoteView("pg2", 8, 3, down=False)}  # the write may be read back before its response arrives
+    told.turn()
+    told.end(withdrawal)
+    assert ((EventKind.VOTE_WITHDRAWN, 3, "words") in told.events) is is_event
 
 
 @pytest.mark.parametrize("command", [RenewLease(3, OVER), SealService(3)])

@@ -7,7 +7,7 @@ import pytest
 from agent.decision.durability import SyncWait
 from agent.decision.group import FenceLayer
 from agent.decision.lease import LeaseState, Position
-from agent.decision.view import LeaseView, MemberView, ServiceState, View, VipState, VipView, VoteView
+from agent.decision.view import EndpointView, LeaseView, MemberView, ServiceState, View, VipState, VipView, VoteView
 from agent.reporting.group_status import build_group_status, lag_bytes, position_text, sync_wait_status
 from agent.reporting.serving import serves_as
 from agent.reporting.status import GroupStatus, MemberStatus, Role, SyncWaitStatus
@@ -178,3 +178,19 @@ def test_the_last_error_is_shown_only_while_its_agent_is_reachable() -> None:
     down = replace(member("pg2", ServiceState.DOWN, 1), last_error="PANIC: no space")
     assert member_of(with_member(down), "pg2").last_error == "PANIC: no space"
     assert member_of(with_member(replace(down, moved=NOW.after(-60))), "pg2").last_error == ""
+
+
+def test_nothing_is_shown_to_point_to_an_unreachable_member() -> None:
+    """Its last heartbeat claims the VIP and the DNS record, which may have moved since."""
+    seen = replace(with_vip(member("pg2", ServiceState.PRIMARY, 1), present=True), signposts=(EndpointView("dns db", 3, here=True),))
+    reachable, unreachable = (member_of(with_member(each), "pg2") for each in (seen, replace(seen, moved=NOW.after(-60))))
+    assert (reachable.routes[0].present, reachable.signposts[0].here) == (True, True)
+    assert [(route.name, route.state, route.present) for route in unreachable.routes] == [("vip 192.0.2.100", VipState.UNKNOWN, None)]
+    assert unreachable.signposts == (EndpointView("dns db"),)
+
+
+@pytest.mark.parametrize("present", [True, False])
+def test_a_node_that_cannot_write_its_heartbeat_still_knows_its_own_vip(*, present: bool) -> None:
+    outdated = replace(with_vip(member("pg1", ServiceState.PRIMARY, 1), present=True), moved=NOW.after(-60))
+    view = replace(with_member(outdated), routes=(VipView("vip 192.0.2.100", present),))
+    assert [route.present for route in member_of(view, "pg1").routes] == [present]

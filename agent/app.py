@@ -1,8 +1,10 @@
-"""Builds the agent and keeps it running. This is the only module that knows all components; it makes no failover decisions.
+"""Builds the agent and keeps it running. It makes no failover decisions.
 
-Start order: configuration, state directory (one agent per node), coordinator, watchdog, groups, checks, HTTP. Stop order: the running
-command finishes or is journaled, then HTTP, checks, groups and files. The lease and the session are kept, so a restart within the ttl
-causes no failover. shutdown.py hands the groups over first if more than the agent is about to stop.
+Start order: configuration, state directory (one agent per node), coordinator, watchdog, groups, and the renewal of each lease that this
+node holds. Only then is services.py imported, with the checks and HTTP: whatever this module imports delays that renewal.
+
+Stop order: the services, then the groups (a running command finishes or is journaled) and files. The lease and the session are kept, so a
+restart within the ttl causes no failover. shutdown.py hands the groups over first if more than the agent is about to stop.
 """
 
 from __future__ import annotations
@@ -14,8 +16,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -24,25 +25,20 @@ from typing import TYPE_CHECKING
 import structlog
 
 import agent
-from agent.alerts.remediations import Remediations
-from agent.configuration.address import host_and_port
 from agent.configuration.engine_section import seen_from
-from agent.configuration.group_spec import consul_sites, group_spec_of, node_named
+from agent.configuration.group_spec import consul_sites, group_spec_of, is_in_a_group, node_named
 from agent.configuration.loader import load
 from agent.configuration.model import Configuration
 from agent.configuration.this_host import refuse_strange_users
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.host_identity import whereabouts
 from agent.coordination.measured import MeasuredCoordinator
-from agent.coordination.peers.keys import KnownKeys, PeerKeyFile
-from agent.coordination.peers.signing import PeerVerifier
+from agent.coordination.peers.keys import PeerKeyFile
 from agent.coordination.two_sites import ActiveSiteCoordinator
+from agent.decision.command import Resource
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
-from agent.engines.contract import SupportsHealthChecks
 from agent.engines.parts import follow_sentinel
-from agent.engines.sentinel.reporter import SentinelReporter
-from agent.followers.endpoints_of_groups import signposts_here
 from agent.followers.vips import Vips
 from agent.followers.vips_of_groups import build_vips
 from agent.group.commands.lease import farewell
@@ -59,41 +55,26 @@ from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop, Reports
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
-from agent.groups import Groups
-from agent.jobs.host import Host
-from agent.jobs.service import Jobs
-from agent.monitoring.catalogue import catalogue_of, needs_workers
-from agent.monitoring.check_report import count_run, judge, note_change
-from agent.monitoring.gates import GateKeeper
-from agent.monitoring.history_file import HistoryFile
-from agent.monitoring.scheduler import ScheduledCheck, Scheduler
-from agent.notifications.notifications import Notifications
-from agent.reloading import BEGIN_ANEW, FileReader, begins_anew, end_or_begin_anew
+from agent.parts import Parts
 from agent.reporting.events import EventLog
-from agent.reporting.group_reporter import GroupReporter, tell_signpost
-from agent.reporting.group_watch import GroupWatch
+from agent.reporting.group_reporter import GroupReporter
 from agent.reporting.log_setup import configure_logging
-from agent.reporting.metrics import CheckKey, Metrics
+from agent.reporting.metrics import Metrics
 from agent.shutdown import Scope, shut_down
-from agent.status_service import StatusService
 from agent.toolkit import sd_notify
 from agent.toolkit.capabilities import keep_to_ourselves
-from agent.toolkit.clock import Clock, SystemClock
-from agent.toolkit.errors import ConfigurationError, WatchdogError
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.errors import WatchdogError
 from agent.toolkit.files import StorageError
+from agent.toolkit.instant import Instant, has_passed, remaining_s
 from agent.toolkit.machine import boot_id, machine_id
 from agent.toolkit.memory import give_back
-from agent.traffic.service import Tools, Traffic
 from agent.wiring import build_remote_fencer, hooks_of, open_coordinator, peers_of, tokens_of
 from checks.loading import is_plugin
 
 if TYPE_CHECKING:
-    from agent.coordination.peers.client import PeerClient
     from agent.engines.sentinel.loop import SentinelLoop
-    from agent.monitoring.worker.pool import WorkerPool
-    from agent.web.access import Access
-    from agent.web.server import Serving
-    from agent.web.tokens import TokenFile
+    from agent.services import Services
 
 log = structlog.get_logger()
 
@@ -107,64 +88,25 @@ CONNECTS = 2
 """Tries to find the watchdog at the start. What it holds is the lease of the life before; without it a healthy primary seems astray."""
 WATCHDOG_RETRY_S = 0.2
 SUPERVISION_S = 0.5
+FIRST_RENEWAL_S = 1.0
+"""How long the rest of the agent waits for the first renewal, which never comes if the coordinator and the peers are unreachable."""
+FIRST_RENEWAL_POLL_S = 0.01
+BEGIN_ANEW = 75
+"""Returned by `App.run` if a reload needs a restart. It never becomes the exit code."""
 
 
-@dataclass(slots=True)
-class Parts:
-    """The components of a running agent."""
+def run_agent(configuration_path: Path, node: str | None, on_renewed: Callable[[], None]) -> int:
+    """The command `quorate agent`. Returns the exit code, and raises QuorateError for a problem that the user has to fix.
 
-    configuration: Configuration
-    node: str
-    incarnation: str
-    clock: Clock
-    folder: StateFolder
-    journal: Journal
-    records: RecordRing
-    coordinator: Coordinator
-    """That of this node's own site."""
-    coordinators: Mapping[str, Coordinator]
-    """By site, if each has its own."""
-    watchdog: WatchdogClient | None
-    audit: EventLog
-    metrics: Metrics
-    scheduler: Scheduler
-    history_file: HistoryFile
-    workers: WorkerPool | None = None
-    """None on a node that is in no group: its checks run in the agent."""
-    tokens: TokenFile | None = None
-    access: Access | None = None
-    """Who may do what, once the agent listens."""
-    keys: KnownKeys | None = None
-    peers: PeerClient | None = None
-    desks: dict[str, FailsafeVoter] = field(default_factory=dict)
-    groups: dict[str, GroupLoop] = field(default_factory=dict)
-    sentinel_groups: dict[str, SentinelLoop] = field(default_factory=dict)
-    """Groups that Sentinel fails over."""
-    refused: list[str] = field(default_factory=list)
-    watches: dict[str, GroupWatch] = field(default_factory=dict)
-    jobs: Jobs | None = None
-    gates: GateKeeper = field(init=False)
-    remediations: Remediations = field(init=False)
-    notifications: Notifications = field(init=False)
-    traffic: Traffic = field(init=False)
-
-    def __post_init__(self) -> None:
-        self.gates = GateKeeper(self.node, self.clock, self.coordinator, self.scheduler, self.audit)
-        known = (self.node, self.clock, self.coordinator, self.gates, self.audit)
-        self.remediations = Remediations(*known, self.groups, self.sentinel_groups)
-        self.notifications = Notifications(*known, self.metrics, self.folder.path)
-        self.traffic = Traffic(Tools(*known, self.folder.path))
-
-    def drill_note(self, group: str) -> str:
-        return "" if self.jobs is None else self.jobs.status.drill_note(group)
-
-
-def run_agent(configuration_path: Path, node: str | None) -> int:
-    """The command `quorate agent`. Returns the exit code; raises QuorateError for what a user has to mend."""
+    `on_renewed` is called when the urgent part of the start is over: the leases are renewed, or there are none, or the wait timed out.
+    """
     keep_to_ourselves()
     sys.setswitchinterval(THREADS_YIELD_S)
     configure_logging()
-    return end_or_begin_anew(asyncio.run(App(configuration_path, node).run()))
+    code = asyncio.run(App(configuration_path, node).run(on_renewed))
+    if code == BEGIN_ANEW:
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - its own arguments
+    return code
 
 
 class App:
@@ -178,9 +120,9 @@ class App:
         self._reload_wanted = asyncio.Event()
         self._begins_anew = False
         self._shutdown: Scope | None = None
-        self._serving: Serving | None = None
+        self._services: Services | None = None
 
-    async def run(self) -> int:
+    async def run(self, on_renewed: Callable[[], None]) -> int:
         """Start, stay, stop."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -190,15 +132,22 @@ class App:
         loop.add_signal_handler(signal.SIGHUP, self._reload_wanted.set)
         configuration = load(self._path, self._environment, skip_plugins=True)
         node = node_named(configuration, self._given_node, self._environment, socket.gethostname())
-        if not needs_workers(configuration, node) and any(is_plugin(entry.type) for entry in configuration.checks.values()):
+        if not is_in_a_group(configuration, node) and any(is_plugin(entry.type) for entry in configuration.checks.values()):
             configuration = load(self._path, self._environment)
+        parts = await self._build(seen_from(configuration, node), node)
         gc.freeze()  # what is there by now stays; to look through it again takes 100 ms, in which no renewal goes out
         gc.enable()
-        parts = await self._build(seen_from(configuration, node), node)
         try:
-            await self._start(parts)
+            await self._start_groups(parts)
+            on_renewed()
+            await asyncio.to_thread(import_module, "agent.services")  # in a thread, so that the renewals continue
+            from agent.services import Services  # noqa: PLC0415 - see above
+
+            self._services = Services(parts)
+            await self._services.start()
+            sd_notify.notify("READY=1")
             give_back()
-            code = await self._stay(parts)
+            code = await self._stay(parts, self._services)
             if self._shutdown is not None:
                 await shut_down(parts.groups, self._shutdown)
             return code or (BEGIN_ANEW if self._begins_anew else 0)
@@ -220,7 +169,7 @@ class App:
         folder = StateFolder.open(configuration.state_dir / node, Writer(boot_id(), machine_id(), incarnation))
         journal = Journal.open(folder.path, incarnation, clock)
         audit = EventLog(clock, log)
-        metrics, history_file = Metrics(), HistoryFile(folder.path, clock)
+        metrics = Metrics()
 
         async def connect(site: str | None) -> Coordinator:
             return MeasuredCoordinator(await open_coordinator(configuration, clock, site), clock, metrics.coordination_asked)
@@ -240,8 +189,6 @@ class App:
             watchdog=WatchdogClient(folder.path, clock, device_of(configuration, node)) if needs_watchdog(configuration, node) else None,
             audit=audit,
             metrics=metrics,
-            scheduler=Scheduler(clock, on_run=partial(count_run, metrics, history_file.history)),
-            history_file=history_file,
             tokens=tokens,
         )
         if configuration.api.peer_key_file is not None:
@@ -250,19 +197,25 @@ class App:
         for name, group in configuration.groups.items():
             spec = group_spec_of(configuration, name)
             if node in spec.nodes and group.is_led_elsewhere:
-                routes = build_vips(name, group, node, spec.site_of(node)) if node in group.members else ()
-                parts.sentinel_groups[name] = follow_sentinel(
-                    configuration, name, node, clock, audit, PersistentGroupState(folder, name), hooks_of(group), routes
-                )
-                reporter = SentinelReporter(name, node, clock, audit, metrics, coordinator)
-                parts.sentinel_groups[name].judged = reporter.judged
-                parts.sentinel_groups[name].drill_note = reporter.drill_note = partial(parts.drill_note, name)
+                parts.sentinel_groups[name] = self._build_sentinel_group(parts, spec)
             elif node in spec.nodes:
                 parts.groups[name] = self._build_group(parts, spec, incarnation)
         host = await whereabouts(other.address for name, other in configuration.nodes.items() if name != node) if parts.groups else ""
         for loop in parts.groups.values():
             loop.tools.knowledge.host = host
         return parts
+
+    def _build_sentinel_group(self, parts: Parts, spec: GroupSpec) -> SentinelLoop:
+        from agent.engines.sentinel.reporter import SentinelReporter  # noqa: PLC0415 - only if there is such a group
+
+        name, node, group = spec.name, parts.node, parts.configuration.groups[spec.name]
+        routes = build_vips(name, group, node, spec.site_of(node)) if node in group.members else ()
+        remembered = PersistentGroupState(parts.folder, name)
+        loop = follow_sentinel(parts.configuration, name, node, parts.clock, parts.audit, remembered, hooks_of(group), routes)
+        reporter = SentinelReporter(name, node, parts.clock, parts.audit, parts.metrics, parts.coordinator)
+        loop.judged = reporter.judged
+        loop.drill_note = reporter.drill_note = partial(parts.drill_note, name)
+        return loop
 
     def _build_group(self, parts: Parts, spec: GroupSpec, incarnation: str) -> GroupLoop:
         from agent.engines.parts import parts_of  # noqa: PLC0415 - an engine's client library only when there is a group
@@ -311,16 +264,14 @@ class App:
         )
         if is_member and group.remote_fence is not None:
             tools.remote_fence = build_remote_fencer(parts.configuration, group.remote_fence)
-        if isinstance(tools.service, SupportsHealthChecks):
-            parts.scheduler.subscribe(partial(judge, tools.service.hear, loop.look_anew))
         if is_member and (routes := build_vips(spec.name, group, parts.node, spec.site_of(parts.node))):
             tools.vips = Vips(routes, parts.clock, loop.vips_changed)
         return loop
 
     # ------------------------------------------------------------------ living
 
-    async def _start(self, parts: Parts) -> None:
-        """Everything begins to turn; the first renewal of an own lease comes first of all."""
+    async def _start_groups(self, parts: Parts) -> None:
+        """Start the control loops, and wait until they have renewed the leases that this node held before the restart."""
         parts.audit.note(EventKind.AGENT_STARTED, None, None, f"quorate {agent.__version__} started on {parts.node}", pid=os.getpid())
         cut_short = parts.journal.unfinished()
         if parts.watchdog is not None:
@@ -329,66 +280,34 @@ class App:
                 with contextlib.suppress(WatchdogError):
                     await parts.watchdog.connect(spawn=may_start_watchdog(self._environment))
                     break
-        await asyncio.gather(*(self._start_group(loop) for loop in parts.groups.values()))  # one must not wait for another's first look
+        inherited = await asyncio.gather(*(self._start_group(loop) for loop in parts.groups.values()))  # none waits for another's service
         with contextlib.suppress(StorageError):  # on a full disk they are dropped by a later life
             await self._drop(parts, cut_short)
         for sentinel in parts.sentinel_groups.values():
             await sentinel.start()
-        await self._make_signposts(parts)
-        told = (
-            parts.scheduler,
-            parts.audit,
-            parts.watchdog,
-            parts.sentinel_groups,
-            parts.folder,
-            parts.refused,
-            parts.gates,
-            parts.watches,
-            parts.remediations,
-            parts.notifications,
-            parts.history_file.history,
-        )
-        face = StatusService(parts.node, parts.clock, parts.coordinator, parts.groups, *told)
-        groups = Groups(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
-        known = (parts.node, parts.incarnation, parts.clock, parts.coordinator, parts.audit, parts.folder.path, parts.configuration)
-        parts.jobs = face.job_service = Jobs(Host(*known, groups, parts.groups, face.status, face.group, parts.traffic.splits))
-        face.traffic = parts.traffic
-        parts.scheduler.subscribe(partial(note_change, parts.audit))
-        if needs_workers(parts.configuration, parts.node):  # imported in a thread, so that no renewal waits for it
-            parts.workers = (await asyncio.to_thread(import_module, "agent.monitoring.worker.pool")).WorkerPool(parts.clock)
-        await self._take_catalogue(parts, await asyncio.to_thread(catalogue_of, parts.configuration, parts.node, pool=parts.workers))
-        parts.scheduler.start()
-        await self._serve(parts, face)
-        sd_notify.notify("READY=1")
+        await asyncio.gather(*map(self._await_first_renewal, parts.groups.values(), inherited))
 
-    async def _start_group(self, loop: GroupLoop) -> None:
+    async def _start_group(self, loop: GroupLoop) -> Instant | None:
+        """Returns the deadline that the watchdog is counting down to, if any."""
         knowledge = loop.tools.knowledge
         before = await loop.tools.remembered.note_shared(knowledge.group.shared)
         knowledge.shared_before = (before,) if before else ()
         await loop.start()
+        return None if knowledge.fences.suspended else knowledge.fences.armed_deadline
 
-    async def _make_signposts(self, parts: Parts) -> None:
-        """Only now, and in a thread: a restarted agent first renews, and no turn waits for a client library to be imported."""
-        build = partial(signposts_here, parts.configuration, parts.node, parts.clock, partial(tell_signpost, parts.audit))
-        for name, loop in parts.groups.items():
-            loop.tools.signposts = await build(name, loop.tools.knowledge.take_signposts)
-            loop.wake()
-        for name, sentinel in parts.sentinel_groups.items():
-            sentinel.follower.signposts = await build(name, sentinel.take_signposts)
-
-    async def _serve(self, parts: Parts, face: StatusService) -> None:
-        """Listen on this node's address of `nodes`. Imported only now, and in a thread: a restarted agent first renews, and goes on."""
-        await asyncio.to_thread(import_module, "agent.web.server")
-        from agent.web.access import Access  # noqa: PLC0415 - see above
-        from agent.web.peers import PeerEdge  # noqa: PLC0415
-        from agent.web.server import make_app, serve  # noqa: PLC0415
-
-        api = parts.configuration.api
-        door = None if parts.keys is None else PeerVerifier(parts.node, parts.keys, parts.clock)
-        parts.access = Access(parts.tokens, private=api.private)
-        edge = make_app(face, parts.metrics, parts.access, PeerEdge(door, parts.desks))
-        host, port = host_and_port(parts.configuration.nodes[parts.node].listens_on)
-        self._serving = await serve(edge, host, port, api.tls)
+    async def _await_first_renewal(self, loop: GroupLoop, inherited: Instant | None) -> None:
+        """Wait until the watchdog, the kernel fence and the VIPs have a deadline that replaces the inherited one."""
+        knowledge, clock = loop.tools.knowledge, loop.tools.clock
+        if inherited is None:
+            return
+        limit = inherited.earlier(clock.now().after(FIRST_RENEWAL_S))
+        while not has_passed(limit, clock.now()):
+            is_writing = any(flight.command.resource is Resource.LEASE for flight in knowledge.in_flight.values())
+            if knowledge.fences.armed_deadline != inherited and not is_writing:
+                if knowledge.tenure is not None:
+                    log.info("lease.first_renewal", group=knowledge.group.name, margin_s=round(remaining_s(inherited, clock.now()), 2))
+                return
+            await asyncio.sleep(FIRST_RENEWAL_POLL_S)
 
     async def _drop(self, parts: Parts, cut_short: tuple[JournalEntry, ...]) -> None:
         """What an earlier life left in the journal is not resumed: the core decides anew from what it sees, which finishes or undoes it."""
@@ -401,22 +320,9 @@ class App:
             await parts.journal.end(begun.entry, JournalOutcome.DROPPED, sentence)
             parts.audit.note(EventKind.COMMAND_FAILED, begun.group, begun.epoch, sentence)
 
-    async def _take_catalogue(self, parts: Parts, catalogue: tuple[ScheduledCheck, ...]) -> None:
-        await parts.history_file.keep(each.name for each in catalogue)
-        await parts.scheduler.reload(catalogue)
-        parts.metrics.keep(
-            [CheckKey(c.name, c.check.kind, c.check.level.value) for c in catalogue], {*parts.groups, *parts.sentinel_groups}
-        )
-        await parts.gates.take(parts.configuration)
-        await parts.traffic.take(parts.configuration)
-        await asyncio.gather(parts.remediations.take(parts.configuration), parts.notifications.take(parts.configuration))
-        if parts.jobs is not None:
-            await parts.jobs.take(parts.configuration)
-        parts.metrics.reloaded(parts.clock.wall_s(), is_taken=True)
-
-    async def _stay(self, parts: Parts) -> int:
+    async def _stay(self, parts: Parts, services: Services) -> int:
         """Until told to stop, or until a loop has ended by a bug: then the supervisor starts the agent anew."""
-        reloading = asyncio.create_task(self._reload_loop(parts), name="reload")
+        reloading = asyncio.create_task(self._reload_loop(services), name="reload")
         try:
             return await self._supervise(parts, reloading)
         finally:
@@ -462,46 +368,23 @@ class App:
         for loop in parts.groups.values():
             loop.wake()
 
-    async def _reload_loop(self, parts: Parts) -> None:
-        """Beside the supervision: a file may be long, and its disk slow."""
-        reader = FileReader(self._path, self._environment, parts.node, parts.workers)
+    async def _reload_loop(self, services: Services) -> None:
+        """Runs beside the supervision, because the file may be long and its disk slow."""
+        reader = services.file_reader(self._path, self._environment)
         try:
             while True:
                 await self._reload_wanted.wait()
                 self._reload_wanted.clear()
-                await self._reload(parts, reader)
+                if await services.reload(reader, self._stopping):
+                    self._begins_anew = True
+                    self._stopping.set()
         finally:
             reader.close()
 
-    async def _reload(self, parts: Parts, reader: FileReader) -> None:
-        """Take a changed file. A bad one changes nothing; what only a restart can change is named."""
-        try:
-            fresh = await reader.read(parts.configuration)
-            tokens = await asyncio.to_thread(tokens_of, fresh.configuration)
-        except ConfigurationError as error:
-            parts.metrics.reloaded(parts.clock.wall_s(), is_taken=False)
-            if not self._stopping.is_set() and begins_anew(error, parts.groups, parts.refused):
-                self._begins_anew = True
-                self._stopping.set()
-            return
-        parts.configuration, parts.refused[:] = fresh.configuration, ()
-        if parts.access is not None:
-            parts.access.tokens = tokens
-        for name, loop in parts.groups.items():
-            loop.reconfigure(fresh.groups[name])
-            await loop.tools.remembered.note_shared(loop.tools.knowledge.group.shared)
-        await self._take_catalogue(parts, fresh.catalogue)
-        log.info("configuration.reloaded", path=str(self._path))
-
     async def _stop(self, parts: Parts) -> None:
         """Keep lease and session as they are; say what happens if nobody comes back."""
-        if self._serving is not None:
-            await self._serving.close()
-        await asyncio.gather(parts.remediations.stop(), parts.notifications.stop(), *([] if parts.jobs is None else [parts.jobs.stop()]))
-        await asyncio.gather(parts.traffic.stop(), parts.gates.stop())
-        await asyncio.gather(parts.scheduler.close(), parts.history_file.close())
-        if parts.workers is not None:
-            await parts.workers.close()
+        if self._services is not None:
+            await self._services.stop()
         for leads in (False, True):  # a lease here has to last until the next agent renews it
             loops = [loop for loop in parts.groups.values() if (loop.tools.knowledge.tenure is not None) is leads]
             await asyncio.gather(*(loop.stop(STOP_COMMANDS_S) for loop in loops))

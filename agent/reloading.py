@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,14 +10,14 @@ from typing import TYPE_CHECKING
 import structlog
 
 from agent.configuration.engine_section import seen_from
-from agent.configuration.group_spec import group_spec_of
+from agent.configuration.group_spec import group_spec_of, is_in_a_group
 from agent.configuration.loader import load
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded, refuse_restart_only
 from agent.configuration.this_host import lacking
 from agent.decision.group import GroupSpec
 from agent.group.loop import GroupLoop
-from agent.monitoring.catalogue import catalogue_of, needs_workers
+from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.scheduler import ScheduledCheck
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.threads import LateAnswer, Ticket, Worker
@@ -29,7 +27,6 @@ if TYPE_CHECKING:
     from agent.monitoring.worker.pool import WorkerPool
 
 log = structlog.get_logger()
-BEGIN_ANEW = 75
 READ_S = 60.0
 TOLD = 3
 """Of what is wrong with a file, in `quorate status`; the log has all."""
@@ -44,13 +41,6 @@ class Fresh:
     configuration: Configuration
     groups: Mapping[str, GroupSpec]
     catalogue: tuple[ScheduledCheck, ...]
-
-
-def end_or_begin_anew(code: int) -> int:
-    """The exit code; BEGIN_ANEW never leaves this process: it goes on as its own next life, which reads the changed file."""
-    if code == BEGIN_ANEW:
-        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - its own words
-    return code
 
 
 def begins_anew(error: ConfigurationError, groups: Mapping[str, GroupLoop], refused: list[str]) -> bool:
@@ -76,14 +66,14 @@ def begins_anew(error: ConfigurationError, groups: Mapping[str, GroupLoop], refu
 def _needs_plugin_validation(running: Configuration, fresh: Configuration, node: str) -> bool:
     """Unchanged checks are skipped, so that a faulty plugin does not block other changes, unless the agent is about to import them."""
     plugins = {name: entry for name, entry in fresh.checks.items() if is_plugin(entry.type)}
-    return any(entry != running.checks.get(name) or not needs_workers(fresh, node) for name, entry in plugins.items())
+    return any(entry != running.checks.get(name) or not is_in_a_group(fresh, node) for name, entry in plugins.items())
 
 
 class FileReader:
     """Rereads the agent's configuration file."""
 
     def __init__(self, path: Path, environment: Mapping[str, str], node: str, pool: WorkerPool | None = None) -> None:
-        self._path = path
+        self.path = path
         self._pool = pool
         self._environment = environment
         self._node = node
@@ -93,11 +83,11 @@ class FileReader:
         """The file as it is now. Raises ConfigurationError for a bad one, and for what a `running` agent cannot take from it."""
 
         def fresh(_: Ticket) -> Fresh:
-            configuration = seen_from(load(self._path, self._environment, skip_plugins=self._pool is not None), self._node)
+            configuration = seen_from(load(self.path, self._environment, skip_plugins=self._pool is not None), self._node)
             if self._pool is not None and _needs_plugin_validation(running, configuration, self._node):
                 from agent.monitoring.worker.validation import validate_in_child  # noqa: PLC0415 - not before the first renewal
 
-                validate_in_child(self._path, self._environment)
+                validate_in_child(self.path, self._environment)
             try:
                 refuse_restart_only(running, configuration)
             except RestartNeeded:
@@ -110,7 +100,7 @@ class FileReader:
         try:
             return await self._worker.run(fresh, READ_S)
         except LateAnswer:
-            raise ConfigurationError((f"timed out after {READ_S:g} s reading {self._path}",)) from None
+            raise ConfigurationError((f"timed out after {READ_S:g} s reading {self.path}",)) from None
 
     def close(self) -> None:
         self._worker.stop()

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import gc
 from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
 from agent.toolkit.errors import QuorateError
-from agent.toolkit.lean import without
+from agent.toolkit.lean import lazy_dataclass_methods, without
 from agent.toolkit.memory import share_one_pool
+from agent.toolkit.priority import high_priority
 
 DEFAULT_FILE = Path("/etc/quorate/quorate.yaml")
 NAMES = {"--config": "config", "-c": "config", "--node": "node"}
@@ -16,12 +18,15 @@ NAMES = {"--config": "config", "-c": "config", "--node": "node"}
 
 def run(config: Path, node: str | None) -> int:
     """Run this node's agent; the exit code."""
-    share_one_pool()
-    gc.disable()  # until everything is loaded: nearly all of it stays, and looking through it takes a tenth of the start
-    with without("rich"):  # structlog takes 4 MB of it for tracebacks, which our log writes as plain text
-        from agent.app import run_agent  # noqa: PLC0415 - it imports everything
+    with ExitStack() as until_renewed:
+        until_renewed.enter_context(high_priority())  # on a restarted leader, the lease is running out
+        until_renewed.enter_context(lazy_dataclass_methods())
+        share_one_pool()
+        gc.disable()  # until everything is loaded: nearly all of it stays, and looking through it takes a tenth of the start
+        with without("rich"):  # structlog takes 4 MB of it for tracebacks, which our log writes as plain text
+            from agent.app import run_agent  # noqa: PLC0415 - the imports take most of the start
 
-    return run_agent(config, node)
+        return run_agent(config, node, until_renewed.close)
 
 
 def start(words: Sequence[str], environment: Mapping[str, str]) -> int | None:

@@ -93,6 +93,11 @@ def required_fences_of(group: Group) -> frozenset[FenceLayer]:
     return AUTO_FENCES if group.fence == "auto" else frozenset(group.fence)
 
 
+def is_in_a_group(configuration: Configuration, node: str) -> bool:
+    """Such a node runs its checks in workers. Witnesses count, because a leader in failsafe mode needs their prompt replies."""
+    return any(node in group.members or node in group.witnesses for group in configuration.groups.values())
+
+
 def node_named(configuration: Configuration, given: str | None, environment: Mapping[str, str], hostname: str) -> str:
     """This node's name: `given` (--node), else QUORATE_NODE, else the file's only node, else the host name.
 

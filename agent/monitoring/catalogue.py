@@ -22,11 +22,6 @@ BATCH_FROM_S = 5.0
 """Checks with a shorter interval run exactly on time."""
 
 
-def needs_workers(configuration: Configuration, node: str) -> bool:
-    """Whether the node takes part in a group. Witnesses count, because a leader in failsafe mode needs their prompt replies."""
-    return any(node in group.members or node in group.witnesses for group in configuration.groups.values())
-
-
 def catalogue_of(
     configuration: Configuration, node: str, only: frozenset[str] | None = None, pool: WorkerPool | None = None
 ) -> tuple[ScheduledCheck, ...]:

@@ -100,7 +100,11 @@ LAYERS = (
     Layer("agent.watchdog", STDLIB),
     Layer("agent.simulation", STDLIB | {"structlog"}, SIMULATED),
 )
-EDGES = {"agent.web": ("agent.app", "agent.wiring"), "agent.app": ("agent.__main__", "agent.cli"), "agent.cli": ("agent.__main__",)}
+EDGES = {
+    "agent.web": ("agent.parts", "agent.services", "agent.wiring"),
+    "agent.app": ("agent.__main__", "agent.cli"),
+    "agent.cli": ("agent.__main__",),
+}
 """Who may import what stands at the outside: the wiring imports the pages, the command line the wiring."""
 
 
@@ -215,7 +219,7 @@ KEPT = (
     (broken_layers, "agent/decision/x.py", "from agent.decision import lease\nfrom agent.decision.view import View\n"),
     (broken_layers, "agent/watchdog/x.py", "import os\nfrom agent.watchdog.deadline import Deadline\n"),
     (broken_floors, "checks/x.py", "import aiohttp\nfrom checks.base import Check\n"),
-    (broken_edges, "agent/app.py", "from agent.web import health\n"),
+    (broken_edges, "agent/services.py", "from agent.web import health\n"),
     (undeclared, "agent/x.py", "import yaml\nimport prometheus_client\n"),
 )
 RULES = (broken_layers, broken_floors, broken_edges, undeclared)

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from agent.toolkit.priority import NICENESS
+
 FOLDER = Path(__file__).parents[2] / "config" / "systemd"
 
 
@@ -22,7 +24,10 @@ def test_a_template_differs_from_its_plain_unit_only_in_the_node_name(daemon: st
 @pytest.mark.parametrize(
     ("daemon", "required"),
     [
-        ("agent", {"KillMode=process", "OOMPolicy=continue", "OOMScoreAdjust=-900", "Environment=QUORATE_WATCHDOG=unit"}),
+        (
+            "agent",
+            {"KillMode=process", "OOMPolicy=continue", "OOMScoreAdjust=-900", f"LimitNICE={NICENESS}", "Environment=QUORATE_WATCHDOG=unit"},
+        ),
         ("watchdog", {"OOMScoreAdjust=-1000", "LimitMEMLOCK=infinity", "LimitRTPRIO=50", "AmbientCapabilities=CAP_NET_ADMIN"}),
     ],
 )

@@ -1,0 +1,59 @@
+"""The components that an agent builds before it renews its leases. The others are in services.py."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from agent.configuration.model import Configuration
+from agent.coordination.coordinator import Coordinator
+from agent.coordination.peers.keys import KnownKeys
+from agent.group.disk.decision_record import RecordRing
+from agent.group.disk.journal import Journal
+from agent.group.disk.state_folder import StateFolder
+from agent.group.failsafe_voter import FailsafeVoter
+from agent.group.fences.watchdog_client import WatchdogClient
+from agent.group.loop import GroupLoop
+from agent.reporting.events import EventLog
+from agent.reporting.group_watch import GroupWatch
+from agent.reporting.metrics import Metrics
+from agent.toolkit.clock import Clock
+
+if TYPE_CHECKING:
+    from agent.coordination.peers.client import PeerClient
+    from agent.engines.sentinel.loop import SentinelLoop
+    from agent.jobs.service import Jobs
+    from agent.web.tokens import TokenFile
+
+
+@dataclass(slots=True)
+class Parts:
+    """The groups of this node, and what their control loops need."""
+
+    configuration: Configuration
+    node: str
+    incarnation: str
+    clock: Clock
+    folder: StateFolder
+    journal: Journal
+    records: RecordRing
+    coordinator: Coordinator
+    """That of this node's own site."""
+    coordinators: Mapping[str, Coordinator]
+    """By site, if each has its own."""
+    watchdog: WatchdogClient | None
+    audit: EventLog
+    metrics: Metrics
+    tokens: TokenFile | None = None
+    keys: KnownKeys | None = None
+    peers: PeerClient | None = None
+    desks: dict[str, FailsafeVoter] = field(default_factory=dict)
+    groups: dict[str, GroupLoop] = field(default_factory=dict)
+    sentinel_groups: dict[str, SentinelLoop] = field(default_factory=dict)
+    """Groups that Sentinel fails over."""
+    watches: dict[str, GroupWatch] = field(default_factory=dict)
+    jobs: Jobs | None = None
+
+    def drill_note(self, group: str) -> str:
+        return "" if self.jobs is None else self.jobs.status.drill_note(group)

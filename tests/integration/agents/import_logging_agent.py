@@ -1,0 +1,19 @@
+"""Runs `quorate` and logs each import as `imports: THREAD MODULE`, between the agent's own log lines."""
+
+import sys
+import threading
+
+
+def log_import(event, arguments):
+    if event == "import":
+        thread = "main" if threading.current_thread() is threading.main_thread() else "other"
+        sys.stderr.write(f"imports: {thread} {arguments[0]}\n")
+
+
+if __name__ == "__main__":
+    sys.addaudithook(log_import)
+
+    from agent import __main__, app
+
+    app.FIRST_RENEWAL_S = 60.0  # the order must not depend on this machine's speed
+    sys.exit(__main__.main())

@@ -1,0 +1,58 @@
+"""Each case runs in its own process, because a changed scheduling policy cannot always be undone."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from agent.toolkit.priority import NICENESS
+from tests.plugins.left_out import left_out
+
+SCRIPT = """
+import os, resource, subprocess, threading
+from agent.toolkit.priority import high_priority
+
+def show():
+    print(os.nice(0), flush=True)
+
+{before}
+with high_priority():
+    show()
+    thread = threading.Thread(target=show)
+    thread.start()
+    thread.join()
+    subprocess.run(["nice"], check=True)
+show()
+"""
+
+
+def niceness(before: str) -> list[int]:
+    """Of the calling thread, of a new thread, of a child process, and of the calling thread afterwards."""
+    done = subprocess.run([sys.executable, "-c", SCRIPT.format(before=before)], capture_output=True, text=True, timeout=240, check=True)
+    return [int(line) for line in done.stdout.split()]
+
+
+@pytest.fixture(autouse=True)
+def may_raise_priority() -> None:
+    done = subprocess.run([sys.executable, "-S", "-c", f"import os; os.nice({NICENESS})"], capture_output=True, timeout=240, check=False)
+    if done.returncode != 0 or os.geteuid() != 0:
+        left_out("this user may not raise the priority of a process", "run as root")
+
+
+DEFAULT = "os.setpriority(os.PRIO_PROCESS, 0, 0)"
+
+
+def test_only_the_calling_thread_gets_it_and_only_for_a_while() -> None:
+    assert niceness(DEFAULT) == [NICENESS, 0, 0, 0]
+
+
+@pytest.mark.parametrize("chosen", [-5, 5])
+def test_a_priority_that_the_operator_chose_is_kept_and_inherited(chosen: int) -> None:
+    assert niceness(f"os.setpriority(os.PRIO_PROCESS, 0, {chosen})") == [chosen] * 4
+
+
+def test_without_the_privilege_nothing_changes() -> None:
+    assert niceness(f"{DEFAULT}; resource.setrlimit(resource.RLIMIT_NICE, (0, 0)); os.setuid(65534)") == [0] * 4

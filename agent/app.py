@@ -95,15 +95,15 @@ BEGIN_ANEW = 75
 """Returned by `App.run` if a reload needs a restart. It never becomes the exit code."""
 
 
-def run_agent(configuration_path: Path, node: str | None, on_renewed: Callable[[], None]) -> int:
+def run_agent(configuration_path: Path, node: str | None, on_started: Callable[[], None]) -> int:
     """The command `quorate agent`. Returns the exit code, and raises QuorateError for a problem that the user has to fix.
 
-    `on_renewed` is called when the urgent part of the start is over: the leases are renewed, or there are none, or the wait timed out.
+    `on_started` is called once everything is loaded and running.
     """
     keep_to_ourselves()
     sys.setswitchinterval(THREADS_YIELD_S)
     configure_logging()
-    code = asyncio.run(App(configuration_path, node).run(on_renewed))
+    code = asyncio.run(App(configuration_path, node).run(on_started))
     if code == BEGIN_ANEW:
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - its own arguments
     return code
@@ -122,7 +122,7 @@ class App:
         self._shutdown: Scope | None = None
         self._services: Services | None = None
 
-    async def run(self, on_renewed: Callable[[], None]) -> int:
+    async def run(self, on_started: Callable[[], None]) -> int:
         """Start, stay, stop."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -139,12 +139,12 @@ class App:
         gc.enable()
         try:
             await self._start_groups(parts)
-            on_renewed()
             await asyncio.to_thread(import_module, "agent.services")  # in a thread, so that the renewals continue
             from agent.services import Services  # noqa: PLC0415 - see above
 
             self._services = Services(parts)
             await self._services.start()
+            on_started()
             sd_notify.notify("READY=1")
             give_back()
             code = await self._stay(parts, self._services)

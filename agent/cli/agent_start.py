@@ -18,15 +18,15 @@ NAMES = {"--config": "config", "-c": "config", "--node": "node"}
 
 def run(config: Path, node: str | None) -> int:
     """Run this node's agent; the exit code."""
-    with ExitStack() as until_renewed:
-        until_renewed.enter_context(high_priority())  # on a restarted leader, the lease is running out
-        until_renewed.enter_context(lazy_dataclass_methods())
+    with ExitStack() as until_started:
+        until_started.enter_context(high_priority())  # on a restarted leader, the lease is running out
+        until_started.enter_context(lazy_dataclass_methods())
         share_one_pool()
         gc.disable()  # until everything is loaded: nearly all of it stays, and looking through it takes a tenth of the start
         with without("rich"):  # structlog takes 4 MB of it for tracebacks, which our log writes as plain text
             from agent.app import run_agent  # noqa: PLC0415 - the imports take most of the start
 
-        return run_agent(config, node, until_renewed.close)
+        return run_agent(config, node, until_started.close)
 
 
 def start(words: Sequence[str], environment: Mapping[str, str]) -> int | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import signal
 import sys
@@ -41,3 +42,5 @@ async def test_a_restarted_leader_renews_first_and_imports_the_rest_in_a_thread(
         assert set(LATER) - {"agent.services"} <= imports_in(after, "other")  # import_module() itself is not audited
         assert not imports_in(after, "main"), "an import on the event loop's thread delays the renewals"
         assert await group.whole() == group.leader
+        pid, own = supervisor.programs[name].pid or 0, os.getpriority(os.PRIO_PROCESS, 0)
+        assert os.getpriority(os.PRIO_PROCESS, pid) == own, "the raised priority ends with the start"

@@ -13,7 +13,7 @@ from tests.unit.agent.cli.conftest import Run
 def test_the_agent_is_handed_its_file_and_its_name(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     handed: list[tuple[Path, str | None]] = []
 
-    def run_agent(configuration_path: Path, node: str | None, _on_renewed: object) -> int:
+    def run_agent(configuration_path: Path, node: str | None, _on_started: object) -> int:
         handed.append((configuration_path, node))
         return 7
 

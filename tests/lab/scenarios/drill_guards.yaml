@@ -7,8 +7,12 @@ steps:
     shell: |
       eventually prints "data loss" failed_guards kill
       if quorate drill main kill --yes; then exit 1; fi
-      quorate drill main kill --allow-data-loss --yes --detach
-      quorate pause main --yes
+      # On a busy machine a quorate command takes longer to start or exit than the warm-up lasts, so none may stand in between.
+      quorate drill main kill --allow-data-loss --yes --detach &
+      eventually prints t sql "SELECT count(*) > 0 FROM quorate_drill"
+      curl -sSf http://192.0.2.11:8480/api/v1/intents -H "Authorization: Bearer $(cat $QUORATE_TOKEN_FILE)" \
+        -H 'Content-Type: application/json' -d '{"kind": "pause", "group": "main"}'
+      wait $!
       eventually prints refused job outcome
       job sentence | grep 'guard "not paused"'
       quorate resume main

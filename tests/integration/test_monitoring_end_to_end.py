@@ -25,6 +25,7 @@ import yaml
 
 from agent.cli.main import run
 from agent.demo.throwaway_postgres import free_port
+from tests.lab.priority import be_modest, share_of_the_processor
 from tests.plugins.left_out import left_out, require_part
 from tests.polling import eventually
 from tests.servers.alertmanager import Alertmanager
@@ -166,7 +167,10 @@ class Site:
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode != 0:
         left_out("mount namespaces are not available", "run as root, or allow user namespaces")
-    with ExitStack() as stack:
+    # All checks must respond within their timeouts at once. In pytest's session, the whole site would get no more CPU time than
+    # each single daemon of the tests that run beside it.
+    with share_of_the_processor(), ExitStack() as stack:
+        be_modest(modest=True)
         yield Site(stack, tmp_path_factory.mktemp("site"))
 
 

@@ -7,6 +7,7 @@ import json
 import os
 import signal
 import sys
+from asyncio.subprocess import PIPE, STDOUT
 from pathlib import Path
 
 import pytest
@@ -27,12 +28,17 @@ CONFIRMED = ("--yes", "--accept-data-loss")
 async def command(group: RedisGroup, *words: str) -> str:
     """What a person types."""
     config = ("--config", str(group.folder / "quorate.yaml"))
+    # Its own session gives it the same share of the CPU as each agent. In pytest's, it would compete with all other workers for one share.
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "agent", *words, *config, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
+        sys.executable, "-m", "agent", *words, *config, stdout=PIPE, stderr=STDOUT, start_new_session=True
     )
-    async with asyncio.timeout(60):
-        said, _ = await process.communicate()
-    return said.decode()
+    output = asyncio.create_task(process.communicate())
+    _, late = await asyncio.wait({output}, timeout=60)
+    if late:
+        process.kill()
+    said = (await output)[0].decode()
+    assert not late, f"`quorate {' '.join(words)}` did not end within 60 s:\n{said}\n{group.logs()}"
+    return said
 
 
 async def says(group: RedisGroup, word: str, sentence: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from actions.base import ActionError
+from agent.decision.candidate import with_one_heir
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseState, Terms
 from agent.decision.view import ServiceState
@@ -138,6 +139,18 @@ def return_with_older_data(stage: Stage) -> Moves:
     stage.expect(not is_kept, "progress-after-heal", "a member with less data keeps the lease, although it may not be promoted")
 
 
+def retake_without_a_memory(stage: Stage) -> Moves:
+    """The leader's host boots with an empty Redis and no state directory. The other member has the data, and may not lead."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    holder.power_off()
+    stage.strike("lose_state", holder, 1.0)
+    yield 2.0
+    holder.power_on()
+    yield 20.0
+    stage.world.needs_person = True
+
+
 def outdated_standbys(stage: Stage) -> Moves:
     """Both standbys were started with settings that are too low by now. They are started anew while all is well, and can take over."""
     yield from stage.led()
@@ -201,7 +214,13 @@ def _redis_that_saves(seed: int) -> Plan:
     return replace(plan, saves_every_s=2.0, appends=False)
 
 
+def _redis_with_one_candidate(seed: int) -> Plan:
+    plan = turned(plan_of(seed, with_one_heir(WITH_WITNESS, "h1"), lasts_s=30.0), EngineName.REDIS)
+    return replace(plan, saves_every_s=None, appends=False)
+
+
 SCHEDULES: tuple[Directed, ...] = (
+    Directed("retaken-empty", "An empty Redis reacquires its lease.", "loss", retake_without_a_memory, _redis_with_one_candidate),
     Directed("back-with-older-data", "The last Redis primary returns with less data.", "loss", return_with_older_data, _redis_that_saves),
     Directed("stuck-starting", "A standby stays in recovery without accepting connections.", "late", stay_starting, usual(12.0)),
     Directed("busy-primary", "The primary is too busy to answer for 8 s.", "lab", work_without_answering, usual(patience_s=10.0)),

@@ -36,6 +36,14 @@ def half_the_wait() -> AbstractContextManager[None]:
 
 MUTANTS = (
     Mutant(
+        "redis-retake-is-an-election",
+        "A Redis that has reacquired its lease counts as elected for its position.",
+        "loss",
+        "no-acknowledged-loss",
+        lambda: everywhere(redis._held_the_lease, lambda _epoch, _record: False),
+        "retaken-empty",
+    ),
+    Mutant(
         "redis-file-says-master",
         "The file of a Redis says that it is a master, so that any start makes it one.",
         "seal",

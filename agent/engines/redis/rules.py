@@ -76,7 +76,8 @@ class RedisEngine:
         """
         newest = newest_promotion(record)
         led_last = any(epoch == record.epoch or (newest is not None and epoch == newest.epoch) for epoch, _ in own.own_timelines)
-        was_chosen = own.stopped_for_epoch is not None and own.stopped_for_epoch < record.epoch and not led_last
+        was_chosen = own.stopped_for_epoch is not None and own.stopped_for_epoch < record.epoch
+        was_chosen = was_chosen and not led_last and not _held_the_lease(own.stopped_for_epoch, record)
         if (newest is None and not led_last) or was_chosen or not others:
             return None
         mine = own.position or NOTHING
@@ -99,6 +100,11 @@ class RedisEngine:
             f"{back}, and {', '.join(doubts)} may have more data (to continue without it, use `quorate recover`)",
             may_pass=True,
         )
+
+
+def _held_the_lease(epoch: int | None, record: LeaseRecord) -> bool:
+    """Whether the holder also held that epoch. A member that reacquires its own lease is not compared with the others."""
+    return any((promotion.node, promotion.epoch) == (record.holder, epoch) for promotion in record.promotions)
 
 
 def _may_lead_instead(own: ServiceView, member: MemberView) -> bool:

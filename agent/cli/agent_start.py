@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from agent.toolkit.errors import QuorateError
-from agent.toolkit.lean import lazy_dataclass_methods, without
+from agent.toolkit.lean import without
 from agent.toolkit.memory import share_one_pool
 from agent.toolkit.priority import high_priority
 
@@ -20,7 +20,6 @@ def run(config: Path, node: str | None) -> int:
     """Run this node's agent; the exit code."""
     with ExitStack() as until_started:
         until_started.enter_context(high_priority())  # on a restarted leader, the lease is running out
-        until_started.enter_context(lazy_dataclass_methods())
         share_one_pool()
         gc.disable()  # until everything is loaded: nearly all of it stays, and looking through it takes a tenth of the start
         with without("rich"):  # structlog takes 4 MB of it for tracebacks, which our log writes as plain text

@@ -13,13 +13,10 @@ from collections.abc import Awaitable, Callable, Mapping
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
 
-from agent.toolkit.default_trust import defer_default_contexts
 from agent.toolkit.names import addresses_of
 
 Resolve = Callable[[str], Awaitable[list[str]]]
 """Returns the IP addresses of a host name."""
-
-defer_default_contexts()
 
 
 def open_session(

@@ -1,15 +1,13 @@
 from __future__ import annotations
 
-import inspect
 import subprocess
 import sys
-from dataclasses import FrozenInstanceError, dataclass, field, replace
 from importlib import import_module
 from pathlib import Path
 
 import pytest
 
-from agent.toolkit.lean import lazy_dataclass_methods, without
+from agent.toolkit.lean import without
 
 UNUSED = "xdrlib_of_a_test"
 
@@ -51,36 +49,3 @@ def test_an_agent_imports_only_what_its_configuration_asks_for(tmp_path: Path) -
     assert {"structlog", "pydantic"} <= imported
     heavy = {"rich", "pygments", "requests", "aiohttp", "psycopg", "pyroute2", "redis", "sqlite3", "docker"}
     assert imported & heavy == set()
-
-
-def test_a_dataclass_with_lazy_methods_behaves_like_any_other() -> None:
-    with lazy_dataclass_methods():
-
-        @dataclass(frozen=True, slots=True, order=True)
-        class Mark:
-            epoch: int
-            note: str = field(default="", compare=False, repr=False)
-
-    assert list(inspect.signature(Mark).parameters) == ["epoch", "note"]
-    assert Mark(1, "a") == Mark(1, "b") != replace(Mark(1), epoch=2)
-    assert Mark(1) != (1,)
-    assert Mark(1) < Mark(2)
-    assert len({Mark(1, "a"), Mark(1, "b"), Mark(2)}) == 2
-    assert repr(Mark(1, "a")).endswith("Mark(epoch=1)")
-    with pytest.raises(FrozenInstanceError):
-        Mark(1).epoch = 2  # type: ignore[misc]
-    with pytest.raises(FrozenInstanceError):
-        del Mark(1).epoch
-
-
-def test_a_lazy_dataclass_is_compiled_in_one_step() -> None:
-    """On every Python version. An audit hook cannot be removed, so this needs its own process."""
-    script = """
-import dataclasses, sys
-from agent.toolkit.lean import lazy_dataclass_methods
-sys.addaudithook(lambda event, _: event == "compile" and print(event))
-with lazy_dataclass_methods():
-    dataclasses.make_dataclass("Mark", [("epoch", int)], frozen=True, namespace={"__doc__": "A mark."})
-"""
-    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=240, check=True)
-    assert done.stdout.split() == ["compile"]

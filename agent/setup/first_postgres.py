@@ -22,7 +22,7 @@ from agent.coordination.values import ConsentValue, decode
 from agent.decision.lease import formation_key, group_folder, lease_key
 from agent.decision.transaction import Entry
 from agent.engines.instances import login_of
-from agent.engines.postgres.adapter import instance_and_upstreams
+from agent.engines.postgres.configured import instance_and_upstreams
 from agent.setup import postgres_rights
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError

@@ -21,13 +21,13 @@ from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
 from actions.postgres.session import PostgresSession, words_of
 from actions.postgres.slots import drop_slots_of_former_members, keep_slots
-from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView
-from agent.engines.instances import login_of, upstream_of
+from agent.engines.instances import upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
+from agent.engines.postgres.configured import instance_and_upstreams
 from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.logins import refusal, standby_logins
 from agent.engines.postgres.reader import PostgresReader, target_of
@@ -43,11 +43,6 @@ from checks.postgres.client import connect
 from checks.postgres.facts import PostgresFacts
 from checks.postgres.maintenance import complaints, read_maintenance_facts
 
-SENDER_TIMEOUTS = 2
-"""An upstream asks a silent standby for a reply after sync_timeout, and drops it after twice that: never before the set has shrunk for it.
-
-Postgres' own 60 s would leave a dead standby's sender, which holds its slot and its name, in the way of the one that comes back."""
-SENDER_TIMEOUT_LEAST_S = 2.0
 DISCONNECT = """
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 WHERE pg_is_in_recovery() AND backend_type = 'client backend' AND pid <> pg_backend_pid() AND client_addr IS NOT NULL
@@ -320,34 +315,3 @@ def postgres_service(configuration: Configuration, group: str, node: str) -> Pos
     from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - the same
 
     return PostgresAdapter(instance, upstreams, section.lease.fence_budget, partial(Clone, stanza_of(configuration, group, node)))
-
-
-def instance_and_upstreams(configuration: Configuration, group: str, node: str) -> tuple[PostgresInstance, dict[str, Upstream]]:
-    """The same as plain values, and where the other members' servers are."""
-    section = configuration.groups[group]
-    own = postgres_of(section, node)
-    upstreams = {
-        name: Upstream(name, configuration.nodes[name].address, postgres_of(section, name).port) for name in section.members if name != node
-    }
-    instance = PostgresInstance(
-        node=node,
-        group=group,
-        data_dir=own.data_dir,
-        socket_dir=own.socket_dir,
-        port=own.port,
-        log_file=own.data_dir.parent / f"{own.data_dir.name}.quorate.log",
-        config_file=own.config_file,
-        bin_dir=own.bin_dir,
-        os_user=own.os_user,
-        database=own.database,
-        admin=login_of(own.admin),
-        replication=login_of(own.replication),
-        rewind=None if own.rewind is None else login_of(own.rewind),
-        tls={} if own.tls is None else own.tls.parameters,
-        kept_slots=own.keep_slots,
-        start_timeout_s=own.start_timeout,
-        stop_timeout_s=own.stop_timeout,
-        rejoin_timeout_s=own.rejoin_timeout,
-        sender_timeout_s=max(SENDER_TIMEOUT_LEAST_S, SENDER_TIMEOUTS * section.standby_timeout_s),
-    )
-    return instance, upstreams

@@ -22,7 +22,7 @@ from actions.postgres.pgbackrest import OTHER_CLUSTER, Repository, Stanza
 from actions.postgres.session import PostgresSession, words_of
 from agent.configuration.model import Configuration
 from agent.engines.backup_tool import BackupTool, Repair, Requirement
-from agent.engines.postgres.adapter import instance_and_upstreams
+from agent.engines.postgres.configured import instance_and_upstreams
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected, with_owner
 from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange
 

@@ -9,7 +9,7 @@ from actions.postgres.session import PostgresSession
 from actions.postgres.settings import change_settings, read_recovery_status
 from actions.postgres.slots import drop_kept_slots
 from agent.configuration.model import Configuration
-from agent.engines.postgres.adapter import instance_and_upstreams
+from agent.engines.postgres.configured import instance_and_upstreams
 
 
 async def hand_back(configuration: Configuration, group: str, node: str) -> str:

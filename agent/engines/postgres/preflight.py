@@ -13,7 +13,7 @@ from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.engines.contract import Findings
-from agent.engines.postgres.adapter import instance_and_upstreams
+from agent.engines.postgres.configured import instance_and_upstreams
 from agent.engines.postgres.logins import FIT, RISKY, LoginTarget, refusal, standby_logins, unwise
 from agent.engines.postgres.probe import PostgresProbe
 from agent.engines.postgres.reader import target_of

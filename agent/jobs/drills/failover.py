@@ -174,7 +174,7 @@ class FailoverDrill(Kind[Parameters, Results]):
         """Without `drills.client`, the client logs in as the monitoring role, which may not create tables."""
         from actions.postgres.session import PostgresSession  # noqa: PLC0415 - only for this engine
         from actions.workload.postgres import create_table_for  # noqa: PLC0415 - the same
-        from agent.engines.postgres.adapter import instance_and_upstreams  # noqa: PLC0415 - the same
+        from agent.engines.postgres.configured import instance_and_upstreams  # noqa: PLC0415 - the same
 
         instance, _ = await in_thread(partial(instance_and_upstreams, self.host.configuration, self.subject, self.host.node))
         await context.ensure_owner()

@@ -28,6 +28,7 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.waiting import wait_for_future
 from checks.base import Result, Status
+from checks.findings import Cause
 
 TICK_S = 0.05
 """While a check runs, a timer shows the agent that the event loop is alive and measures how late the loop is."""
@@ -177,7 +178,7 @@ class _Worker:
         except MemoryError:
             self._tracker.out_of_memory()
         except ConfigurationError as error:
-            invalid = Result(Status.UNKNOWN, f"invalid configuration: {'; '.join(error.problems)}", causes=("invalid_configuration",))
+            invalid = Result(Status.UNKNOWN, f"invalid configuration: {'; '.join(error.problems)}", causes=(Cause.CONFIGURATION_ERROR,))
             reply = reply_of(entry.usage.check_id, Outcome(invalid), "")
         except Exception as error:  # noqa: BLE001 - from a plugin's constructor or facts
             reply = reply_of(entry.usage.check_id, failed(error), "")

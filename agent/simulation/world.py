@@ -16,6 +16,7 @@ from agent.decision.decide import Decision
 from agent.decision.lease import lease_key
 from agent.decision.order import OrderKind
 from agent.decision.view import ServiceState
+from agent.engines.postgres.rules import newest_promotion
 from agent.simulation import disasters, faults, site_faults
 from agent.simulation.clocks import HostClocks
 from agent.simulation.consul import Commit, Consul
@@ -310,9 +311,16 @@ class World:
         is_blank = all(host.database.is_blank for host in self.members)
         is_destroyed = self.has_restored_disk and not self.invariants.has_complete_candidate()
         is_keyless = lease_key(GROUP) not in self.consul.store.entries
-        is_misplaced = self._is_only_in_the_standby_site() or self._chosen_member_lost_data()
+        is_misplaced = self._is_only_in_the_standby_site() or self._chosen_member_lost_data() or self._is_only_beyond_the_fork()
         self.needs_person = self.needs_person or is_blank or is_destroyed or is_keyless or is_misplaced
         return self.needs_person
+
+    def _is_only_beyond_the_fork(self) -> bool:
+        """The last primary lost its data before any replica had it, and the others went past the point of its promotion."""
+        record = Invariants.record_in(self.consul.store.snapshot())
+        last = None if record is None else newest_promotion(record)
+        kept = [host.database for host in self.members if not host.database.is_blank]
+        return last is not None and all(each.forgets and each.timeline < last.timeline and each.lsn > last.switch_lsn for each in kept)
 
     def _chosen_member_lost_data(self) -> bool:
         """The member that an operator chose restarted before its promotion, with less data than the plan showed."""

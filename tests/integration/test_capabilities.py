@@ -28,7 +28,7 @@ async def run(program, *arguments):
     code = await run_to_end((f"{sys.argv[1]}/{program}", *arguments), os.environ, 60.0, said)
     assert code == 0, said.text
 
-async def start():
+async def start(_on_started):
     data = Path(sys.argv[2])
     await run("initdb", "-D", str(data), "-A", "trust", "-N")
     await run("pg_ctl", "start", "-s", "-w", "-D", str(data), "-l", str(data) + ".log", "-o", f"-c listen_addresses= -k {data}")
@@ -44,7 +44,7 @@ class Started:
 before = of("self")["CapAmb"]
 assert before, "no ambient capabilities: this shows nothing"
 app.App = Started
-app.run_agent(Path("/nowhere"), None)
+app.run_agent(Path("/nowhere"), None, lambda: None)
 """
 
 

@@ -108,7 +108,7 @@ async def test_what_the_disk_did_not_keep_is_not_promised_and_binds_all_the_same
     """Whether it was written is not known: the node that comes back may find it there."""
     await led(stage)
 
-    def refuse(*_: object) -> None:
+    def refuse(*_: object, **__: object) -> None:
         raise StorageError("the disk is full")
 
     monkeypatch.setattr(node_state, "replace_file", refuse)

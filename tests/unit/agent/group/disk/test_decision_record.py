@@ -135,8 +135,8 @@ async def test_without_a_pause_records_wait_until_many_are_pending(tmp_path: Pat
     ring = RecordRing.open(tmp_path)
     ring.add(RECORD)
     ring.add(RECORD)
-    await asyncio.sleep(0.1)
-    assert names(tmp_path) == []
+    await asyncio.sleep(0)  # the writer begins, and would have taken a record by now
+    assert len(ring._pending) == 2
     ring.add(RECORD)
     await eventually_async((tmp_path / "records" / "00000003-pg.json").exists, 5, "all three are written")
     await ring.close()

@@ -54,7 +54,7 @@ class BackupType(StrEnum):
 def setup(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None:
     """Check that this member can take backups, then initialise and test the repositories.
 
-    Prints what is missing, with the lines to add, and exits with 1 until nothing is. Run it on every member. It changes no
+    Prints what is missing, with the lines to add, and exits with 1 if anything is. Run it on every member. It changes no
     configuration file.
 
     Example: quorate backup setup pg-main

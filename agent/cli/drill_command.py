@@ -40,7 +40,7 @@ def drill(
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show the guards and the steps; exit 0 if it could start.")] = False,
     yes: YesOption = False,
-    now: Annotated[bool, typer.Option("--now", help="Start although the leader has changed within the last hour.")] = False,
+    now: Annotated[bool, typer.Option("--now", help="Start even if the leader has changed within the last hour.")] = False,
     allow_data_loss: Annotated[bool, typer.Option("--allow-data-loss", help="kill: accept that real writes can be lost.")] = False,
     repo: Annotated[
         int | None, typer.Option("--repo", metavar="N", min=1, max=256, help="restore: the repository to restore from.", show_default=False)

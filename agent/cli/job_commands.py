@@ -30,7 +30,7 @@ def list_jobs(
         str | None, typer.Argument(metavar="[GROUP]", help="Only the jobs of this group or traffic split.", show_default=False)
     ] = None,
     kind: Annotated[str, typer.Option("--kind", metavar="KIND", help="Only this kind, such as backup or drill.", show_default=False)] = "",
-    limit: Annotated[int, typer.Option("--limit", metavar="N", min=0, max=500, help="Number of ended jobs to list.")] = 20,
+    limit: Annotated[int, typer.Option("--limit", metavar="N", min=0, max=500, help="Number of finished jobs to list.")] = 20,
     *,
     asked: Asked,
 ) -> None:
@@ -130,7 +130,7 @@ def confirm(
     accept_data_loss: Annotated[bool, typer.Option("--accept-data-loss", help="With --yes: accept what the job discards.")] = False,
     detach: DetachOption = False,
 ) -> None:
-    """Let a job continue that is waiting for confirmation, such as a staged restore.
+    """Continue a job that is waiting for confirmation, such as a staged restore.
 
     Example: quorate job confirm 3f9a71c0
     """

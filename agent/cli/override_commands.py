@@ -80,7 +80,7 @@ def recover(
     yes: YesOption = False,
     accept_data_loss: AcceptOption = False,
 ) -> None:
-    """Form a group again, with the named member as leader.
+    """Recover a group, with the named member as leader.
 
     Use it after a lost quorum, a lost or restored Consul, the loss of a paused leader, or a point-in-time restore. Every node must take
     part or be named in --assume-down. If a node that is assumed down still runs a primary, there will be two primaries.

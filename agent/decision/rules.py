@@ -181,7 +181,7 @@ TABLE: tuple[Rule, ...] = (
     ),
     _service(
         "fence-hung",
-        "The service has not responded for too long and is not saving the only copy of its data. Fence it, so that it can restart.",
+        "The service has not responded for too long and is not saving the only copy of its data. Fence it for a restart or failover.",
         conditions.is_hung,
         command_builders.fence_hung,
     ),

@@ -103,7 +103,7 @@ class RedisEngine:
 
 
 def _held_the_lease(epoch: int | None, record: LeaseRecord) -> bool:
-    """Whether the holder also held that epoch. A member that reacquires its own lease is not compared with the others."""
+    """Whether the holder also held that epoch. A member that reacquires its own lease was not elected for its position."""
     return any((promotion.node, promotion.epoch) == (record.holder, epoch) for promotion in record.promotions)
 
 

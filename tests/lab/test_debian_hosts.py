@@ -147,6 +147,15 @@ def stopping_the_target_switches_over(hosts: DebianHosts, load: Load) -> None:
 
 
 @pytest.mark.walk
+def test_the_package_runs_the_demo(tree: Path, package: Path) -> None:
+    with debian_hosts({"db": 11}, tree) as hosts:
+        hosts.shell(f"scp {package} db:/tmp/quorate.deb")
+        outcome = json.loads(hosts.on("db", "dpkg -i /tmp/quorate.deb && quorate demo --output json").splitlines()[-1])
+        assert outcome["acknowledged"] > 0
+        assert outcome["lost"] == 0
+
+
+@pytest.mark.walk
 def test_one_host_runs_three_nodes(tree: Path, package: Path) -> None:
     with debian_hosts({"db": 11}, tree) as hosts:
         hosts.shell(f"scp {package} db:/tmp/quorate.deb")

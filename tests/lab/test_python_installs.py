@@ -36,17 +36,21 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return home
 
 
-def test_the_wheel_runs_the_demo(desk: Path, tmp_path: Path) -> None:
-    shell(f"{sys.executable} -m venv empty; empty/bin/pip install -q '{next(desk.glob('*.whl'))}[demo]'", tmp_path)
+@pytest.fixture(params=["wheel", "git"])
+def url(request: pytest.FixtureRequest, desk: Path) -> str:
+    return next(desk.glob("*.whl")).as_uri() if request.param == "wheel" else f"git+{(desk / 'quorate').as_uri()}"
+
+
+def test_an_installation_by_pip_runs_the_demo(tmp_path: Path, url: str) -> None:
+    url = url.replace("git+file:///", "git+file://localhost/")  # pip 23 rejects this kind of URL without a host
+    shell(f"{sys.executable} -m venv empty; empty/bin/pip install -q 'quorate[demo] @ {url}'", tmp_path)
     outcome = json.loads(shell("empty/bin/quorate demo --output json", tmp_path).splitlines()[-1])
     assert outcome["acknowledged"] > 0
     assert outcome["lost"] == 0
 
 
-@pytest.mark.parametrize("source", ["wheel", "git"])
 @pytest.mark.parametrize("installer", ["pipx install", "uv tool install"])
-def test_an_installer_of_tools_brings_agent_and_watchdog(desk: Path, tmp_path: Path, installer: str, source: str) -> None:
-    url = next(desk.glob("*.whl")).as_uri() if source == "wheel" else f"git+{(desk / 'quorate').as_uri()}"
+def test_an_installer_of_tools_brings_agent_and_watchdog(desk: Path, tmp_path: Path, installer: str, url: str) -> None:
     shell(f"{desk}/tools/bin/{installer} 'quorate[net] @ {url}'", tmp_path)
     assert shell("quorate --version", tmp_path) == f"quorate {__version__}\n"
     assert "--state-dir" in shell("quorate watchdog --help", tmp_path)

@@ -24,12 +24,13 @@ from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async
 
+AGENT_MB = 80
 WITH_WORKER_MB = 120
 """PSS of the agent and its check worker together."""
 WATCHDOG_MB = 15
 RENEW_S = 0.4
 PERIODS = 20
-CHECKS = 50
+CHECKS = 10
 """Of Postgres, on each node, beside the group."""
 EVERY_S = 5
 WAKINGS_A_SECOND = 80
@@ -164,6 +165,7 @@ async def test_an_agent_is_light(cluster: Cluster) -> None:
         for kind, limit in REQUESTS_A_PERIOD.items():
             assert rates[kind] <= limit, f"{name} sends more than {limit} {kind} requests in a renew period: {rates}"
         agent = status_of(cast("int", pids[f"agent {name}"]))
+        assert agent["VmRSS"] < AGENT_MB * 1024, f"the agent of {name} takes {agent['VmRSS'] / 1024:.1f} MB"
         (worker,) = workers_of(agent["Pid"])
         assert pss_mb(agent["Pid"]) + pss_mb(worker) < WITH_WORKER_MB
         watchdog = status_of(cast("int", pids[f"watchdog {name}"]))

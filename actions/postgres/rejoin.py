@@ -99,6 +99,15 @@ class _Rejoin(PostgresAction[None]):
         self._phase, self._output = phase, Tail(KEPT_BYTES, self.goes_on)
         return self._output
 
+    async def _require_primary(self) -> None:
+        """Raises ActionError unless the upstream accepts the replication login and is a primary."""
+        login = self.instance.replication
+        async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_S, replication=True) as source:
+            setting = "in_hot_standby" if source.info.server_version >= 140000 else "transaction_read_only"
+            rows = await within(source, fetch(source, SQL("SHOW {}").format(Identifier(setting))), UPSTREAM_S)
+        if rows[0][0] not in ("off", b"off"):
+            raise ActionError(f"{self.upstream.node} is not a primary, so the data of this member is kept")
+
     async def _come_back(self, facts: UpstreamFacts, guard: Guard) -> None:
         """Start as a standby of the upstream and stream. The start needs the upstream: it is not consistent without its WAL."""
         self._begin("starting")
@@ -120,6 +129,7 @@ class Rewind(_Rejoin):
         instance = self.instance
         if keep.rewind_is_unfinished(instance.data_dir):
             raise ActionError("an earlier rewind was interrupted, so this member needs a new base backup")
+        await self._require_primary()
         await guard.step("recover")
         if not await self._was_shut_down_in_order():
             await self._replay_all(guard)
@@ -129,6 +139,7 @@ class Rewind(_Rejoin):
             await self._shut_down_in_order(guard)
         facts = await ask_upstream(instance, self.upstream)
         await self._wait_for_checkpoint(facts)
+        await self._require_primary()  # again, because the replay takes time, and pg_rewind accepts a standby as its source
         await guard.step("rewind")
         await asyncio.to_thread(keep.begin_keeping, instance.data_dir)
         await self._rewind()
@@ -247,15 +258,6 @@ class Copy(_Rejoin):
         await guard.step("swap")
         await asyncio.to_thread(swap, instance.data_dir)
         await self._come_back(facts, guard)
-
-    async def _require_primary(self) -> None:
-        """Raises ActionError unless the upstream accepts the replication login and is a primary."""
-        login = self.instance.replication
-        async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_S, replication=True) as source:
-            setting = "in_hot_standby" if source.info.server_version >= 140000 else "transaction_read_only"
-            rows = await within(source, fetch(source, SQL("SHOW {}").format(Identifier(setting))), UPSTREAM_S)
-        if rows[0][0] not in ("off", b"off"):
-            raise ActionError(f"{self.upstream.node} is not a primary, so the data of this member is kept")
 
     async def _stop(self, guard: Guard) -> None:
         """Stop also reads the control file, which may be corrupt or of another major version. Only the processes matter here."""

@@ -56,7 +56,12 @@ class Losses:
         return missing
 
     def overwritten(self, host: Host, source: Database) -> None:
-        """The data of `host` is about to be replaced by that of `source`. What a restarted Redis has is known only as a lower bound."""
+        """The data of `host` is about to be replaced by that of `source`. What a restarted Redis has is known only as a lower bound.
+
+        A rewind is judged when it begins to write. If it is interrupted, the directory holds no readable writes any more.
+        """
+        if not host.database.initialised:
+            return
         lost = self.given_up.intersection(host.database.log).difference(source.log)
         if lost and host.name not in self.may_discard and not getattr(host.database, "is_reloaded", False):
             self._world.invariants.broken(NAME, f"{host.name} discarded {len(lost)} writes that the operator had not given up there")

@@ -191,15 +191,17 @@ class SimulatedService:
 
     async def _rewind(self, leader: str, guard: Guard) -> None:
         database = self._database
+        self._source(leader)
         await guard.step("recover")
         self._host.kill_service("stopped for a rewind")
         await guard.step("rewind")
+        if (source := self._source(leader)).timeline != database.timeline:
+            self._world.invariants.losses.overwritten(self._host, source)
         database.initialised = False  # what is cut short from here on can only be copied anew
         await self._pause(0.3, 1.5)
         source = self._source(leader)
         self._may_fail("the rewind")
         if source.timeline != database.timeline:  # of one number it says that none is required, and leaves all as it is
-            self._world.invariants.losses.overwritten(self._host, source)
             database.copy_of(source)
         database.initialised = True
         await guard.step("settings")

@@ -153,6 +153,18 @@ async def test_a_rewind_that_failed_before_it_wrote_leaves_everything_as_it_was(
     await has_come_back(one_split)
 
 
+async def test_a_member_is_not_rewound_to_a_server_that_is_no_longer_the_primary(one_split: Split) -> None:
+    """The leader's last heartbeat said primary, but its host has come back read-only, possibly from a snapshot."""
+    old, new = one_split.old, one_split.new
+    await new.do(Stop(new.instance, new.session))
+    await new.do(Start(new.instance, new.session))
+    assert new.server.psql("SELECT pg_is_in_recovery()") == "t"
+    await old.do(Start(old.instance, old.session))
+    with pytest.raises(ActionError, match="not a primary"):
+        await rewind(one_split).apply(old.guard)
+    assert old.server.psql("SELECT count(*) FROM t") == "5100"
+
+
 async def test_a_rewind_that_nobody_has_the_wal_for_gives_way_to_a_copy(one_split: Split) -> None:
     """Its start waited for ever. (Before 18 pg_rewind removes WAL that the source no longer has.)"""
     new = one_split.new.server

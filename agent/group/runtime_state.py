@@ -160,7 +160,8 @@ class GroupRuntimeState:
             return False
         before, answered = self.reading, self.sightings.answered
         self.reading, self.sightings = read_group(self.group.name, snapshot, self.sightings, arrived, before)
-        self.reads_since = self._reads_since(self.reads_since, before, answered, snapshot, arrived)
+        since = None if self._reopens_order(self.reading) else self.reads_since
+        self.reads_since = self._reads_since(since, before, answered, snapshot, arrived)
         hears_others = observer_elapsed_s(self.reads_since, arrived) < self.group.terms.takeover_wait_s  # their words may be waited for
         self.is_news = self.is_news or hears_others or tells_news(before, self.reading, self._gap_s)
         self._hear_epochs(self.reading, arrived)
@@ -301,7 +302,9 @@ class GroupRuntimeState:
         assert site is not None
         before, answered = site.reading, site.sightings.answered
         site.reading, site.sightings = read_group(self.group.name, snapshot, site.sightings, arrived, before)
-        site.reads_since = self._reads_since(site.reads_since, before, answered, snapshot, arrived)
+        may_be_late = self._shows_closed_order(before)  # in this coordinator, a reading may be older than this node's own write
+        since = None if not may_be_late and self._reopens_order(site.reading) else site.reads_since
+        site.reads_since = self._reads_since(since, before, answered, snapshot, arrived)
         site.date_contact()
         self._end_consent()
         return site.reading
@@ -331,6 +334,19 @@ class GroupRuntimeState:
         if self.standby_site is not None and self.standby_site.reading is not None:
             orders += tuple(each for each in self.standby_site.reading.orders if is_move(self.group, each.order.request))
         return orders and tuple(each for each in orders if each.order.identity != self.closed_order)
+
+    def _shows_closed_order(self, reading: GroupReading | None) -> bool:
+        return reading is not None and any(each.order.identity == self.closed_order for each in reading.orders)
+
+    def _reopens_order(self, reading: GroupReading) -> bool:
+        """Whether a restore has brought back the order that this node closed. If so, it counts as open, so that it is closed again.
+
+        The caller treats the restore as a gap in reading, which keeps the order from being carried out a second time.
+        """
+        is_back = self._shows_closed_order(reading)
+        if is_back:
+            self.closed_order = ""
+        return is_back
 
     def open_order(self, identity: str) -> OpenOrder:
         """Raises `CoordinationRefused` if it has been closed since the decision."""

@@ -291,6 +291,24 @@ def survivor_reboots(stage: Stage) -> Moves:
     stage.expect(stage.world.situation_of(standby.name) != "went_back", PROGRESS, "a returned node does not accept the new Consul")
 
 
+def restore_reopens_the_order(stage: Stage) -> Moves:
+    """Consul is restored from a snapshot that was taken during a recovery. The order is open again, and blocks any other."""
+    yield from stage.led()
+    holder, standby, _ = stage.cast()
+    stage.strike("wipe_consul", holder)
+    yield 7.0
+    _type(stage, OrderKind.RECOVER, standby)
+    yield from stage.until(lambda: order_key(GROUP, "leader") in stage.world.consul.store.entries)
+    image = stage.world.consul.store.image()
+    yield from _leads(stage, standby)
+    yield 2.0
+    stage.restore(image)
+    stage.strike("freeze_agent", standby, 6.0)
+    yield 13.0
+    _type(stage, OrderKind.RECOVER, standby)
+    yield from stage.somebody_leads("the restored order blocks a new recovery", 12.0)
+
+
 def recovered_twice(stage: Stage) -> Moves:
     """The survivor is lost in turn. The others, which never heard of it, are recovered. Then it returns, and must not outrank them."""
     yield from stage.led()
@@ -443,6 +461,7 @@ SCHEDULES: tuple[Directed, ...] = (
         "mistaken-for-long", "They are reached when there are two primaries.", partial(mistaken_operator, contact_after_s=10.0), usual(95.0)
     ),
     _schedule("survivor-reboots", "The only survivor reboots, and then the lost hosts return.", survivor_reboots, usual(110.0)),
+    _schedule("order-restored", "Consul is restored to a moment when an order was open.", restore_reopens_the_order, usual(42.0)),
     _schedule("recovered-twice", "Each side is recovered without the other.", recovered_twice, usual(180.0)),
     _schedule("same-timeline-twice", "Both sides have promoted to one number at one LSN.", same_timeline_twice, usual(90.0)),
     _schedule(

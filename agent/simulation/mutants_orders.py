@@ -15,6 +15,7 @@ from agent.decision.view import View
 from agent.group.commands import failsafe as failsafe_commands
 from agent.group.commands import lease as lease_writer
 from agent.group.commands import orders as order_commands
+from agent.group.runtime_state import GroupRuntimeState
 from agent.simulation.losses import NAME as SILENT_LOSS
 from agent.simulation.mutant import Mutant
 from agent.simulation.patching import Bend, everywhere, member, together
@@ -245,6 +246,13 @@ MUTANTS: tuple[Mutant, ...] = (
         PROGRESS,
         does_nothing(order_commands.adopt_recovered_store),
         "survivor-reboots",
+    ),
+    _mutant(
+        "restored-order-stays-open",
+        "An order that a restore of the coordinator has reopened is not closed again.",
+        PROGRESS,
+        lambda: member(GroupRuntimeState, "_reopens_order", lambda *_: False),
+        "order-restored",
     ),
     _mutant(
         "no-advice-before-bootstrap",

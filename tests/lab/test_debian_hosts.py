@@ -132,7 +132,8 @@ def reboot_in_turn(hosts: DebianHosts, load: Load, durability: str) -> None:
         with load.during(f"{durability}, reboot of the {role}"):
             hosts.reboot(name)
             hosts.until(name, HEALTHY)
-    assert [entry for entry in history(hosts, new)[len(before) :] if entry[0] != "back"] == [("switchover", new)]
+    changes = [entry for entry in history(hosts, new)[len(before) :] if entry[0] != "back"]
+    assert changes == [("switchover", new)], hosts.on(new, "quorate history; journalctl -u quorate-agent -o cat -n 60")
 
 
 def stopping_the_target_switches_over(hosts: DebianHosts, load: Load) -> None:

@@ -284,12 +284,15 @@ async def test_its_death_is_noticed_at_once(group: Looped) -> None:
     group.loop.reconfigure(slow)
     await group.loop.start()
     reads = group.stage.service.reads
+    fence = group.stage.service.wait["fence"] = asyncio.Event()  # it would end the state that is expected below
     group.stage.service.pid = None
     group.stage.service.seen = replace(group.stage.service.seen, state=ServiceState.CRASHED)
     process.kill()
     await process.wait()
     await eventually_async(lambda: group.stage.service.reads > reads, 2, "it is read after its death")
     await eventually_async(lambda: group.stage.knowledge.service.state is ServiceState.CRASHED, 2)
+    fence.set()
+    await eventually_async(lambda: group.stage.knowledge.service.state is ServiceState.DOWN, 2)
     assert group.loop.failed is None
 
 

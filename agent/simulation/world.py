@@ -184,8 +184,10 @@ class World:
                 return self._ending(None, None)
             faults.heal(self)
             began_s = self.now_s
-            if not self.needs_person:
-                self._wait_until_well((OrderKind.REINIT,) if self.invariants.has_overrides else ())
+            if not self.needs_person and not self.invariants.has_overrides:  # an order from before the end may yet be carried out
+                self.run_until(began_s + HEALED_WITHIN_S, lambda: self.is_well() or self.invariants.has_overrides)
+            if not self.needs_person and self.invariants.has_overrides:
+                self._wait_until_well((OrderKind.REINIT,))
             if not self.is_well() and (self.needs_person or self._is_lost()):
                 self._wait_until_well(tuple(OrderKind))
             if not self.is_well():
@@ -200,8 +202,7 @@ class World:
 
     def _wait_until_well(self, allowed: tuple[OrderKind, ...]) -> None:
         """An operator who could always override would hide rules that fail to make progress."""
-        if allowed:
-            self.operator.attend(HEALED_WITHIN_S, kinds=allowed)
+        self.operator.attend(HEALED_WITHIN_S, kinds=allowed)
         self.run_until(self.now_s + HEALED_WITHIN_S, self.is_well)
 
     def begin(self) -> None:

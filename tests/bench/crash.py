@@ -29,6 +29,8 @@ STEPS = {
     "route.changed": "assign the VIP",
 }
 """By the event that ends each."""
+LATE_S = 0.5
+"""How long after the first write an agent may still report a step."""
 SAMPLE_S = 0.05
 RUN_S = 180
 
@@ -57,7 +59,8 @@ def profile(logs: Path, ticks: Ticks) -> dict[str, float]:
     events = sorted((each["fields"]["boot_s"], each["event"]) for each in map(json.loads, lines) if each["event"] in STEPS)
     figures, last_s = {}, began_s
     for event, step in STEPS.items():
-        at_s = next(at_s for at_s, name in events if name == event and at_s >= last_s)
+        reported_s = max(at_s for at_s, name in events if name == event and began_s <= at_s <= ended_s + LATE_S)
+        at_s = min(max(reported_s, last_s), ended_s)  # the VIP and the first write can precede the report of the promotion
         figures[f"{step}, ms"], last_s = 1000 * (at_s - last_s), at_s
     first, *_, last = (counts for at_s, counts in ticks.items() if began_s <= at_s <= ended_s)
     return figures | {

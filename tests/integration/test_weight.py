@@ -165,8 +165,10 @@ async def test_an_agent_is_light(cluster: Cluster) -> None:
         for kind, limit in REQUESTS_A_PERIOD.items():
             assert rates[kind] <= limit, f"{name} sends more than {limit} {kind} requests in a renew period: {rates}"
         agent = status_of(cast("int", pids[f"agent {name}"]))
-        assert agent["VmRSS"] < AGENT_MB * 1024, f"the agent of {name} takes {agent['VmRSS'] / 1024:.1f} MB"
         (worker,) = workers_of(agent["Pid"])
         assert pss_mb(agent["Pid"]) + pss_mb(worker) < WITH_WORKER_MB
         watchdog = status_of(cast("int", pids[f"watchdog {name}"]))
         assert watchdog["VmRSS"] < WATCHDOG_MB * 1024, f"the watchdog of {name} takes {watchdog['VmRSS'] / 1024:.1f} MB"
+
+    resident_mb = {name: status_of(cast("int", pids[f"agent {name}"]))["VmRSS"] / 1024 for name in MEMBERS}
+    assert max(resident_mb.values()) < AGENT_MB, resident_mb

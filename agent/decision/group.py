@@ -51,6 +51,8 @@ class Sites:
     failover_delay_s: float = 0.0
     active: str | None = None
     """If each of two sites has its own coordinator, the site whose coordinator has the lease. None: all sites share one."""
+    first: str | None = None
+    """The site that is active until the group moves for the first time."""
 
     def nodes_in(self, site: str | None) -> tuple[str, ...]:
         return tuple(sorted(node for node, its_site in self.of.items() if its_site == site))
@@ -149,4 +151,4 @@ class GroupSpec:
         if self.sites is None or site is None:
             return self
         members = {name: replace(each, is_in_standby_site=self.site_of(name) != site) for name, each in self.members.items()}
-        return replace(self, members=members, sites=replace(self.sites, active=site))
+        return replace(self, members=members, sites=replace(self.sites, active=site, first=self.sites.first or site))

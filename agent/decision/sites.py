@@ -51,9 +51,19 @@ def is_superseded(view: View) -> bool:
 
 def must_move(view: View, now: Instant) -> bool:
     """A primary is not given up for a site that has none: that site may have been recovered by mistake, and have been down since."""
-    if view.standby_site is None or view.recovery is not None or not is_superseded(view):
+    if view.standby_site is None or view.recovery is not None:
         return False
+    if not is_superseded(view):
+        return first_move_has_failed(view, now)
     return not _had_a_primary(view, now) or _has_a_primary(view.standby_site, view.group)
+
+
+def first_move_has_failed(view: View, now: Instant) -> bool:
+    """This node left the first site for a recovery that wrote no lease, and before the bootstrap there is none to follow back."""
+    site, sites = view.standby_site, view.group.sites
+    if site is None or sites is None or site.name != sites.first or view.highest_epoch or view.lease.exists or site.lease.exists:
+        return False
+    return has_answered(view.coordination, view.group, now) and is_reachable(view, now)
 
 
 def _had_a_primary(view: View, now: Instant) -> bool:

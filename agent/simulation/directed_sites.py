@@ -17,7 +17,7 @@ from agent.simulation.losses import NAME as SILENT_LOSS
 from agent.simulation.plan import CONSUL_NAMES, Plan, base_spec
 from agent.simulation.schedule import WITH_WITNESS, Directed, plan_of
 from agent.simulation.site_faults import EAST, WEST, WESTERN_CONSUL, hosts_in, in_three_sites, in_two_sites, links_of
-from agent.simulation.stage import Moves, Stage
+from agent.simulation.stage import Moves, Stage, writes_lease
 
 PROGRESS = "progress-after-heal"
 FAILOVER_DELAY_S = 30.0
@@ -173,6 +173,19 @@ def there_and_back(stage: Stage) -> Moves:
     """Two planned moves, and a failover that must stay in the active site."""
     yield from _moved_there_and_back(stage)
     _leader(stage).power_off()
+    yield from _leads_in(stage, EAST)
+
+
+def first_move_is_interrupted(stage: Stage) -> Moves:
+    """A move is ordered before the bootstrap. The named member changes to its own coordinator, and loses power before it has a lease."""
+    world, west = stage.world, stage.world.hosts["h4"]
+    world.consuls[WEST].gates.append(lambda request: Fate(is_dropped=True) if writes_lease(request, west) else None)
+    yield 2.0
+    world.operator.move(west)
+    yield from stage.until(lambda: west.life is not None and west.life.knowledge.group.active_site == WEST)
+    west.power_off()
+    yield 2.0
+    west.power_on()
     yield from _leads_in(stage, EAST)
 
 
@@ -382,6 +395,7 @@ SCHEDULES: tuple[Directed, ...] = (
     _schedule("site-redis-crash", "Redis crashes, and comes back with less data.", redis_reloads_only_once, _with_appendonly),
     _schedule("sync-standby-returns", "The preferred synchronous standby restarts.", sync_standby_returns, _three(62.0, SYNC)),
     _schedule("there-and-back", "The group moves to the other site and back.", there_and_back, _two(55.0)),
+    _schedule("first-move-interrupted", "A move fails before the group was bootstrapped.", first_move_is_interrupted, _two(45.0)),
     _schedule("recovery-after-failback", "A recovery follows a move there and back.", recovery_after_a_failback, _two(70.0)),
     _schedule("active-site-empty", "Only the standby site still has the data.", active_site_restarts_empty, _without_persistence),
     _schedule("old-site-boots", "The lost site boots while the link is down.", old_site_boots, _two(105.0)),

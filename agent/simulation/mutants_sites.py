@@ -243,6 +243,13 @@ MUTANTS: tuple[Mutant, ...] = (
         "recovery-after-failback",
     ),
     _mutant(
+        "failed-first-move-stays",
+        "A member stays with its own coordinator after a move that failed before the bootstrap.",
+        PROGRESS,
+        returns(sites.first_move_has_failed, value=False),
+        "first-move-interrupted",
+    ),
+    _mutant(
         "sites-share-an-epoch",
         "Recoveries in both sites may choose the same epoch.",
         "quorate-action",

@@ -21,6 +21,7 @@ from tests.bench.scene import LEADER
 from tests.bench.table import BOUND_S
 from tests.lab import measures
 from tests.lab.measures import Acknowledged, Samples
+from tests.lab.network import LabFailed
 from tests.lab.wire import now_ns
 from tests.polling import eventually
 
@@ -78,7 +79,7 @@ def run(contender: Contender, fault: Fault, driver_of: DriverOf) -> Run:
     with driver_of(contender, fault) as driver:
         driver.start()
         _wait(WRITES_BEFORE_S + random.uniform(0, contender.settings.period_s))  # noqa: S311 (spread over the loop's phase)
-        eventually(lambda: _is_healthy(look(driver)), START_WITHIN_S, f"only {LEADER} accepts writes")
+        _wait_until_healthy(driver)
         fault_ns = now_ns()
         driver.do(fault)
         while not is_decided(seen := look(driver), fault, fault_ns, contender.settings.timeout_s):
@@ -90,6 +91,17 @@ def look(driver: Driver) -> Sight:
     """Read what the client and the samplers have written."""
     at_ns = now_ns()
     return Sight(measures.read_ledger(driver.ledger.read_text(encoding="ascii")), measures.read_sample_files(driver.samples), at_ns)
+
+
+def _wait_until_healthy(driver: Driver) -> None:
+    try:
+        eventually(lambda: _is_healthy(look(driver)), START_WITHIN_S)
+    except AssertionError:
+        seen = look(driver)
+        raise LabFailed(
+            f"before the fault, only {LEADER} should accept writes; so far {sorted(seen.samples.spans)} did, "
+            f"now {sorted(seen.taken_lately_by())} do, and the client's last row is {seen.open_gap_s:.1f} s old"
+        ) from None
 
 
 def _is_healthy(seen: Sight) -> bool:

@@ -1,6 +1,6 @@
 """`make bench`: injects the same faults under quorate and under other tools, and compares the results.
 
-    python -m tests.bench run [--runs 3] [--only NAME,...] [--faults NAME,...] [--side-by-side 3] [--folder DIR] [--publish]
+    python -m tests.bench run [--runs 3] [--only NAME,...] [--faults NAME,...] [--side-by-side 4] [--folder DIR] [--publish]
     python -m tests.bench table [--folder DIR] [--publish]      # the saved results, without measuring
 
 Each run is saved in DIR at once, so an interrupted benchmark resumes; use a new DIR to start again. `--publish` stores a complete set of
@@ -87,7 +87,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--only", type=_names(CONTENDERS), default=list(CONTENDERS), help=f"some of {', '.join(CONTENDERS)}")
     faults = [fault.value for fault in Fault]
     parser.add_argument("--faults", type=_names(faults), default=faults, help=f"some of {', '.join(faults)}")
-    parser.add_argument("--side-by-side", type=_positive, default=3, help="concurrent runs of the cells that mostly wait (default 3)")
+    parser.add_argument("--side-by-side", type=_positive, default=4, help="concurrent runs of the cells that mostly wait (default 4)")
     parser.add_argument("--folder", type=Path, default=cache_bin().parent / "bench-runs", help="where the runs are saved")
     parser.add_argument("--publish", action="store_true", help="update the README and docs/measurements.md, if no cell lacks runs")
     parser.add_argument("--output", choices=("table", "json"), default="table")

@@ -41,7 +41,9 @@ def headline(results: Published) -> str:
             _paragraph("The write downtime that a client saw on three hosts with Postgres 15 and `durability: sync`, as median (min-max):"),
             table.markdown(["failure", *headings], rows),
             _paragraph(
-                f"Each cell has {_runs_per_cell(cells)} on {results.machine.cores} cores. The default lease ran with Consul's defaults, "
+                f"Each cell has {_runs_per_cell(cells)} on {results.machine.cores} cores. The client tries each member's address; a crash "
+                "takes [longer with a VIP](docs/measurements.md#profile-of-a-failover-after-a-crash). "
+                "The default lease ran with Consul's defaults, "
                 "and the tuned lease with its [recommended settings](docs/install.md#consul), which shorten its election. "
                 f"In {len(runs)} runs, which include partitions and killed agents, the longest split brain was {table.overlap_cell(runs)} "
                 f"and the most acknowledged writes lost were {table.loss_cell(runs)}."
@@ -71,7 +73,7 @@ def _circumstances(results: Published) -> Iterator[str]:
     load = statistics.median(run.load for run in results.runs if CONTENDERS[run.contender].runs_alone(run.fault))
     yield f"Each cell has {_runs_per_cell(by_cell(results.runs))}. The median load average in the runs that ran alone was {load:.1f}."
     if load > machine.cores:
-        yield "**The machine was overloaded**, so short times mostly show waiting for a CPU."
+        yield "The cores were overloaded, so short times include waiting for a CPU."
     if late := sum(not run.counts for run in results.runs):
         yield f"Runs whose sampler was late by more than {LATE_S:g} s were repeated ({late} of {len(results.runs)})."
 

@@ -76,7 +76,7 @@ TABLE: tuple[Rule, ...] = (
     ),
     _lease(
         "follow-site",
-        "The other site's coordinator has a newer lease, or a move from it failed before the bootstrap. Give up any lease, and use it.",
+        "The group has moved to the other site, or a move here failed before the bootstrap. Give up any lease, and switch coordinators.",
         lambda c: sites.must_move(c.view, c.now),
         order_rules.follow_site,
     ),

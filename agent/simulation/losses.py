@@ -58,7 +58,7 @@ class Losses:
     def overwritten(self, host: Host, source: Database) -> None:
         """The data of `host` is about to be replaced by that of `source`. What a restarted Redis has is known only as a lower bound.
 
-        A rewind is judged when it begins to write. If it is interrupted, the directory holds no readable writes any more.
+        A rewind is checked when it begins to write. If it is interrupted, the directory holds no readable writes any more.
         """
         if not host.database.initialised:
             return

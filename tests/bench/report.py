@@ -42,7 +42,7 @@ def headline(results: Published) -> str:
             table.markdown(["failure", *headings], rows),
             _paragraph(
                 f"Each cell has {_runs_per_cell(cells)} on {results.machine.cores} cores. The client tries each member's address; a crash "
-                "takes [longer with a VIP](docs/measurements.md#profile-of-a-failover-after-a-crash). "
+                "can take [longer with a VIP](docs/measurements.md#profile-of-a-failover-after-a-crash). "
                 "The default lease ran with Consul's defaults, "
                 "and the tuned lease with its [recommended settings](docs/install.md#consul), which shorten its election. "
                 f"In {len(runs)} runs, which include partitions and killed agents, the longest split brain was {table.overlap_cell(runs)} "

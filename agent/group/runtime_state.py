@@ -160,7 +160,7 @@ class GroupRuntimeState:
             return False
         before, answered = self.reading, self.sightings.answered
         self.reading, self.sightings = read_group(self.group.name, snapshot, self.sightings, arrived, before)
-        since = None if self._reopens_order(self.reading) else self.reads_since
+        since = None if self._take_reopened_order(self.reading) else self.reads_since
         self.reads_since = self._reads_since(since, before, answered, snapshot, arrived)
         hears_others = observer_elapsed_s(self.reads_since, arrived) < self.group.terms.takeover_wait_s  # their words may be waited for
         self.is_news = self.is_news or hears_others or tells_news(before, self.reading, self._gap_s)
@@ -303,7 +303,7 @@ class GroupRuntimeState:
         before, answered = site.reading, site.sightings.answered
         site.reading, site.sightings = read_group(self.group.name, snapshot, site.sightings, arrived, before)
         may_be_late = self._shows_closed_order(before)  # in this coordinator, a reading may be older than this node's own write
-        since = None if not may_be_late and self._reopens_order(site.reading) else site.reads_since
+        since = None if not may_be_late and self._take_reopened_order(site.reading) else site.reads_since
         site.reads_since = self._reads_since(since, before, answered, snapshot, arrived)
         site.date_contact()
         self._end_consent()
@@ -338,8 +338,8 @@ class GroupRuntimeState:
     def _shows_closed_order(self, reading: GroupReading | None) -> bool:
         return reading is not None and any(each.order.identity == self.closed_order for each in reading.orders)
 
-    def _reopens_order(self, reading: GroupReading) -> bool:
-        """Whether a restore has brought back the order that this node closed. If so, it counts as open, so that it is closed again.
+    def _take_reopened_order(self, reading: GroupReading) -> bool:
+        """If a restore has brought back the order that this node closed, count it as open, so that it is closed again, and return True.
 
         The caller treats the restore as a gap in reading, which keeps the order from being carried out a second time.
         """

@@ -251,7 +251,7 @@ MUTANTS: tuple[Mutant, ...] = (
         "restored-order-stays-open",
         "An order that a restore of the coordinator has reopened is not closed again.",
         PROGRESS,
-        lambda: member(GroupRuntimeState, "_reopens_order", lambda *_: False),
+        lambda: member(GroupRuntimeState, "_take_reopened_order", lambda *_: False),
         "order-restored",
     ),
     _mutant(

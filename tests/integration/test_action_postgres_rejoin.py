@@ -165,6 +165,21 @@ async def test_a_member_is_not_rewound_to_a_server_that_is_no_longer_the_primary
     assert old.server.psql("SELECT count(*) FROM t") == "5100"
 
 
+async def test_a_member_is_not_rewound_to_a_server_that_becomes_a_standby_during_the_replay(one_split: Split) -> None:
+    old, new = one_split.old, one_split.new
+    new.server.psql("CHECKPOINT")
+
+    async def demote_upstream(step: str) -> None:
+        if step == "recover":
+            await new.do(Stop(new.instance, new.session))
+            await new.do(Start(new.instance, new.session))
+
+    with pytest.raises(ActionError, match="not a primary"):
+        await rewind(one_split).apply(replace(old.guard, step=demote_upstream))
+    await old.do(Start(old.instance, old.session))
+    assert old.server.psql("SELECT count(*) FROM t") == "5100"
+
+
 async def test_a_rewind_that_nobody_has_the_wal_for_gives_way_to_a_copy(one_split: Split) -> None:
     """Its start waited for ever. (Before 18 pg_rewind removes WAL that the source no longer has.)"""
     new = one_split.new.server

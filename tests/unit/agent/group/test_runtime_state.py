@@ -11,12 +11,14 @@ from agent.coordination.reading import GroupReading
 from agent.coordination.values import MemberValue, encode
 from agent.decision.command import FenceService, StartService
 from agent.decision.failsafe import Promise, Question
-from agent.decision.group import FenceLayer
+from agent.decision.group import FenceLayer, Sites
 from agent.decision.high_water_mark import HighWaterMark
-from agent.decision.lease import Attempt, Debt, LeaseRecord, LeaseState, Position, Tenure, encode_record, lease_key, member_key
+from agent.decision.lease import Attempt, Debt, LeaseRecord, LeaseState, Position, Tenure, encode_record, lease_key, member_key, order_key
+from agent.decision.order import Order, OrderKind, OrderRequest, slot_of
 from agent.decision.transaction import Entry
 from agent.decision.view import Branch, FenceView, InFlight, Observation, Replica, ServiceState, ServiceView, View
 from agent.group.runtime_state import GroupRuntimeState
+from agent.group.site_reading import SiteReading
 from agent.toolkit.instant import Instant
 from tests.unit.agent.stage import SPEC, first_record
 
@@ -79,6 +81,25 @@ def test_what_is_new_in_an_earlier_state_of_the_store_was_not_said_just_now() ->
     for tenths, index in enumerate((40, 41, 26, 27)):
         take(knowledge, snapshot(index), now=NOW.after(tenths / 10))
     assert knowledge.view(NOW.after(0.3)).coordination.since == NOW.after(0.2)
+
+
+def test_a_closed_order_is_open_again_only_if_it_returns_to_the_standby_site() -> None:
+    """There, a reading that still shows the order may be older than the write that closed it."""
+    group = replace(SPEC, sites=Sites({"pg1": "west", "pg2": "east", "pg3": "east"}, active="east"))
+    order = Order(OrderRequest(OrderKind.RECOVER, "pg1"), 2, identity="0a1b2c3d")
+    with_order = Snapshot(7, {order_key(SPEC.name, slot_of(order.request)): Entry(encode(order), 7)})
+    knowledge = knowing(group=group, standby_site=SiteReading("west"))
+
+    def open_orders(taken: Snapshot, after_s: float) -> list[Order]:
+        knowledge.take_standby_snapshot(taken, NOW.after(after_s))
+        return [each.order for each in knowledge.orders]
+
+    assert open_orders(with_order, 0) == [order]
+    knowledge.closed_order = order.identity
+    assert open_orders(with_order, 0.1) == []
+    assert open_orders(snapshot(8), 0.2) == []
+    assert open_orders(replace(with_order, index=9), 0.3) == [order]
+    assert knowledge.standby_site.reads_since == NOW.after(0.3)
 
 
 @pytest.mark.parametrize(("epoch", "sequence", "went_back"), [(3, 9, True), (2, 99, True), (3, 10, False), (3, 11, False), (4, 1, False)])

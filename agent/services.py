@@ -90,7 +90,7 @@ class Services:
         status.traffic = self._traffic
         for loop in parts.groups.values():
             if isinstance(loop.tools.service, SupportsHealthChecks):
-                self._scheduler.subscribe(partial(judge, loop.tools.service.hear, loop.look_anew))
+                self._scheduler.subscribe_action(partial(judge, loop.tools.service.hear, loop.look_anew))
         self._scheduler.subscribe(partial(note_change, parts.audit))
         if is_in_a_group(parts.configuration, parts.node):
             self._workers = (await asyncio.to_thread(import_module, "agent.monitoring.worker.pool")).WorkerPool(parts.clock)

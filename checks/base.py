@@ -60,6 +60,8 @@ class Result:
     log: tuple[str, ...] = ()
     causes: tuple[str, ...] = field(default=(), kw_only=True)
     """Why it is not healthy, the most important first: identifiers from a fixed set, such as `disk_full`. Alerts name them."""
+    is_alert_only: bool = field(default=False, kw_only=True)
+    """It is unhealthy, but the target itself may be working. Failovers, remediations, traffic splits and gates treat it as unknown."""
 
 
 class Unit(StrEnum):

@@ -6,19 +6,25 @@ and uses the expected image. A paused container or an unreachable engine is unkn
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Annotated, ClassVar
 
+import aiohttp
 from pydantic import AfterValidator, Field
 
 from actions.base import ActionError
 from actions.docker_engine import Container, ContainerState, DockerEngine
 from agent.toolkit.words import clean
-from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
-from checks.findings import Cause, Finding, degraded, healthy, joined, unhealthy, unknown
-from checks.network import ProbeFailed, Progress, Reason, TargetCheck
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
+from checks.findings import Cause, Finding, alert_only, degraded, healthy, joined, unhealthy, unknown
+from checks.http_client import explain_client_error
+from checks.network import Progress, Reason, TargetCheck
 from checks.tls_trust import TlsCheckOptions
+
+TIMEOUT_SHARE = 0.95
+"""The request ends before the run does, so that the check can say what the timeout means."""
 
 
 def _engine(value: str) -> str:
@@ -77,10 +83,14 @@ shop-container:
 
     async def _ask(self, progress: Progress) -> Result:
         progress.enter(f"querying {self.options.host}", ours=Reason.LOCAL)
+        engine = DockerEngine(self.options.host, progress.timeout_s, self.options.client_tls)
         try:
-            found = await DockerEngine(self.options.host, progress.timeout_s, self.options.client_tls).look(self.options.container)
+            async with asyncio.timeout(TIMEOUT_SHARE * progress.timeout_s):
+                found = await engine.look(self.options.container)
+        except TimeoutError:
+            return alert_only(Cause.TIMEOUT, f"Docker did not respond within {progress.timeout_s:g} s").result()
         except ActionError as error:
-            raise ProbeFailed(Reason.LOCAL, clean(str(error))) from None
+            return _engine_failure(error).result()
         before = found.restarts if self._restarts is None else self._restarts
         if found.state is ContainerState.RUNNING:  # then it is told
             self._restarts = found.restarts
@@ -88,11 +98,21 @@ shop-container:
         return finding.result(DockerFacts(found.state.value, found.health, found.restarts, found.image))
 
 
+def _engine_failure(error: ActionError) -> Finding:
+    """Containers stop with their engine, unless it has `live-restore`."""
+    sentence = clean(str(error))
+    if isinstance(error.__context__, aiohttp.ClientConnectorError):
+        finding = explain_client_error(error.__context__, "Docker").failure.finding
+        if finding.status is Status.UNHEALTHY:
+            return finding._replace(sentence=sentence, is_alert_only=True)
+    return unknown(Cause.PROBE_FAILED, sentence)
+
+
 def judge(options: DockerOptions, level: Level, found: Container, restarted: int) -> Finding:
     """What its state means. `restarted`: how often it was since the last look. Pure."""
     name = options.container
     if found.state is ContainerState.PAUSED:
-        return unknown(Cause.PAUSED, f"{name} is paused. To resume it, run: docker unpause {name}")
+        return alert_only(Cause.PAUSED, f"{name} is paused. To resume it, run: docker unpause {name}")
     if found.state is ContainerState.MISSING:
         return unhealthy(Cause.NOT_FOUND, f"container {name} does not exist")
     if found.state is not ContainerState.RUNNING:

@@ -101,6 +101,7 @@ class Finding(NamedTuple):
     status: Status
     sentence: str
     cause: Cause | None
+    is_alert_only: bool = False
 
     def result(self, facts: Facts | None = None) -> Result:
         """The result of a run that found nothing else."""
@@ -119,6 +120,11 @@ def unhealthy(cause: Cause, sentence: str) -> Finding:
     return Finding(Status.UNHEALTHY, sentence, cause)
 
 
+def alert_only(cause: Cause, sentence: str) -> Finding:
+    """Unhealthy, but no reason for an automatic action; see `Result.is_alert_only`."""
+    return Finding(Status.UNHEALTHY, sentence, cause, is_alert_only=True)
+
+
 def unknown(cause: Cause, sentence: str) -> Finding:
     return Finding(Status.UNKNOWN, sentence, cause)
 
@@ -132,7 +138,9 @@ def conclude(findings: Iterable[Finding], sentence: str, facts: Facts | None = N
     """A result with the worst status of the findings and all their causes. Without findings it is healthy."""
     ordered = worst_first(findings)
     causes = tuple(dict.fromkeys(finding.cause.value for finding in ordered if finding.cause is not None))
-    return Result(ordered[0].status if ordered else Status.HEALTHY, sentence, facts=facts, causes=causes)
+    status = ordered[0].status if ordered else Status.HEALTHY
+    is_alert_only = status is Status.UNHEALTHY and all(finding.is_alert_only for finding in ordered if finding.status is status)
+    return Result(status, sentence, facts=facts, causes=causes, is_alert_only=is_alert_only)
 
 
 def joined(findings: Iterable[Finding]) -> str:

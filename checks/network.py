@@ -1,7 +1,7 @@
 """Shared code for network checks: non-blocking name resolution, failure classification and one overall deadline.
 
-A failure is either the target's (refused, timed out, invalid response: UNHEALTHY) or local (wrong password, unknown name, untrusted
-certificate: UNKNOWN), because a probe that could not be made must never count as down. Messages never contain a secret.
+A failure is the target's (refused, timed out, invalid response: UNHEALTHY), the check's own (wrong password: UNKNOWN), or in between (an
+unknown name, an untrusted certificate: UNHEALTHY, but only for alerts). Messages never contain a secret.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from agent.toolkit import names
 from agent.toolkit.hosts import is_host
 from agent.toolkit.words import clean
 from checks.base import Check, Level, OptionsT, Result, RunLog, Status
-from checks.findings import Cause, Finding, unhealthy, unknown
+from checks.findings import Cause, Finding, alert_only, unhealthy, unknown
 
 T = TypeVar("T")
 
 
 class Reason(StrEnum):
-    """The cause of a failed probe. The causes in OURS are local and say nothing about the target."""
+    """The cause of a failed probe. The causes in OURS may be local, and do not prove that the target is down."""
 
     REFUSED = "refused"
     TIMEOUT = "timeout"
@@ -48,13 +48,21 @@ class Reason(StrEnum):
     LOGIN = "login"
     NO_DATABASE = "no_database"
     TLS = "tls"
+    TLS_CLIENT = "tls_client"
+    """The check's own TLS files are unusable, or the server rejects its certificate."""
     NO_ROUTE = "no_route"
     """This host knows no way there: its own network is off, or the way went with the target's host."""
     LOCAL = "local"
     """Something of this host or of the options: no file descriptors, a file that cannot be read."""
 
 
-OURS = frozenset({Reason.UNRESOLVED, Reason.LOGIN, Reason.NO_DATABASE, Reason.TLS, Reason.NO_ROUTE, Reason.LOCAL})
+ALERT_ONLY = frozenset({Reason.UNRESOLVED, Reason.NO_ROUTE, Reason.TLS, Reason.NO_DATABASE})
+"""Clients probably fail in the same way, although the target may be running.
+
+Every failed lookup counts. Docker forwards the name of a dead container to the host's name servers, so the result may be NXDOMAIN,
+SERVFAIL or a timeout.
+"""
+OURS = ALERT_ONLY | {Reason.LOGIN, Reason.TLS_CLIENT, Reason.LOCAL}
 MAY_SERVE = (OURS - {Reason.NO_ROUTE}) | {Reason.FULL}
 """Whoever cannot be asked for one of these may serve everybody else, so that no observer can tell.
 
@@ -75,6 +83,7 @@ CAUSES = {
     Reason.LOGIN: Cause.AUTHENTICATION_FAILED,
     Reason.NO_DATABASE: Cause.DATABASE_NOT_FOUND,
     Reason.TLS: Cause.TLS_ERROR,
+    Reason.TLS_CLIENT: Cause.TLS_ERROR,
     Reason.NO_ROUTE: Cause.NO_ROUTE,
     Reason.LOCAL: Cause.PROBE_FAILED,
 }
@@ -91,13 +100,19 @@ class Failure:
 
     @property
     def status(self) -> Status:
-        """UNKNOWN where the fault is ours, else UNHEALTHY."""
-        return Status.UNKNOWN if self.reason in OURS else Status.UNHEALTHY
+        return self.finding.status
+
+    @property
+    def is_conclusive(self) -> bool:
+        """Whether the fault is certainly the target's."""
+        return self.reason not in OURS
 
     @property
     def finding(self) -> Finding:
-        build = unknown if self.reason in OURS else unhealthy
-        return build(self.cause or CAUSES[self.reason], self.sentence)
+        cause = self.cause or CAUSES[self.reason]
+        if self.reason in ALERT_ONLY:
+            return alert_only(cause, self.sentence)
+        return unhealthy(cause, self.sentence) if self.is_conclusive else unknown(cause, self.sentence)
 
     @property
     def error(self) -> ProbeFailed:
@@ -139,6 +154,8 @@ _BY_KIND = ((TimeoutError, errno.ETIMEDOUT), (ConnectionError, errno.ECONNRESET)
 
 def explain_os_error(error: OSError, target: str) -> Failure:
     """The failure that an error of the socket layer means for `target`."""
+    if isinstance(error, names.UnresolvedName):
+        return Failure(Reason.UNRESOLVED, str(error))
     if isinstance(error, socket.gaierror):
         return Failure(Reason.UNRESOLVED, f"the name of {target} cannot be resolved: {error.strerror}")
     number = error.errno if error.errno is not None else next((known for kind, known in _BY_KIND if isinstance(error, kind)), 0)

@@ -15,7 +15,7 @@ from pydantic import Field
 
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.command import output_of
-from checks.findings import Cause, Finding, degraded, healthy, unhealthy, unknown
+from checks.findings import Cause, Finding, alert_only, degraded, healthy, unhealthy, unknown
 from checks.network import Progress, TargetCheck, some
 
 SHOWN = ("LoadState", "ActiveState", "SubState", "Result", "NRestarts", "ConsistsOf")
@@ -124,7 +124,8 @@ def judge(unit: str, level: Level, found: Mapping[str, str], restarted: int) -> 
     """What its state means. `restarted`: how often it was since the last look. Pure."""
     load, active, sub = (found.get(key, "") for key in ("LoadState", "ActiveState", "SubState"))
     if load != "loaded":
-        return unknown(
+        report = alert_only if active in {"inactive", "failed"} else unknown
+        return report(
             Cause.NOT_FOUND, f"unit {unit} does not exist on this host" if load == "not-found" else f"{unit} is {load or 'not known'}"
         )
     if sub == "auto-restart":

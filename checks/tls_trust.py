@@ -1,7 +1,8 @@
-"""TLS options and handshake failures of checks. An expired certificate is the target's failure; every other cause is local."""
+"""TLS options and handshake failures of checks."""
 
 from __future__ import annotations
 
+import re
 import ssl
 from typing import ClassVar
 
@@ -15,6 +16,7 @@ from checks.network import Failure, ProbeFailed, Reason
 EXPIRED, OTHER_NAMES = 10, 62
 """OpenSSL's numbers: the certificate is over; it is good, but not for this name."""
 DAY_S = 86400.0
+_CLIENT_REJECTED = re.compile(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED)")
 
 
 class TlsCheckOptions(TlsOptions, CheckOptions):
@@ -24,11 +26,11 @@ class TlsCheckOptions(TlsOptions, CheckOptions):
 
 
 def context_for(tls: Tls) -> ssl.SSLContext:
-    """The shared context for these settings. Raises ProbeFailed(TLS) if its files have never been usable."""
+    """The shared context for these settings. Raises ProbeFailed(TLS_CLIENT) if its files have never been usable."""
     try:
         return tls.context()
     except TlsError as error:
-        raise ProbeFailed(Reason.TLS, str(error)) from None
+        raise ProbeFailed(Reason.TLS_CLIENT, str(error)) from None
 
 
 def time_left(left_s: float) -> str:
@@ -46,4 +48,5 @@ def explain_certificate(error: Exception, name: str) -> Failure:
 
 def explain_handshake(reason: str | None, name: str) -> Failure:
     """What a handshake that broke off means; `reason`: the library's words."""
-    return Failure(Reason.TLS, f"the TLS handshake with {name} failed: {clean((reason or '').replace('_', ' ').lower())}")
+    fault = Reason.TLS_CLIENT if _CLIENT_REJECTED.search(reason or "") else Reason.TLS
+    return Failure(fault, f"the TLS handshake with {name} failed: {clean((reason or '').replace('_', ' ').lower())}")

@@ -228,6 +228,8 @@ checks:                                # health checks by name; each has a type,
     entry_points: [web]                # readiness: entry points that must exist
     routers: [web@file]                # readiness: routers that must exist and be enabled; omit @PROVIDER to match any provider
     services: [web@file]               # readiness: services that must exist and have a server that is up; deep checks all services
+    optional_routers: []               # deep: routers that may disappear, such as [old-shop, "preview-*"]
+    forget_routers_after: 24h          # deep: how long any other router that has disappeared makes the check unhealthy
     terminating_status: 503            # ping.terminatingStatusCode; a draining Traefik is degraded (liveness) or unhealthy (readiness)
     #entry_host: 192.0.2.13            # where the entry points listen, regardless of DNS; default: the host in url
     requests:                          # readiness: client requests that a backend must answer, not Traefik itself

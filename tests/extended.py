@@ -34,6 +34,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_check_systemd.py",
         "integration/test_compose_volumes.py",
         "integration/test_ha_status.py",
+        "integration/test_lost_names.py::test_a_lost_name_pages",
         "integration/test_manifests.py::test_an_api_server_takes_them_and_their_pods",
         "integration/test_monitoring_end_to_end.py",
         "integration/test_remediation_steps.py",

@@ -54,7 +54,7 @@ def check(
     configuration = load_configuration(config)
     here = own_node(configuration, node)
     only = _known(configuration, here, names or [])
-    ran = asyncio.run(_run_all(catalogue_of(configuration.in_site(configuration.nodes[here].site), here, only)))
+    ran = asyncio.run(_run_all(catalogue_of(configuration.in_site(configuration.nodes[here].site), here, only, is_read_only=True)))
     {CheckOutput.TABLE: _show_table, CheckOutput.JSON: _show_json, CheckOutput.NAGIOS: _show_nagios}[output](ran)
     if names and output is CheckOutput.TABLE:
         _show_details(ran)

@@ -14,6 +14,7 @@ from agent.monitoring.scheduler import ScheduledCheck
 from agent.monitoring.worker.handle import WorkerCheck
 from checks.base import AnyCheck
 from checks.loading import is_plugin
+from checks.state_file import StateFile, StatefulOptions
 
 if TYPE_CHECKING:
     from agent.monitoring.worker.pool import WorkerPool
@@ -23,21 +24,34 @@ BATCH_FROM_S = 5.0
 
 
 def catalogue_of(
-    configuration: Configuration, node: str, only: frozenset[str] | None = None, pool: WorkerPool | None = None
+    configuration: Configuration,
+    node: str,
+    only: frozenset[str] | None = None,
+    pool: WorkerPool | None = None,
+    *,
+    is_read_only: bool = False,
 ) -> tuple[ScheduledCheck, ...]:
-    """The checks that `node` runs, by name; with `only`, those of that set. With `pool`, they run in its workers."""
+    """The checks that `node` runs, by name; with `only`, those of that set. With `pool`, they run in its workers.
+
+    With `is_read_only`, they do not change their files in the state directory.
+    """
     groups = [group for group in configuration.groups.values() if node in group.members]
     health = frozenset(name for group in groups for name in instance_of(group, node).judged_by)
-    return tuple(
-        _scheduled(
-            name,
-            entry,
-            configuration,
-            build_check(entry) if pool is None else _in_worker(pool, name, entry, health, configuration.defaults.every),
-        )
-        for name, entry in sorted(configuration.checks.items())
-        if (entry.on is None or node in entry.on) and (only is None or name in only)
-    )
+    catalogue = []
+    for name, configured in sorted(configuration.checks.items()):
+        if (configured.on is None or node in configured.on) and (only is None or name in only):
+            entry = _with_state_file(configured, StateFile(configuration.state_dir / node / "checks" / f"{name}.json", is_read_only))
+            check = build_check(entry) if pool is None else _in_worker(pool, name, entry, health, configuration.defaults.every)
+            catalogue.append(_scheduled(name, entry, configuration, check))
+    return tuple(catalogue)
+
+
+def _with_state_file(entry: CheckEntry, file: StateFile) -> CheckEntry:
+    if not isinstance(entry.options, StatefulOptions):
+        return entry
+    copy = entry.model_copy()
+    copy.keep_options(entry.options.with_state_file(file))
+    return copy
 
 
 def _in_worker(pool: WorkerPool, name: str, entry: CheckEntry, health: frozenset[str], default_every_s: float) -> WorkerCheck:

@@ -31,7 +31,7 @@ class Day:
     """The last 24 hours of a check, by half hour. The current one is last."""
 
     availability_ratio: float | None
-    """The share of runs after which it was healthy or degraded, among those after which it was not unknown."""
+    """The share of all runs after which it was healthy or degraded. None without a run."""
     states: str
     """A letter per period, for its worst status: `u`nhealthy, `d`egraded, `?` for unknown, `h`ealthy, or `-` without a run."""
     latencies_s: tuple[float | None, ...]
@@ -41,14 +41,18 @@ class Day:
 def day_of(ring: bytes, wall_s: float) -> Day:
     """Read a ring. Periods in the future, as after the clock was set back, are ignored."""
     first = int(wall_s // PERIOD_S) - PERIODS + 1
-    states, latencies_s, up, known = ["-"] * PERIODS, list[float | None]([None] * PERIODS), 0, 0
+    states = ["-"] * PERIODS
+    latencies_s: list[float | None] = [None] * PERIODS
+    available_runs = 0
+    all_runs = 0
     for number, healthy, degraded, unhealthy, unknown, total_s in _PERIOD.iter_unpack(ring):
         if number and 0 <= number - first < PERIODS:
             runs = healthy + degraded + unhealthy
             states[number - first] = "u" if unhealthy else "d" if degraded else "?" if unknown else "h"
             latencies_s[number - first] = total_s / runs if runs else None
-            up, known = up + healthy + degraded, known + runs
-    return Day(up / known if known else None, "".join(states), tuple(latencies_s))
+            available_runs += healthy + degraded
+            all_runs += runs + unknown
+    return Day(available_runs / all_runs if all_runs else None, "".join(states), tuple(latencies_s))
 
 
 class CheckHistory:

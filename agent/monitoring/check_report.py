@@ -69,7 +69,7 @@ def count_run(metrics: Metrics, history: CheckHistory, state: CheckState) -> Non
 
 def judge(hear: Callable[[str, Status, str], bool], look_anew: Callable[[], None], state: CheckState) -> None:
     """Have a group look anew when the check is one of its service's."""
-    if hear(state.name, state.status, "" if state.last is None else state.last.sentence):
+    if hear(state.name, state.action_status, "" if state.last is None else state.last.sentence):
         look_anew()
 
 

@@ -65,6 +65,7 @@ class GateKeeper:
         self._looking: asyncio.Task[None] | None = None
         self._began = self._taken = clock.now()
         scheduler.subscribe(lambda _: self._heed())
+        scheduler.subscribe_action(lambda _: self._heed())
 
     # ------------------------------------------------------------ living
 
@@ -273,15 +274,17 @@ def _urgency(state: CheckState) -> tuple[bool, int]:
 
 
 def _with_causes(state: CheckState, now: Instant) -> ReportedCheck:
-    return replace(_told(state.name, state, now, now), severity=state.scheduled.severity.value, causes=state.causes)
+    sentence = state.sentence[:MAX_SENTENCE]
+    return ReportedCheck(state.status, _lasted_s(state.since, now), sentence, state.scheduled.severity.value, state.causes)
 
 
 def _told(need: str, state: CheckState, taken: Instant, now: Instant) -> ReportedCheck:
-    """What the check says of itself, or of the part that is asked for. `taken`: when this node took the file that asks for it."""
+    """The status of a check or a component, as actions see it. `taken` is when this node loaded its configuration."""
     check, _, part = need.partition("/")
     sentence = state.sentence
     if not part:
-        return ReportedCheck(state.status, _lasted_s(state.since, now), sentence[:MAX_SENTENCE])
+        since = None if state.for_actions is None else state.for_actions.since
+        return ReportedCheck(state.action_status, _lasted_s(since, now), sentence[:MAX_SENTENCE])
     known = state.parts.get(part)
     if known is not None:
         return ReportedCheck(known.status, _lasted_s(known.since, now), sentence[:MAX_SENTENCE])

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from agent.toolkit.waiting import wait_for_future
 from checks.base import AnyCheck, Result, RunLog, Status
-from checks.findings import Cause
+from checks.findings import Cause, alert_only
 from checks.measuring import NOTHING_MEASURED, Measured, causes_of, measure
 
 DEADLINE_GRACE_S = 0.25
@@ -47,9 +47,7 @@ class Prober:
 
     async def run(self, timeout_s: float) -> Outcome:
         if self._stuck is not None:
-            return Outcome(
-                Result(Status.UNKNOWN, "skipped: the previous probe timed out and is still running", causes=(Cause.TIMEOUT.value,))
-            )
+            return Outcome(alert_only(Cause.TIMEOUT, "skipped: the previous probe timed out and is still running").result())
         run_log = RunLog()
         probe = asyncio.create_task(self._probe(timeout_s, run_log), name=f"probe {self.check.kind}")
         try:

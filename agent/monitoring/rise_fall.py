@@ -81,11 +81,20 @@ def step_parts(before: Mapping[str, Part], result: Result, rise: int, fall: int,
             return {}
         new = Part(RiseFall(rise, fall), now)
         return {name: _step(before.get(name, new), status, now) for name, status in result.facts.parts.items()}
-    is_lost = result.status is Status.UNKNOWN
+    is_lost = _status_for_actions(result) is Status.UNKNOWN
     return {
         name: _step(part, Status.UNKNOWN, now) if is_lost or part.missed + 1 >= fall else replace(part, missed=part.missed + 1)
         for name, part in before.items()
     }
+
+
+def step_for_actions(before: Part | None, result: Result, rise: int, fall: int, now: Instant) -> Part:
+    """The check's own state after one more run, as automatic actions see it. An alert-only result does not count towards `fall`."""
+    return _step(before or Part(RiseFall(rise, fall), now), _status_for_actions(result), now)
+
+
+def _status_for_actions(result: Result) -> Status:
+    return Status.UNKNOWN if result.is_alert_only else result.status
 
 
 def _step(before: Part, status: Status, now: Instant) -> Part:

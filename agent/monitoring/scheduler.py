@@ -18,7 +18,7 @@ import structlog
 
 from agent.decision.severity import SKIPPED, Severity
 from agent.monitoring.probing import Bug, Outcome, Prober
-from agent.monitoring.rise_fall import Part, RiseFall, step_parts
+from agent.monitoring.rise_fall import Part, RiseFall, step_for_actions, step_parts
 from agent.monitoring.timetable import Timetable
 from agent.monitoring.worker.handle import PARALLEL, WorkerCheck
 from agent.toolkit.clock import Clock
@@ -97,6 +97,8 @@ class CheckState:
     """The measurements of the last run; none if it brought no facts."""
     causes: tuple[str, ...] = ()
     """Why `status` is not healthy: the causes of the last run with that status."""
+    for_actions: Part | None = None
+    """The state in which alert-only results count as unknown. None before the first run."""
 
     @property
     def name(self) -> str:
@@ -105,6 +107,11 @@ class CheckState:
     @property
     def status(self) -> Status:
         return self.verdict.status
+
+    @property
+    def action_status(self) -> Status:
+        """The status that failovers, remediations, traffic splits and gates must use instead of `status`."""
+        return Status.UNKNOWN if self.for_actions is None else self.for_actions.status
 
     @property
     def sentence(self) -> str:
@@ -134,6 +141,7 @@ class Scheduler:
         self._slots = asyncio.Semaphore(parallel)
         self._on_run = on_run
         self._listeners: list[Listener] = []
+        self._action_listeners: list[Listener] = []
         self._entries: dict[str, _Entry] = {}
         self._timetable = Timetable()
         self._changed = asyncio.Event()
@@ -149,6 +157,10 @@ class Scheduler:
         """Tell `listener` of every check whose status changed, with its new state. Returns what ends that."""
         self._listeners.append(listener)
         return lambda: self._listeners.remove(listener) if listener in self._listeners else None
+
+    def subscribe_action(self, listener: Listener) -> None:
+        """Call `listener` whenever the `action_status` of a check changes."""
+        self._action_listeners.append(listener)
 
     def start(self) -> None:
         """Begin to run what `reload` handed over."""
@@ -175,8 +187,7 @@ class Scheduler:
         self._changed.set()
         for name, old in before.items():  # what was said by a check that is another one now, or none, counts no more
             now_stands = self._entries[name].state if name in self._entries else CheckState(old.scheduled, RiseFall(1, 1))
-            if now_stands.status is not old.status:
-                self._say(now_stands)
+            self._notify(old, now_stands)
         await _close_all(superfluous)
 
     async def close(self) -> None:
@@ -262,6 +273,7 @@ class Scheduler:
             runs=before.runs + 1,
             failures=before.failures + is_failure,
             parts=step_parts(before.parts, result, before.scheduled.rise, before.scheduled.fall, now),
+            for_actions=step_for_actions(before.for_actions, result, before.scheduled.rise, before.scheduled.fall, now),
             facts=result.facts or before.facts,
             facts_wall_s=before.facts_wall_s if result.facts is None else wall_s,
             recent=(*before.recent[1 - RECENT :], RunStatus(result.status, result.latency_s)),
@@ -270,12 +282,15 @@ class Scheduler:
         )
         if self._on_run is not None:
             _tell(self._on_run, entry.state)
-        if verdict.status is not before.status:
-            self._say(entry.state)
+        self._notify(before, entry.state)
 
-    def _say(self, state: CheckState) -> None:
-        for listener in tuple(self._listeners):
-            _tell(listener, state)
+    def _notify(self, before: CheckState, after: CheckState) -> None:
+        if after.action_status is not before.action_status:
+            for listener in self._action_listeners:
+                _tell(listener, after)
+        if after.status is not before.status:
+            for listener in tuple(self._listeners):
+                _tell(listener, after)
 
 
 def _tell(listener: Listener, state: CheckState) -> None:

@@ -18,7 +18,7 @@ from pydantic import Field, SecretStr, model_validator
 from agent.toolkit.option_types import Duration
 from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.tls import Tls
-from checks.base import Check, CheckOptions, Level, Measurement, Result, RunLog, Status, Unit
+from checks.base import Check, CheckOptions, Level, Measurement, Result, RunLog, Unit
 from checks.cloudspace.access import Access, in_cluster
 from checks.cloudspace.cluster import ClusterClient, PollSettings, Snapshot
 from checks.cloudspace.credentials import ClusterAuth
@@ -200,7 +200,7 @@ runners:
     # ------------------------------------------------------------ putting together
 
     def _service_answers(self, failure: Failure | None) -> bool | None:
-        if self.options.service_url is None or (failure is not None and failure.status is Status.UNKNOWN):
+        if self.options.service_url is None or (failure is not None and not failure.is_conclusive):
             return None
         return failure is None
 

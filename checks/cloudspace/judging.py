@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from checks.base import Level, Result, Status
 from checks.cloudspace.facts import CloudspaceFacts, Cluster, Leaving, Phase, ProviderFacts, ProviderPool, Waiting
 from checks.cloudspace.provider import Known
-from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy, unknown, worst_first
+from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy, unknown, worst_first
 from checks.network import Failure
 
 PATIENCE_S = 120.0
@@ -131,14 +131,17 @@ def _by_failure(reading: Reading) -> Finding | None:
     if failure.status is Status.UNKNOWN:
         return failure.finding
     asked = reading.service_failure
-    if asked is not None and asked.status is Status.UNKNOWN:
-        return unknown(Cause.CLUSTER_API_DOWN, f"{failure.sentence}; the service could not be probed either: {asked.sentence}")
+    if not failure.is_conclusive and not facts.service_answers:
+        return failure.finding
+    if asked is not None and not asked.is_conclusive:
+        return alert_only(Cause.CLUSTER_API_DOWN, f"{failure.sentence}; the service could not be probed either: {asked.sentence}")
     if facts.service_answers:
-        return degraded(Cause.CLUSTER_API_DOWN, f"{facts.name}'s cluster API is not responding, but the service is still available")
+        problem = f"{facts.name}'s cluster API is not responding" if failure.is_conclusive else failure.sentence
+        return degraded(Cause.CLUSTER_API_DOWN, f"{problem}, but the service is still available")
     if facts.service_answers is None:
         return failure.finding
     silent = reading.known.failure
-    if silent is not None and silent.status is Status.UNHEALTHY:
+    if silent is not None and silent.is_conclusive:
         words = f"the provider itself may be down: {facts.name}, its service and the provider's API are unreachable"
         return unhealthy(Cause.PROVIDER_PROBLEM, f"{words}, so moving to another region of this provider may not help")
     return unhealthy(Cause.CLUSTER_API_DOWN, f"{facts.name} is down: neither its cluster API nor the service responds")
@@ -262,13 +265,13 @@ def _of_service(reading: Reading) -> Iterator[Finding]:
     failure = reading.service_failure
     if failure is not None:
         words = f"{reading.facts.name}'s cluster API responds, but its service check failed: {failure.sentence}"
-        yield (unknown if failure.status is Status.UNKNOWN else unhealthy)(Cause.BACKEND_DOWN, words)
+        yield failure.finding._replace(cause=Cause.BACKEND_DOWN, sentence=words)
 
 
 def _of_provider(reading: Reading) -> Iterator[Finding]:
     facts, known, provider = reading.facts, reading.known, reading.facts.provider
-    if known.failure is not None and known.failure.status is Status.UNKNOWN:
-        yield known.failure.finding
+    if known.failure is not None and not known.failure.is_conclusive:
+        yield known.failure.finding._replace(status=Status.UNKNOWN)  # the cluster does not depend on the provider's API
     elif known.failure is not None and (known.facts is None or known.silent_s > PATIENCE_S):
         if known.facts is None:
             yield unknown(Cause.PROVIDER_PROBLEM, f"cannot query the provider: {known.failure.sentence}")

@@ -29,7 +29,6 @@ from checks.base import RunLog
 from checks.findings import Cause
 from checks.network import (
     MAY_SERVE,
-    OURS,
     RESOLVER,
     Failure,
     LastKnownResolver,
@@ -178,6 +177,7 @@ async def _fetch(connection: Connection, sql: str) -> tuple[Any, ...] | None:
 _GARBAGE = "did not send a valid Postgres response"
 _CLOSED = "closed the connection unexpectedly"
 _STARTING = "is starting up and does not accept connections yet"
+_TLS_FAILED = "failed the TLS handshake or certificate verification: {words}"
 _TEXTS: tuple[tuple[str, Reason, str], ...] = (
     (r"database system is (starting up|in recovery mode|not yet accepting)", Reason.STARTING, _STARTING),
     (r"database system is not accepting", Reason.STARTING, "is in recovery and does not accept connections"),
@@ -186,12 +186,15 @@ _TEXTS: tuple[tuple[str, Reason, str], ...] = (
     (r"password authentication failed|no password supplied", Reason.LOGIN, "rejected the login: wrong or missing password"),
     (r"authentication failed|no pg_hba.conf entry|pg_hba.conf rejects", Reason.LOGIN, "rejected the login: {words}"),
     (r'role ".*" (does not exist|is not permitted)', Reason.LOGIN, "rejected the login: {words}"),
-    (r'database ".*" (does not exist|is not currently)|for database ".*"', Reason.NO_DATABASE, "denied access to the database: {words}"),
+    (r'database ".*" (does not exist|is not currently)', Reason.NO_DATABASE, "denied access to the database: {words}"),
+    (r'for database ".*"', Reason.LOGIN, "denied access to the database: {words}"),
     (r"closed the connection|connection reset|broken pipe|\bEOF\b|could not (receive|send) data", Reason.CLOSED, _CLOSED),
     (r"invalid response to SSL|expected authentication request|error response during SSL", Reason.GARBAGE, _GARBAGE),
     (r"unexpected message|lost synchronization|invalid message|unexpected response|insufficient data", Reason.GARBAGE, _GARBAGE),
     (r"does not support SSL", Reason.TLS, "does not support TLS, but the connection string requires it"),
-    (r"certificate|\bSSL\b|sslmode|private key", Reason.TLS, "failed the TLS handshake or certificate verification: {words}"),
+    (r"certificate verify failed|server certificate for", Reason.TLS, _TLS_FAILED),
+    (r"certificate|sslmode|private key|alert unknown ca", Reason.TLS_CLIENT, _TLS_FAILED),
+    (r"\bSSL\b", Reason.TLS, _TLS_FAILED),
     (r"connection refused", Reason.REFUSED, "refuses connections"),
     (r"no such file or directory", Reason.REFUSED, "is not listening: the socket does not exist"),
     (r"no route to host|host is down", Reason.UNREACHABLE, "is unreachable: no route to host"),
@@ -251,7 +254,7 @@ async def _explain_connect(error: psycopg.Error, target: Target, address: str | 
     state = await _plain_sqlstate(target, address)
     if isinstance(state, Failure):
         return state
-    if state in _CODES and _CODES[state][0] not in OURS:
+    if state in _CODES and _CODES[state][0] is not Reason.LOGIN:
         reason, sentence = _CODES[state]
         return Failure(reason, f"{target.name} {sentence}")
     return Failure(Reason.LOGIN, f"{target.name} rejected the login: {_said(text)}")

@@ -2,7 +2,7 @@
 
 liveness: GET /ping, which shows only that the process is alive; a draining instance is alive. readiness: Traefik is not draining, the API
 lists the required entry points, routers and services, each of these services has a server that is up, and backends answer `requests`. deep:
-the same for every service, no errors or warnings, no certificate about to expire, and the current configuration is loaded.
+the same for every service, no lost router, no errors or warnings, no certificate about to expire, and the configuration is loaded.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from dataclasses import replace
 from http.client import responses
 from pathlib import Path
+from time import time
 from typing import Annotated, ClassVar
 
 import aiohttp
@@ -25,10 +26,12 @@ from checks.findings import Cause, Finding, conclude, degraded, unhealthy, worst
 from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, HttpUrl, time_of
 from checks.network import ProbeFailed, Progress, Reason, host_alone, some
 from checks.secret_file import at_most_one, secret_of
+from checks.state_file import StatefulOptions
 from checks.tls_trust import TlsCheckOptions
 from checks.traefik.api import listed, of_named, of_servers, parse, refused
 from checks.traefik.clients import RequestOptions, all_served, ask, expiring, server_name
 from checks.traefik.facts import MEASUREMENTS, Named, Overview, Router, Service, TraefikFacts, found
+from checks.traefik.known_routers import KnownRouters
 from checks.traefik.metrics import not_taken, read_metrics
 
 _OVERVIEW = TypeAdapter(Overview)
@@ -44,7 +47,7 @@ def _server_names(value: tuple[str, ...]) -> tuple[str, ...]:
     return value
 
 
-class TraefikOptions(TlsCheckOptions, DefaultLevelOptions):
+class TraefikOptions(TlsCheckOptions, DefaultLevelOptions, StatefulOptions):
     """Options of `type: traefik`."""
 
     url: BaseUrl
@@ -61,6 +64,10 @@ class TraefikOptions(TlsCheckOptions, DefaultLevelOptions):
     """The routers that must exist and be enabled: NAME@PROVIDER, or NAME for any provider."""
     services: tuple[str, ...] = ()
     """The services that must exist and have a server that is up, named like routers."""
+    optional_routers: tuple[str, ...] = ()
+    """deep: the routers that may disappear, named like `routers`; `*` matches any text."""
+    forget_routers_after: Duration = 24 * 3600.0
+    """deep: how long any other router that has disappeared makes the check unhealthy."""
     terminating_status: int = Field(default=503, ge=201, le=599)
     """Traefik's ping.terminatingStatusCode, which it returns while draining."""
     entry_host: Annotated[str, AfterValidator(host_alone)] | None = None
@@ -122,6 +129,8 @@ edge:
   entry_points: [web]                # readiness: entry points that must exist
   routers: [web@file]                # readiness: routers that must exist and be enabled; omit @PROVIDER to match any provider
   services: [web@file]               # readiness: services that must exist and have a server that is up; deep checks all services
+  optional_routers: []               # deep: routers that may disappear, such as [old-shop, "preview-*"]
+  forget_routers_after: 24h          # deep: how long any other router that has disappeared makes the check unhealthy
   terminating_status: 503            # ping.terminatingStatusCode; a draining Traefik is degraded (liveness) or unhealthy (readiness)
   #entry_host: 192.0.2.13            # where the entry points listen, regardless of DNS; default: the host in url
   requests:                          # readiness: client requests that a backend must answer, not Traefik itself
@@ -146,6 +155,11 @@ edge:
         scheme = "https" if options.certificates or any(each.url.startswith("https") for each in options.requests) else "http"
         self._entry = HttpClient(f"the entry point at {entry_host}", f"{scheme}:", replace(tls, server_name=None), at=entry_host)
         self._metrics = HttpClient(options.metrics_url or "", options.metrics_url or "", tls)
+        untracked = (*options.optional_routers, *options.routers)  # the latter are required anyway
+        self._known_routers = KnownRouters(options.url, untracked, options.forget_routers_after, options.state_file)
+
+    async def close(self) -> None:
+        self._known_routers.close()
 
     def _headers(self) -> dict[str, str]:
         password = secret_of("password_file", self.options.password, self.options.password_file)
@@ -178,6 +192,8 @@ edge:
             facts, of_certificates = await self._lasting(facts, now_wall_s, progress)
             facts, of_metrics = await self._metered(facts, now_wall_s, headers, progress)
             findings += of_certificates + of_metrics
+        if self.level is Level.DEEP:
+            findings += await self._known_routers.compare(facts.routers, time(), progress)
         return _conclude(self._client.name, facts, tuple(dict.fromkeys(findings)))
 
     # ------------------------------------------------------------ reading
@@ -188,7 +204,7 @@ edge:
         return frozenset(point.name for point in parse(_NAMES, await session.get("/api/entrypoints"), session.name))
 
     async def _routers(self, session: HttpSession) -> tuple[Router, ...]:
-        if not self.options.routers:
+        if not self.options.routers and self.level is not Level.DEEP:
             return ()
         return (*await listed(session, "/api/http/routers", _ROUTERS), *await listed(session, "/api/tcp/routers", _ROUTERS))
 

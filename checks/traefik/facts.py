@@ -80,6 +80,8 @@ class Router:
     name: str
     status: State
     error: tuple[str, ...] = ()
+    rule: str = ""
+    entry_points: tuple[str, ...] = Field(default=(), alias="entryPoints")
 
 
 @parsed(frozen=True)

@@ -152,10 +152,10 @@ async def test_a_target_that_refuses_is_unhealthy(kind: str, level: Level) -> No
 
 
 @pytest.mark.parametrize(("kind", "level"), CASES)
-async def test_a_name_that_cannot_be_resolved_is_our_fault(kind: str, level: Level) -> None:
+async def test_a_name_that_cannot_be_resolved_only_alerts(kind: str, level: Level) -> None:
     result = await probe(make(kind, level, 1, "no-such-host.invalid"), 5.0)
     assert_well_formed(result)
-    assert result.status is Status.UNKNOWN
+    assert (result.status, result.is_alert_only) == (Status.UNHEALTHY, True)
     assert "resolved" in result.sentence
 
 

@@ -369,7 +369,7 @@ async def test_the_name_in_the_certificate_may_be_another_than_the_address(kuber
     ).status is Status.HEALTHY
     other = {"tls-server-name": "other.example.test"}
     result = await probe(make(kubernetes, kubeconfig=kubernetes.kubeconfig("other.yaml", {"token": READER}, **other)))
-    assert result.status is Status.UNKNOWN
+    assert result.status is Status.UNHEALTHY
     assert "certificate" in result.sentence
 
 

@@ -150,7 +150,7 @@ async def test_tls_with_a_certificate_of_ours(binary: Path, tmp_path: Path) -> N
     finally:
         server.kill()
     assert well.status is Status.HEALTHY, well
-    assert (untrusted.status, "failed verification" in untrusted.sentence) == (Status.UNKNOWN, True)
+    assert (untrusted.status, "failed verification" in untrusted.sentence) == (Status.UNHEALTHY, True)
     assert without.status in {Status.UNKNOWN, Status.UNHEALTHY}
 
 

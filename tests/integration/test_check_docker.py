@@ -39,7 +39,7 @@ async def test_one_that_runs_is_paused_ends_and_is_gone(engine: DockerServer) ->
     runs = await look(check)
     assert (runs.status, runs.sentence, runs.facts) == (Status.HEALTHY, "job is running", DockerFacts("running", "", 0, IMAGE))
     engine.tell("pause", "job")
-    assert (await look(check)).status is Status.UNKNOWN, "somebody did that on purpose"
+    assert (await look(check)).is_alert_only
     engine.tell("unpause", "job")
     engine.tell("kill", "job")
     await eventually_async(lambda: engine.tell("inspect", "--format={{.State.Status}}", "job") == "exited", 20)
@@ -73,5 +73,5 @@ async def test_one_that_is_started_anew_or_made_of_another_image(engine: DockerS
 async def test_an_engine_that_is_gone_says_nothing_of_the_container() -> None:
     check = DockerCheck(Level.LIVENESS, DockerOptions(container="job", host="unix:///nowhere/docker.sock"))
     found = await look(check)
-    assert found.status is Status.UNKNOWN
+    assert (found.status, found.causes, found.is_alert_only) == (Status.UNHEALTHY, ("connection_refused",), True)
     assert "Docker" in found.sentence

@@ -50,7 +50,7 @@ async def test_a_unit_that_runs_and_one_that_does_not(host: SystemdServer) -> No
     stopped = await look(make("job.service"))
     assert (stopped.status, stopped.sentence) == (Status.UNHEALTHY, "job.service is inactive")
     absent = await look(make("jbo.service"))
-    assert (absent.status, absent.sentence) == (Status.UNKNOWN, "unit jbo.service does not exist on this host")
+    assert (absent.status, absent.sentence) == (Status.UNHEALTHY, "unit jbo.service does not exist on this host")
 
 
 async def test_without_a_unit_none_may_have_failed(host: SystemdServer) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,6 +15,8 @@ from threading import Thread
 import pytest
 import trustme
 
+from agent.configuration.loader import parse
+from agent.monitoring.catalogue import catalogue_of
 from checks.base import Level, Result, RunLog, Status
 from checks.traefik.check import TraefikCheck, TraefikOptions
 from checks.traefik.facts import TraefikFacts
@@ -266,7 +269,10 @@ tls:
     assert default.status is Status.UNHEALTHY
     assert default.sentence.endswith("for bare.example.test, so Traefik serves its default certificate")
     assert (strict.status, "for strict.example.test, so Traefik refuses" in strict.sentence) == (Status.UNHEALTHY, True)
-    assert (distrusted.status, "the certificate of safe.example.test failed verification" in distrusted.sentence) == (Status.UNKNOWN, True)
+    assert (distrusted.status, "the certificate of safe.example.test failed verification" in distrusted.sentence) == (
+        Status.UNHEALTHY,
+        True,
+    )
 
 
 async def test_certificates_that_end_are_told_in_time(metered: TraefikServer, tmp_path: Path) -> None:
@@ -329,3 +335,39 @@ async def test_a_check_with_only_a_url_reports_a_server_that_is_down(traefik: Tr
         result, values = await run(type="traefik", url=traefik.url)
     assert (result.status, result.causes) == (Status.DEGRADED, ("backend_down",))
     assert [values[name] for name in ("servers web@file", "servers_up web@file", "servers_down")] == [2, 1, 1]
+
+
+async def test_the_default_check_notices_lost_routers_and_services(traefik: TraefikServer, tmp_path: Path) -> None:
+    async def becomes(status: Status, *causes: str, **options: object) -> None:
+        """Each run has a new check, as after a restart of the agent."""
+        tree = {
+            "state_dir": str(tmp_path),
+            "coordination": {"local": {"path": str(tmp_path / "store.sqlite")}},
+            "nodes": {"edge1": {"api": "127.0.0.1:8480"}},
+            "checks": {"edge": {"type": "traefik", "url": traefik.url, **options}},
+        }
+
+        async def is_reached() -> bool:
+            (scheduled,) = catalogue_of(parse(json.dumps(tree), "quorate.yaml", {}), "edge1")
+            result = await scheduled.check.probe(TIMEOUT_S, RunLog())
+            await scheduled.check.close()
+            return (result.status, result.causes, result.is_alert_only) == (status, causes, bool(causes))
+
+        await eventually_async(is_reached, what=f"{status} {causes}")
+
+    async def serve(name: str) -> dict[str, object]:
+        routers = {name: {"rule": "Host(`shop.example.test`)", "service": name}}
+        traefik.change(json.dumps({"http": {"routers": routers, "services": {name: {"loadBalancer": {"servers": [{"url": NOBODY}]}}}}}))
+        await reached(traefik, Level.READINESS, Status.HEALTHY, "", routers=[name])
+        await becomes(Status.HEALTHY)
+        return routers
+
+    await serve("blue")
+    traefik.change(json.dumps({"http": {"routers": await serve("green")}}))
+    await becomes(Status.UNHEALTHY, "configuration_error")
+    for options in ({"optional_routers": ["gr*n"]}, {"forget_routers_after": "1s"}):
+        await serve("green")
+        traefik.change(json.dumps({"http": {"middlewares": {"unused": {"compress": {}}}}}))
+        await becomes(Status.UNHEALTHY, "not_found")
+        await becomes(Status.HEALTHY, **options)
+        await becomes(Status.HEALTHY)

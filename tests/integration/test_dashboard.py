@@ -44,3 +44,18 @@ def test_every_query_returns_the_selected_check_with_the_labels_of_its_legend() 
             found = [each["metric"] for each in prometheus.get("query", query=query, time=NOW_S)["result"]]
             assert [(labels["instance"], labels["check"]) for labels in found] == [("pg1", "db")], query
             assert set(re.findall(r"\{\{(\w+)\}\}", target["legendFormat"])) <= set(found[0]), query
+
+
+@pytest.mark.slow
+def test_time_in_unknown_is_not_available() -> None:
+    (panel,) = (panel for panel in json.loads(DASHBOARD.read_text())["panels"] if panel["title"] == "Availability")
+    query = panel["targets"][0]["expr"].replace("$__range", "1h").replace("$instance", "pg1").replace("$check", "db")
+    one_minute_in_each_state = (
+        f'quorate_check_status{{instance="pg1",check="db",state="{state}"}} {int(state is current)} {NOW_S - 60 * (4 - minute)}\n'
+        for state in Status
+        for minute, current in enumerate(Status)
+    )
+    with Prometheus(require_part("Prometheus")) as prometheus:
+        prometheus.start_with_samples(require_part("promtool"), one_minute_in_each_state)
+        (series,) = prometheus.get("query", query=query, time=NOW_S)["result"]
+    assert float(series["value"][1]) == pytest.approx(0.5)

@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tests.plugins.left_out import left_out
+from tests.plugins.left_out import left_out, require_part
 
 CLONE_NEWNET = 0x40000000
 
@@ -23,6 +23,17 @@ def ruleset() -> str:
     if program is None:
         left_out("no nft: what the packet filter's own program says of our rules", "apt-get install nftables")
     return subprocess.run([program, "list", "ruleset"], check=True, capture_output=True, text=True, timeout=240).stdout
+
+
+@contextmanager
+def own_loopback(*addresses: str) -> Iterator[None]:
+    """Inside: a network with only a loopback interface, which is up and also has these addresses."""
+    ip = require_part("iproute2")
+    with own_network():
+        subprocess.run([ip, "link", "set", "lo", "up"], check=True, timeout=240)
+        for address in addresses:
+            subprocess.run([ip, "address", "add", address, "dev", "lo"], check=True, timeout=240)
+        yield
 
 
 @contextmanager

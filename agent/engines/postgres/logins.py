@@ -21,7 +21,7 @@ from checks.postgres.client import Connection, Target, connect, parse_target
 from checks.postgres.facts import read_settings
 
 LOGIN_S = 3.0
-REFUSED = frozenset({Reason.LOGIN, Reason.NO_DATABASE, Reason.TLS})
+REFUSED = frozenset({Reason.LOGIN, Reason.NO_DATABASE, Reason.TLS, Reason.TLS_CLIENT})
 
 
 @dataclass(frozen=True, slots=True)

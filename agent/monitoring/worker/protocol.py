@@ -112,6 +112,7 @@ class Reply:
     """`Measured.descriptions` as JSON text, because they rarely change."""
     samples: tuple[Sample, ...] = ()
     omitted_samples: int = 0
+    is_alert_only: bool = False
     was_delayed: bool = field(default=False, kw_only=True)
     """Something else held up the worker during this run, so a bad result may not be the target's fault."""
     delays_others: bool = field(default=False, kw_only=True)
@@ -119,7 +120,8 @@ class Reply:
 
     @property
     def outcome(self) -> Outcome:
-        result = Result(self.status, self.sentence, self.latency_s, self.cloudspace or self.facts, self.log, causes=self.causes)
+        facts = self.cloudspace or self.facts
+        result = Result(self.status, self.sentence, self.latency_s, facts, self.log, causes=self.causes, is_alert_only=self.is_alert_only)
         return Outcome(result, self.bug, measured=Measured(_decode_descriptions(self.descriptions), self.samples, self.omitted_samples))
 
 
@@ -163,6 +165,7 @@ def reply_of(check_id: int, outcome: Outcome, part: str) -> Reply:
         _encode_descriptions(outcome.measured.descriptions),
         outcome.measured.samples,
         outcome.measured.omitted,
+        bool(result.is_alert_only),
     )
 
 

@@ -29,7 +29,7 @@ RUNS = Container(ContainerState.RUNNING, image="shop:1")
     ],
 )
 def test_what_its_state_means(found: Container, level: str, said: str) -> None:
-    status, sentence, _ = judge(DockerOptions(container="job"), Level(level), found, 2 if level == "deep" else 0)
+    status, sentence, *_ = judge(DockerOptions(container="job"), Level(level), found, 2 if level == "deep" else 0)
     assert f"{status}: {sentence}".startswith(said.replace("twice", "2 times"))
 
 

@@ -48,7 +48,7 @@ def test_what_is_no_address_is_refused(address: str) -> None:
         (errno.EHOSTUNREACH, Reason.UNREACHABLE, Status.UNHEALTHY),
         (errno.ETIMEDOUT, Reason.TIMEOUT, Status.UNHEALTHY),
         (errno.ECONNRESET, Reason.CLOSED, Status.UNHEALTHY),
-        (errno.ENETUNREACH, Reason.NO_ROUTE, Status.UNKNOWN),
+        (errno.ENETUNREACH, Reason.NO_ROUTE, Status.UNHEALTHY),
         (errno.EMFILE, Reason.LOCAL, Status.UNKNOWN),
         (errno.ENOSPC, Reason.LOCAL, Status.UNKNOWN),
     ],
@@ -79,7 +79,7 @@ async def test_the_steps_of_a_run_end_in_its_log() -> None:
     assert result.latency_s > 0
 
 
-async def test_a_deadline_in_a_lookup_is_ours_and_elsewhere_the_targets() -> None:
+async def test_a_deadline_in_a_lookup_only_alerts() -> None:
     async def hang(ours: Reason | None) -> Result:
         progress.enter("waiting", ours=ours)
         await asyncio.Event().wait()
@@ -87,7 +87,7 @@ async def test_a_deadline_in_a_lookup_is_ours_and_elsewhere_the_targets() -> Non
 
     progress = Progress(RunLog())
     assert (await within("x", 0.01, progress, hang(None))).status is Status.UNHEALTHY
-    assert (await within("x", 0.01, progress, hang(Reason.UNRESOLVED))).status is Status.UNKNOWN
+    assert (await within("x", 0.01, progress, hang(Reason.UNRESOLVED))).is_alert_only
 
 
 class Gone(asyncio.WriteTransport):

@@ -14,7 +14,7 @@ from checks.systemd import judge
         ("loaded", "activating", "start", "success", "degraded: job.service is activating"),
         ("loaded", "activating", "auto-restart", "signal", "unhealthy: job.service exited (signal), and systemd is about to restart it"),
         ("loaded", "failed", "failed", "oom-kill", "unhealthy: job.service is failed: oom-kill"),
-        ("masked", "inactive", "dead", "success", "unknown: job.service is masked"),
+        ("masked", "inactive", "dead", "success", "unhealthy: job.service is masked"),
         ("", "", "", "", "unknown: job.service is not known"),
     ],
 )

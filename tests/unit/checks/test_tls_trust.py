@@ -19,7 +19,7 @@ def test_only_the_given_authority_is_trusted(tmp_path: Path) -> None:
 def test_a_file_that_cannot_be_read_is_a_local_failure(tmp_path: Path) -> None:
     with pytest.raises(ProbeFailed, match=str(tmp_path / "ca.pem")) as caught:
         context_for(Tls(tmp_path / "ca.pem"))
-    assert caught.value.failure.reason is Reason.TLS
+    assert caught.value.failure.reason is Reason.TLS_CLIENT
 
 
 def test_an_expired_certificate_is_the_targets_fault_and_another_is_ours() -> None:

@@ -32,7 +32,7 @@ def test_a_day_has_the_worst_status_and_the_mean_latency_of_each_period() -> Non
         (Status.UNHEALTHY, 1.5, 0),
         (Status.UNKNOWN, 9.0, 0),
     )
-    assert day_of(history.ring("web"), NOW_S) == Day(0.75, "h" + "-" * 44 + "?du", (0.25, *[None] * 45, 0.5, 1.0))
+    assert day_of(history.ring("web"), NOW_S) == Day(0.5, "h" + "-" * 44 + "?du", (0.25, *[None] * 45, 0.5, 1.0))
 
 
 @pytest.mark.parametrize("shift_s", [PERIODS * PERIOD_S, -PERIOD_S])

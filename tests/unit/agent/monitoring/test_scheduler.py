@@ -128,7 +128,7 @@ async def test_a_check_that_ignores_its_cancellation_is_left_alone_and_counted(m
             assert (state.abandoned, stuck.runs) == (1, 1)
             assert state.last is not None
             assert (state.last.status, state.last.sentence) == (
-                Status.UNKNOWN,
+                Status.UNHEALTHY,
                 "skipped: the previous probe timed out and is still running",
             )
             await clock.advance_until(lambda: scheduler.states()["well"].runs >= 3)

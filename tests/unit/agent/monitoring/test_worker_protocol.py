@@ -5,7 +5,6 @@ from dataclasses import dataclass
 
 import pytest
 
-from agent.configuration.check_kinds import build_check
 from agent.configuration.loader import parse
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.cloudspaces import cloudspace_of, cloudspace_status
@@ -57,9 +56,10 @@ def test_every_built_in_type_reaches_the_worker_with_its_options(kind: str) -> N
     configuration = parse(f"{BASE}checks:\n{example}", "quorate.yaml", {})
     catalogue = catalogue_of(configuration, "pg1", pool=WorkerPool(ShiftedClock()))
     assert catalogue
-    for scheduled in catalogue:
+    for scheduled, local in zip(catalogue, catalogue_of(configuration, "pg1"), strict=True):
         assert isinstance(scheduled.check, WorkerCheck)
-        built, expected = pickle.loads(pickle.dumps(scheduled.check.factory))(), build_check(configuration.checks[scheduled.name])  # noqa: S301
+        built = pickle.loads(pickle.dumps(scheduled.check.factory))()  # noqa: S301
+        expected = local.check
         assert (type(built), built.level, built.options) == (type(expected), expected.level, expected.options)
 
 

@@ -163,7 +163,7 @@ def test_the_situations_that_must_be_told_apart(found: Reading, status: str, sen
         (reading(None, Cluster(NOW)), "unhealthy", "has no nodes"),
         (
             reading(cluster=None, service_failure=Failure(Reason.UNRESOLVED, "no name")),
-            "unknown",
+            "unhealthy",
             "could not be probed either: no name",
         ),
         (reading(None, replace(THREE, nodes=LOST_NODE.nodes[2:])), "unhealthy", "has no ready node; node-2 stopped reporting 11 min ago"),

@@ -118,7 +118,7 @@ def test_a_plugin_gets_its_environment_and_the_clusters_extension() -> None:
     assert parse({"exec": plugin}, extensions=extensions).command == expected
 
 
-@pytest.mark.parametrize(("name", "status"), [("127.0.0.3", Status.HEALTHY), ("k.example.test", Status.HEALTHY), ("", Status.UNKNOWN)])
+@pytest.mark.parametrize(("name", "status"), [("127.0.0.3", Status.HEALTHY), ("k.example.test", Status.HEALTHY), ("", Status.UNHEALTHY)])
 async def test_tls_server_name_is_verified_but_not_connected_to(name: str, status: Status, tmp_path: Path) -> None:
     authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("127.0.0.3", "k.example.test").configure_cert(context)

@@ -48,7 +48,7 @@ def test_tilt_is_degraded_at_once() -> None:
     ],
 )
 def test_what_only_a_deep_look_complains_of(facts: SentinelFacts, words: str) -> None:
-    ((_, complaint, _),) = _failover_findings(facts)
+    ((_, complaint, *_),) = _failover_findings(facts)
     assert complaint.startswith(words)
     assert judged(facts)[0] is Status.DEGRADED
     assert judged(facts, Level.READINESS)[0] is Status.HEALTHY

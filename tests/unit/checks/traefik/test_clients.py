@@ -31,11 +31,11 @@ def test_a_name_may_have_a_port(written: str, kept: tuple[str, int]) -> None:
 def test_how_long_it_lasts(left_h: int, status: Status | None, words: str) -> None:
     found = list(expiring([Certificate("a.test", 1, NOW_S + left_h * HOUR_S)], NOW_S, 240 * HOUR_S, 48 * HOUR_S))
     cause = "certificate_expired" if left_h < 0 else "certificate_expires_soon"
-    assert found == ([] if status is None else [(status, f"the certificate for a.test {words}", cause)])
+    assert found == ([] if status is None else [(status, f"the certificate for a.test {words}", cause, False)])
 
 
 def test_without_a_second_limit_it_is_degraded_at_most() -> None:
-    assert [status for status, _, _ in expiring([Certificate("a.test", 1, 0.0)], NOW_S, HOUR_S)] == [Status.DEGRADED]
+    assert [status for status, *_ in expiring([Certificate("a.test", 1, 0.0)], NOW_S, HOUR_S)] == [Status.DEGRADED]
 
 
 async def test_one_that_does_not_answer_does_not_hide_another() -> None:
@@ -44,6 +44,6 @@ async def test_one_that_does_not_answer_does_not_hide_another() -> None:
         async with answering(GARBAGE) as other:
             certificates, findings = await all_served([("a.test", nobody), ("b.test", other)], client, Progress(RunLog()))
     assert certificates == ()
-    assert [status for status, _, _ in findings] == [Status.UNHEALTHY, Status.UNKNOWN]
+    assert [(each.status, each.is_alert_only) for each in findings] == [(Status.UNHEALTHY, False), (Status.UNHEALTHY, True)]
     assert "refuses connections" in findings[0][1]
     assert "TLS handshake with b.test" in findings[1][1]

@@ -38,4 +38,4 @@ async def test_it_is_asked_where_the_entry_point_is_and_by_the_name_of_the_url()
     with refused() as port:
         url = f"http://web.test:{port}/"
         expected = (Status.UNHEALTHY, f"{url}: the entry point refuses connections", "connection_refused")
-        assert await ask(RequestOptions(url=url), client, Progress(RunLog())) == expected
+        assert await ask(RequestOptions(url=url), client, Progress(RunLog())) == (*expected, False)

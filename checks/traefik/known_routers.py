@@ -1,0 +1,115 @@
+"""Remembers the routers that have worked. Traefik drops the routers and services of a dead container without reporting an error.
+
+Services need no list of their own, because Traefik disables each router whose service is gone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
+from itertools import islice
+
+from pydantic import TypeAdapter
+
+from agent.toolkit.files import StorageError
+from agent.toolkit.threads import LateAnswer, Worker
+from checks.findings import Cause, Finding, alert_only
+from checks.network import Progress, some
+from checks.state_file import StateFile
+from checks.traefik.facts import Router, State
+
+MAX_ROUTERS = 10_000
+DISK_TIMEOUT_S = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class KnownRouter:
+    """A router that has been enabled. `lost_wall_s` is None while it still is."""
+
+    rule: str
+    entry_points: tuple[str, ...]
+    lost_wall_s: float | None = None
+
+
+_STORED = TypeAdapter(dict[str, dict[str, KnownRouter]])
+"""By Traefik's URL, so that a check starts afresh with another target, and then by name."""
+
+
+def updated(
+    known: Mapping[str, KnownRouter], routers: Sequence[Router], now_wall_s: float, forget_after_s: float
+) -> dict[str, KnownRouter]:
+    """The enabled routers and the lost ones. A router is not lost if another has taken over its rule and entry points. Pure."""
+    result = {router.name: KnownRouter(router.rule, router.entry_points) for router in routers if router.status is not State.DISABLED}
+    served = set(result.values())
+    for name, router in known.items():
+        if name in result or replace(router, lost_wall_s=None) in served:
+            continue
+        lost_wall_s = now_wall_s if router.lost_wall_s is None else router.lost_wall_s
+        if now_wall_s - lost_wall_s < forget_after_s:
+            result[name] = replace(router, lost_wall_s=lost_wall_s)
+    return dict(islice(result.items(), MAX_ROUTERS))
+
+
+def _findings(known: Mapping[str, KnownRouter], routers: Sequence[Router]) -> Iterator[Finding]:
+    lost = {name for name, router in known.items() if router.lost_wall_s is not None}
+    if gone := sorted(lost - {router.name for router in routers}):
+        yield alert_only(Cause.NOT_FOUND, f"router(s) {some(gone, most=3)} disappeared (if that is intended, set optional_routers)")
+    for router in routers:
+        if router.name in lost:
+            yield alert_only(Cause.CONFIGURATION_ERROR, f"router {router.name} is disabled: {some(router.error, '; ')}")
+
+
+class KnownRouters:
+    """The routers of one check. If its file cannot be used, they are kept in memory, and the run's log says why."""
+
+    def __init__(self, url: str, optional: Sequence[str], forget_after_s: float, file: StateFile | None) -> None:
+        self._url = url
+        self._optional = (*optional, "*@internal")
+        self._forget_after_s = forget_after_s
+        self._file = file
+        self._disk = Worker("traefik routers")
+        self._known: dict[str, KnownRouter] = {}
+        self._stored: dict[str, KnownRouter] | None = None
+        """The content of the file; None until it has been read."""
+
+    async def compare(self, routers: Sequence[Router], now_wall_s: float, progress: Progress) -> list[Finding]:
+        """Record the current routers, and report those that were lost."""
+        if self._file is not None and self._stored is None:
+            await self._load(self._file, progress)
+        known = updated(self._known, routers, now_wall_s, self._forget_after_s)
+        self._known = {name: router for name, router in known.items() if not self._is_optional(name)}
+        if self._file is not None and self._stored not in (None, self._known):
+            await self._save(self._file, progress)
+        return list(_findings(self._known, routers))
+
+    def close(self) -> None:
+        self._disk.stop()
+
+    def _is_optional(self, name: str) -> bool:
+        return any(fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}@*") for pattern in self._optional)
+
+    async def _load(self, file: StateFile, progress: Progress) -> None:
+        try:
+            content = await self._disk.run(lambda _: file.read(), _disk_timeout_s(progress))
+            self._stored = _STORED.validate_json(content).get(self._url, {})
+        except (FileNotFoundError, ValueError):
+            self._stored = {}
+        except (OSError, LateAnswer) as error:
+            progress.log.add(f"cannot read the known routers from {file.path}: {error}")
+        else:
+            self._known = self._stored | self._known
+
+    async def _save(self, file: StateFile, progress: Progress) -> None:
+        content = _STORED.dump_json({self._url: self._known})
+        try:
+            await self._disk.run(lambda _: file.write(content), _disk_timeout_s(progress))
+        except (StorageError, LateAnswer) as error:
+            progress.log.add(f"cannot save the known routers: {error}")
+        else:
+            self._stored = self._known
+
+
+def _disk_timeout_s(progress: Progress) -> float:
+    """A slow disk must not make the probe time out."""
+    return min(DISK_TIMEOUT_S, (progress.timeout_s - progress.elapsed_s) / 3)

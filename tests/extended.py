@@ -23,6 +23,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_page_of_a_group.py",
         "integration/test_page_of_backups.py",
         "integration/test_page_of_traffic.py",
+        "integration/test_page_sign_in.py",
     ),
     "Docker, Kubernetes, systemd, Prometheus and Alertmanager": (
         "contract/test_service.py::*[service in a container",

@@ -69,6 +69,9 @@ class Access:
             return "this host"
         if need in _WRITES and self.tokens is None:
             return await _admit_owner(request)
+        if self.tokens is None:  # a browser would ask for a token that cannot exist
+            sentence = "requests from other hosts require a token; configure api.tokens_file"
+            raise web.HTTPUnauthorized(text=sentence, headers={"WWW-Authenticate": "Bearer"})
         raise _unauthorized(need, role)
 
     def _bearer(self, request: web.Request, need: Need) -> Bearer | None:
@@ -82,8 +85,10 @@ class Access:
 
 
 def _unauthorized(need: Need, role: Role, sentence: str = "") -> web.HTTPUnauthorized:
-    challenge = "Bearer" if need in _WRITES else 'Bearer, Basic realm="quorate: any name, the token as password"'
-    return web.HTTPUnauthorized(text=sentence or f"a token with the role {role.value} is required", headers={"WWW-Authenticate": challenge})
+    headers = [("WWW-Authenticate", "Bearer")]
+    if need not in _WRITES:  # in its own header, because Chromium reads only one challenge from each
+        headers.append(("WWW-Authenticate", 'Basic realm="quorate: any name, the token as password"'))
+    return web.HTTPUnauthorized(text=sentence or f"a token with the role {role.value} is required", headers=headers)
 
 
 def _token(request: web.Request, need: Need) -> str | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Iterator
 from functools import partial
 from typing import TypeVar
@@ -37,6 +38,8 @@ METRICS_KEPT_S = 1.0
 """The metrics and the overview of many checks take long to build, so that is done in a thread, and at most this often."""
 MAX_WHO = 120
 MAX_WHY = 300
+INTENT_ID = re.compile(r"[0-9a-f]{1,32}")
+"""It becomes part of a key in the coordinator."""
 
 
 class IntentBody(BaseModel):
@@ -142,8 +145,12 @@ class ApiHandlers:
         return await self.together.answer(request, f"history {group}", write)
 
     async def intent(self, request: web.Request) -> web.Response:
+        group = self._group(request).name
+        identity = request.match_info["identity"]
+        if not INTENT_ID.fullmatch(identity):
+            raise web.HTTPNotFound(text="unknown request; expected a hexadecimal ID")
         async with asyncio.timeout(ASK_S):
-            found = await self._source.intent(self._group(request).name, request.match_info["identity"])
+            found = await self._source.intent(group, identity)
         if found is None:
             raise web.HTTPNotFound(text="unknown or expired request")
         return answer(found)

@@ -129,7 +129,7 @@ async def _say_errors(request: web.Request, handler: Handler) -> web.StreamRespo
     except web.HTTPException as error:
         if error.status in {401, 403} and request.method == "POST":
             log.warning("write.refused", path=request.path, peer=request.remote, sentence=error.text)
-        headers = {name: value for name, value in error.headers.items() if name in {"WWW-Authenticate", "Allow"}}
+        headers = [(name, value) for name, value in error.headers.items() if name in {"WWW-Authenticate", "Allow"}]
         return _error(error.status, _sentence(error), headers)
     except (CoordinationRefused, RequestRefused) as error:
         return _error(409, str(error))
@@ -150,7 +150,7 @@ def _sentence(error: web.HTTPException) -> str:
     return (error.text or "") if is_own_word else known.get(error.status, error.reason)
 
 
-def _error(status: int, sentence: str, headers: dict[str, str] | None = None) -> web.Response:
+def _error(status: int, sentence: str, headers: list[tuple[str, str]] | None = None) -> web.Response:
     return web.Response(status=status, body=to_json({"error": sentence}), content_type="application/json", headers=headers)
 
 

@@ -1,6 +1,6 @@
 // The dialog for an operator's request, which is confirmed twice and recorded with a reason. The token is kept only in memory.
 
-import { answered } from "./source.js";
+import { request } from "./source.js";
 
 const QUESTIONS = {
   switchover: (name) => [`Switch ${name} over`, "Clients will be disconnected briefly. No committed write is lost.", "Switch over"],
@@ -72,7 +72,7 @@ function headers() {
   return { "Content-Type": "application/json", ...(token ? { Authorization: `Bearer ${token}` } : {}) };
 }
 
-const post = (path, wish) => answered(fetch(path, { method: "POST", headers: headers(), body: JSON.stringify(wish) }));
+const post = (path, wish) => request(path, { method: "POST", headers: headers(), body: JSON.stringify(wish) });
 
 async function carryOut(kind, group) {
   const { node, why } = form.elements;
@@ -82,7 +82,7 @@ async function carryOut(kind, group) {
   const end = Date.now() + PATIENCE_MS;
   while (Date.now() < end) {
     part("answer").textContent = "The request was submitted. Waiting for the leader.";
-    const found = await answered(fetch(path, { headers: headers() }));
+    const found = await request(path, { headers: headers() });
     if (found.outcome) return found.outcome === "expired" ? found.sentence : `${found.outcome}: ${found.sentence}`;
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }

@@ -13,7 +13,10 @@ export async function answered(request) {
   return said;
 }
 
-export const get = (path) => answered(fetch(path, { signal: AbortSignal.timeout(TIMEOUT_MS) }));
+// fetch() rejects a relative URL if the page's own URL contains credentials.
+export const request = (path, options) => answered(fetch(location.origin + path, options));
+
+export const get = (path) => request(path, { signal: AbortSignal.timeout(TIMEOUT_MS) });
 
 export function problemOf(error) {
   return error instanceof TypeError || error.name === "TimeoutError" ? "This agent is unreachable" : error.message;

@@ -30,7 +30,7 @@ def at_a_terminal(monkeypatch: pytest.MonkeyPatch, typed: str) -> None:
 def test_a_switchover_is_recorded_and_followed_to_its_end(quorate: Run, config: Path, face: Face) -> None:
     ran = quorate("switchover", "pg-main", "--to", "pg2", "--reason", "kernel update", "--config", config, "--node", "pg1")
     assert (ran.code, ran.out) == (0, "done: pg2 leads\n")
-    assert "to pg1 (ID i1)" in ran.err
+    assert "to pg1 (ID a1)" in ran.err
     (intent,) = face.intents.values()
     assert (intent.kind, intent.node, intent.why) == (IntentKind.SWITCHOVER, "pg2", "kernel update")
     assert "@" in intent.who
@@ -55,7 +55,7 @@ def test_refused_is_a_no(outcome: IntentOutcome, quorate: Run, config: Path, fac
     ran = quorate("switchover", "pg-main", "--config", config)
     assert (ran.code, ran.out.removeprefix("refused: ")) == (1, "the group is paused: resume it first\n")
     told = json.loads(quorate("switchover", "pg-main", "--config", config, "--output", "json").out)
-    assert (told["outcome"], told["identity"], told["kind"]) == (outcome.value, "i2", "switchover")
+    assert (told["outcome"], told["identity"], told["kind"]) == (outcome.value, "a2", "switchover")
 
 
 def test_progress_is_shown_while_it_waits(quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch) -> None:

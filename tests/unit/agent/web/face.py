@@ -115,7 +115,7 @@ class Face:
 
     async def submit_intent(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
         await self._trouble()
-        identity = f"i{len(self.intents) + 1}"
+        identity = f"a{len(self.intents) + 1}"
         outcome, sentence = self.ends_as or (None, "")
         self.intents[f"{group}/{identity}"] = StoredIntent(kind, node, 3, who, why, 0.0, outcome, sentence)
         return identity

@@ -132,9 +132,7 @@ async def test_another_user_of_this_host_may_not(uid: int | None, sentence: str,
     assert not face.intents
 
 
-@pytest.mark.parametrize(
-    ("method", "path", "status"), [("POST", "/plan", 403), ("POST", "", 403), ("POST", "/o1/withdraw", 403), ("GET", "/o1", 404)]
-)
-async def test_a_reader_may_only_read_orders(method: str, path: str, status: int) -> None:
-    async with serving(Face(), PRIVATE) as port:
-        assert (await ask(port, f"/api/v1/groups/pg-main/orders{path}", method, headers=bearer(READER), json={})).status == status
+async def test_each_challenge_has_its_own_header() -> None:
+    async with serving(Face(), WITH_TOKENS) as port:
+        response = await ask(port, "/", headers=PROXIED)
+    assert [value.split()[0] for name, value in response.headers.items() if name == "WWW-Authenticate"] == ["Bearer", "Basic"]

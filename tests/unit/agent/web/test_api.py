@@ -28,7 +28,7 @@ async def test_reads() -> None:
         assert json.loads((await ask(port, "/api/v1/explain/pg-main")).body)["group"] == "pg-main"
 
 
-@pytest.mark.parametrize("path", ["groups/nope", "history/nope", "explain/nope", "intents/nope/i1"])
+@pytest.mark.parametrize("path", ["groups/nope", "history/nope", "explain/nope", "intents/nope/a1"])
 async def test_no_such_group(path: str) -> None:
     async with serving(Face()) as port:
         said = await ask(port, f"/api/v1/{path}")
@@ -63,8 +63,8 @@ async def test_an_intent_is_recorded_with_who_and_why() -> None:
     face = Face()
     wish = {"kind": "switchover", "group": "pg-main", "node": "pg2", "who": "anna@desk\n\x1b[31m", "why": "kernel\nupdate"}
     said = await post(face, wish)
-    assert (said.status, json.loads(said.body)) == (202, {"identity": "i1", "group": "pg-main"})
-    intent = face.intents["pg-main/i1"]
+    assert (said.status, json.loads(said.body)) == (202, {"identity": "a1", "group": "pg-main"})
+    intent = face.intents["pg-main/a1"]
     assert (intent.kind, intent.node, intent.why) == ("switchover", "pg2", "kernel update")
     assert intent.who.startswith("anna@desk [31m (uid ")
 
@@ -73,8 +73,8 @@ async def test_an_intent_can_be_followed() -> None:
     face = Face()
     async with serving(face) as port:
         await ask(port, "/api/v1/intents", "POST", json={"kind": "pause", "group": "pg-main"})
-        said = await ask(port, "/api/v1/intents/pg-main/i1")
-        gone = await ask(port, "/api/v1/intents/pg-main/i9")
+        said = await ask(port, "/api/v1/intents/pg-main/a1")
+        gone = await ask(port, "/api/v1/intents/pg-main/a9")
     assert (json.loads(said.body)["outcome"], json.loads(said.body)["sentence"]) == ("done", "pg2 leads")
     assert gone.status == 404
 
@@ -224,3 +224,9 @@ async def test_a_sentinels_event_has_groups_look_again(body: dict[str, str], sta
         said = await ask(port, "/api/v1/sentinel-event", "POST", data=json.dumps(body).encode())
     assert (said.status, words in said.body.decode()) == (status, True), said
     assert all(sentence.isprintable() for sentence in face.heard)
+
+
+@pytest.mark.parametrize("identity", ["..%2F..%2Flease", "a1%0A", "%00", "a" * 33])
+async def test_a_malformed_request_id_does_not_reach_the_coordinator(identity: str) -> None:
+    async with serving(Face(error=CoordinationError("it was queried"))) as port:
+        assert (await ask(port, f"/api/v1/intents/pg-main/{identity}")).status == 404

@@ -1,0 +1,100 @@
+"""The role that each route requires. A new route fails this test until it is listed here."""
+
+from __future__ import annotations
+
+import re
+
+import aiohttp
+
+from agent.reporting.metrics import Metrics
+from agent.web.server import make_app
+from tests.unit.agent.web.face import Face, serving
+from tests.unit.agent.web.test_access import OPERATOR, PROXIED, READER, SENDER, WITH_TOKENS, bearer
+
+ROUTES = {
+    "none": (
+        "GET /livez",
+        "GET /readyz",
+        "GET /groups/{group}/{role}",
+        "OPTIONS /groups/{group}/{role}",
+        "GET /metrics",
+    ),
+    "read": (
+        "GET /health",
+        "GET /health/{part}",
+        "GET /gates/{gate}",
+        "GET /ha-status",
+        "GET /api/v1/status",
+        "GET /api/v1/groups",
+        "GET /api/v1/groups/{group}",
+        "GET /api/v1/checks",
+        "GET /api/v1/checks/{check}",
+        "GET /api/v1/overview",
+        "GET /api/v1/history/{group}",
+        "GET /api/v1/explain/{group}",
+        "GET /api/v1/events",
+        "GET /api/v1/live",
+        "GET /api/v1/intents/{group}/{identity}",
+        "GET /api/v1/groups/{group}/orders/{identity}",
+        "GET /api/v1/jobs",
+        "GET /api/v1/jobs/{identity}",
+        "GET /api/v1/traffic",
+        "GET /api/v1/traffic/{name}",
+        "GET /api/v1/remediations",
+        "POST /api/v1/sentinel-event",
+        "GET /",
+        "GET /static/{name}",
+    ),
+    "operator": (
+        "POST /api/v1/intents",
+        "POST /api/v1/groups/{group}/restart",
+        "POST /api/v1/groups/{group}/orders/plan",
+        "POST /api/v1/groups/{group}/orders",
+        "POST /api/v1/groups/{group}/orders/{identity}/withdraw",
+        "POST /api/v1/jobs",
+        "POST /api/v1/jobs/plan",
+        "POST /api/v1/jobs/{identity}/abort",
+        "POST /api/v1/jobs/{identity}/confirm",
+        "POST /api/v1/traffic/{name}",
+        "POST /api/v1/traffic/{name}/release",
+        "POST /api/v1/remediations/{identity}/approve",
+        "POST /api/v1/remediations/pause",
+        "POST /api/v1/remediations/resume",
+    ),
+    "alerts": ("POST /api/v1/alerts",),
+    "peer": ("POST /api/v1/peers/{group}/promise",),
+}
+CLIENTS = {
+    "remote": PROXIED,
+    "local": {},
+    "read": PROXIED | bearer(READER),
+    "alerts": PROXIED | bearer(SENDER),
+    "operator": PROXIED | bearer(OPERATOR),
+}
+ADMITTED = {
+    "none": set(CLIENTS),
+    "read": {"local", "read", "operator"},
+    "operator": {"operator"},
+    "alerts": {"alerts", "operator"},
+    "peer": set(),
+}
+
+
+async def admitted_clients(port: int, route: str) -> set[str]:
+    method, path = re.sub(r"\{\w+\}", "a1", route).split()
+    admitted = set()
+    async with aiohttp.ClientSession(f"http://127.0.0.1:{port}") as session:
+        for client, headers in CLIENTS.items():
+            async with session.request(method, path, headers=headers) as response:
+                if response.status not in (401, 403):
+                    admitted.add(client)
+    return admitted
+
+
+async def test_every_route_admits_exactly_its_roles() -> None:
+    expected = {route: ADMITTED[role] for role, routes in ROUTES.items() for route in routes}
+    routes = [f"{route.method} {route.resource.canonical}" for route in make_app(Face(), Metrics(), WITH_TOKENS).router.routes()]
+    assert {route.replace("HEAD ", "GET ") for route in routes} == expected.keys()
+    async with serving(Face(), WITH_TOKENS) as port:
+        for route in routes:
+            assert await admitted_clients(port, route) == expected[route.replace("HEAD ", "GET ")], route

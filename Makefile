@@ -43,6 +43,7 @@ lab: install  ## inject failures on three hosts with real Consul and report medi
 bench: install  ## benchmark the simulator, and quorate against other tools; needs root and an hour; updates the README and docs/measurements.md
 	@$(VENV)/python -m tests.bench.simulator
 	@$(VENV)/python -m tests.bench run --publish $(ARGS)
+	@$(VENV)/python -m tests.bench.weight
 
 check: install  ## run ruff and mypy, compare the configuration schema and print code statistics
 	@$(VENV)/ruff check .

@@ -28,7 +28,8 @@ from agent.coordination.values import MemberValue, decode, decode_lease
 from agent.decision.lease import LeaseRecord
 from agent.toolkit.processes import cpu_time_s, stat_fields
 from tests.bench.service_agents import ServiceAgents, group_of, service_agents
-from tests.integration.test_weight import pss_mb, status_of
+from tests.bench.weight import pss_mb
+from tests.integration.test_weight import status_of
 from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, ServerPlan
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async

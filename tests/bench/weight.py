@@ -2,16 +2,18 @@
 
 Three agents run a Postgres group on Consul. The primary's and one standby's run 50 checks (or CHECKS) every 5 s, in equal numbers of
 postgres (deep), http and tcp checks. The other standby's runs none, which shows the cost of the group alone. Afterwards it times the
-requests that Prometheus and the web UI make.
+requests that Prometheus and the web UI make. It exits with 1 if a node exceeds the memory budget.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import statistics
 import sys
 import time
+from pathlib import Path
 
 import aiohttp
 import yaml
@@ -21,15 +23,31 @@ from agent.demo.cluster import MEMBERS, Cluster
 from agent.monitoring.history_file import FILE_NAME
 from agent.toolkit.processes import cpu_time_s, stat_fields
 from agent.web.api import METRICS_KEPT_S
-from tests.integration.test_weight import add_consul_and_checks, pss_mb, status_of, workers_of
+from tests.integration.test_weight import add_consul_and_checks, status_of
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.servers.postgres import find_bin_dir
 
 CHECKS = 50
+BUDGET_MB = 120
+"""PSS of an agent and its check workers together."""
 REQUESTS = 15
 WARM_UP_S = 20
 MEASURE_S = 60
+
+
+def pss_mb(pid: int) -> float:
+    lines = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii").splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith("Pss:")) / 1024
+
+
+def workers_of(agent_pid: int) -> list[int]:
+    found = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if f"\0check-worker\0{agent_pid}\0".encode() in (process / "cmdline").read_bytes():
+                found.append(int(process.name))
+    return found
 
 
 def configure(cluster: Cluster, urls: tuple[str, ...], count: int) -> None:
@@ -48,7 +66,8 @@ def configure(cluster: Cluster, urls: tuple[str, ...], count: int) -> None:
     cluster.config_file.write_text(yaml.safe_dump(tree), encoding="utf-8")
 
 
-async def measure(cluster: Cluster) -> None:
+async def measure(cluster: Cluster) -> float:
+    """Print the figures, and return the highest PSS of a node, in MB."""
     await client.wait_for_group(cluster.api, 120)
     await asyncio.sleep(WARM_UP_S)
     agents = {name: cluster.supervisor.programs[f"agent {name}"].pid or 0 for name in MEMBERS}
@@ -65,6 +84,7 @@ async def measure(cluster: Cluster) -> None:
             values = [figure(pid) for pid in processes]
             sys.stdout.write(f"{name} {label}: {' + '.join(f'{value:.1f}' for value in values)} = {sum(values):.1f}\n")
     sys.stdout.write(f"agent + worker; load {os.getloadavg()[0]:.1f}\n")
+    return max(sum(map(pss_mb, processes)) for processes in pids.values())
 
 
 async def time_requests(cluster: Cluster) -> None:
@@ -86,7 +106,7 @@ async def time_requests(cluster: Cluster) -> None:
     sys.stdout.write(f"history files: {[path.stat().st_size for path in cluster.folder.rglob(FILE_NAME)]} bytes\n")
 
 
-async def main() -> None:
+async def main() -> int:
     postgres_bin = find_bin_dir()
     assert postgres_bin is not None, "Postgres was not found; set PG_BIN"
     with loopback_cluster(require_part("Consul"), servers=1) as consul:
@@ -95,11 +115,13 @@ async def main() -> None:
             await cluster.prepare()
             configure(cluster, consul.urls, int(sys.argv[1]) if sys.argv[1:] else CHECKS)
             cluster.start()
-            await measure(cluster)
+            highest_mb = await measure(cluster)
             await time_requests(cluster)
         finally:
             await cluster.take_down()
+    sys.stdout.write(f"highest PSS: {highest_mb:.1f} MB (budget: {BUDGET_MB} MB)\n")
+    return int(highest_mb > BUDGET_MB)
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    sys.exit(asyncio.run(main()))

@@ -1,12 +1,11 @@
-"""An agent stays light beside the database that it guards: its memory, and how often it wakes up, on real servers with Consul.
+"""An agent stays light beside the database that it guards: its wake-ups, its requests to Consul and its watchdog's memory.
 
-What it costs in processor time is noise on a machine that runs tests; what it does each renew period is not.
+The agent's memory and CPU time depend on the machine, so tests/bench/weight.py measures them.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
@@ -24,9 +23,6 @@ from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async
 
-AGENT_MB = 80
-WITH_WORKER_MB = 120
-"""PSS of the agent and its check worker together."""
 WATCHDOG_MB = 15
 RENEW_S = 0.4
 PERIODS = 20
@@ -76,20 +72,6 @@ def status_of(pid: int) -> Mapping[str, int]:
     """The numbers of /proc/PID/status; memory in kB."""
     lines = (line.split() for line in Path(f"/proc/{pid}/status").read_text(encoding="ascii").splitlines())
     return {words[0].rstrip(":"): int(words[1]) for words in lines if len(words) > 1 and words[1].isdecimal()}
-
-
-def pss_mb(pid: int) -> float:
-    lines = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii").splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith("Pss:")) / 1024
-
-
-def workers_of(agent_pid: int) -> list[int]:
-    found = []
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            if f"\0check-worker\0{agent_pid}\0".encode() in (process / "cmdline").read_bytes():
-                found.append(int(process.name))
-    return found
 
 
 async def asked(address: str) -> dict[str, float]:
@@ -164,11 +146,5 @@ async def test_an_agent_is_light(cluster: Cluster) -> None:
     for name, rates in (await calmest_request_rates(cluster.api)).items():
         for kind, limit in REQUESTS_A_PERIOD.items():
             assert rates[kind] <= limit, f"{name} sends more than {limit} {kind} requests in a renew period: {rates}"
-        agent = status_of(cast("int", pids[f"agent {name}"]))
-        (worker,) = workers_of(agent["Pid"])
-        assert pss_mb(agent["Pid"]) + pss_mb(worker) < WITH_WORKER_MB
         watchdog = status_of(cast("int", pids[f"watchdog {name}"]))
         assert watchdog["VmRSS"] < WATCHDOG_MB * 1024, f"the watchdog of {name} takes {watchdog['VmRSS'] / 1024:.1f} MB"
-
-    resident_mb = {name: status_of(cast("int", pids[f"agent {name}"]))["VmRSS"] / 1024 for name in MEMBERS}
-    assert max(resident_mb.values()) < AGENT_MB, resident_mb

@@ -6,15 +6,12 @@ const SILENT_MS = 8000; // it says something every 5 s
 const UNSEEN_MS = 10000; // for the title and the icon of a tab that nobody looks at
 const AGAIN_MS = 30000;
 
-export async function answered(request) {
-  const answer = await request;
+export async function request(path, options) {
+  const answer = await fetch(location.origin + path, options); // a relative URL is rejected if the page's own URL has credentials
   const said = await answer.json();
   if (!answer.ok) throw new Error(said.error);
   return said;
 }
-
-// fetch() rejects a relative URL if the page's own URL contains credentials.
-export const request = (path, options) => answered(fetch(location.origin + path, options));
 
 export const get = (path) => request(path, { signal: AbortSignal.timeout(TIMEOUT_MS) });
 

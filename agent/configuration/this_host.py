@@ -183,8 +183,12 @@ def _runs(folder: Path) -> bool:
     return False
 
 
+def _nearest_existing(folder: Path) -> Path:
+    return next(parent for parent in (folder, *folder.parents) if os.access(parent, os.F_OK))
+
+
 def _folder(folder: Path) -> Iterator[str]:
-    there = next(parent for parent in (folder, *folder.parents) if os.access(parent, os.F_OK))
+    there = _nearest_existing(folder)
     if not os.access(there, os.W_OK | os.X_OK):
         yield f"state_dir: user {_own_name()} cannot write to {there}. Run `install -d -o {_own_name()} -m 700 {folder.parent}` as root"
 
@@ -193,8 +197,8 @@ def _store(configuration: Configuration) -> Iterator[str]:
     """Whether the file of a coordination without Consul can be made."""
     local = configuration.coordination.local
     folder = None if local is None else local.path.parent
-    if folder is not None and not folder.is_dir():
-        yield f"coordination.local.path: directory {folder} does not exist. Run `install -d -o {_own_name()} -m 700 {folder}` as root"
+    if folder is not None and not folder.is_dir() and not os.access(_nearest_existing(folder), os.W_OK | os.X_OK):
+        yield f"coordination.local.path: cannot create {folder}. Run `install -d -o {_own_name()} -m 700 {folder}` as root"
 
 
 def _services(configuration: Configuration, node: str) -> Iterator[str]:

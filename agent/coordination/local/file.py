@@ -15,6 +15,7 @@ from urllib.parse import quote
 
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.files import sync_folder
+from agent.toolkit.mounts import missing_mount
 
 APPLICATION = 0x71756F72
 """Marks an SQLite file as a quorate store ("quor")."""
@@ -91,6 +92,7 @@ def make_if_absent(path: Path, identity: str, name: str) -> None:
     """Make the store under a name of its own and link it in: whoever comes second finds a whole one. Raises `CoordinationRefused`."""
     draft = path.with_name(f".{path.name}.{name}.new")
     try:
+        _make_directory(path.parent)
         refuse_network(path.parent)
         if os.path.lexists(path):
             return
@@ -106,6 +108,15 @@ def make_if_absent(path: Path, identity: str, name: str) -> None:
         raise CoordinationRefused(f"cannot create {path}: {error.strerror or error}") from error
     except sqlite3.Error as error:
         raise CoordinationRefused(sentence(error, path)) from error
+
+
+def _make_directory(directory: Path) -> None:
+    if directory.is_dir():
+        return
+    if mount := missing_mount(directory):  # a new store would hide the real one
+        raise CoordinationRefused(f"cannot create {directory}: {mount} is in /etc/fstab but is not mounted. Mount it")
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    sync_folder(directory.parent)
 
 
 def _fill(draft: Path, identity: str) -> None:

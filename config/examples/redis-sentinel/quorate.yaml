@@ -8,7 +8,7 @@
 #   sentinel client-reconfig-script mymaster /usr/local/bin/quorate-event
 # The Sentinel user needs the ACL in config/catalog/sentinel.yaml, plus `+subscribe allchannels +sentinel|failover` for switchovers.
 coordination:
-  local: {path: /var/lib/quorate/_coordination/local.sqlite}   # the agent's unit creates this directory
+  local: {path: /var/lib/quorate/_coordination/local.sqlite}
 nodes:
   redis1: {address: 192.0.2.21, api: 192.0.2.21:8480}
   redis2: {address: 192.0.2.22, api: 192.0.2.22:8480}

@@ -55,9 +55,11 @@ def test_wal_and_full_fsync_are_on(path: Path) -> None:
         assert db.execute("PRAGMA synchronous").fetchone()[0] == 2
 
 
-def test_a_folder_that_is_not_there_is_one_sentence(tmp_path: Path) -> None:
-    with pytest.raises(CoordinationRefused, match=r"cannot create .*absent/store\.db: No such file or directory"):
-        make_if_absent(tmp_path / "absent" / "store.db", "identity", "draft")
+def test_a_missing_directory_is_created_for_this_user_only(tmp_path: Path) -> None:
+    path = tmp_path / "quorate" / "_coordination" / "store.db"
+    make_if_absent(path, "identity", "draft")
+    assert path.is_file()
+    assert path.parent.stat().st_mode & 0o777 == 0o700
 
 
 def test_a_folder_that_takes_no_files_is_one_sentence() -> None:

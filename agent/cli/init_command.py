@@ -225,14 +225,17 @@ def _prepare_postgres(draft: Draft, folder: Path, server: RunningPostgres, *, ap
     wanted = postgres_rights.roles(section)
     addresses = [str(node.get("address", "127.0.0.1")) for node in draft.nodes().values()]
     requires_tls = isinstance(tls := section.get("tls"), dict) and tls.get("mode") not in ("disable", "allow", "prefer")
-    lines = [*postgres_rights.lines(wanted, str(section.get("database", "postgres")), ("127.0.0.1", *addresses), requires_tls=requires_tls)]
+    database = str(section.get("database", "postgres"))
+    lines = [*postgres_rights.lines(wanted, database, ("127.0.0.1", *addresses), requires_tls=requires_tls)]
     if apply:
-        with here.session(server) as connection:
+        with here.session(server, database) as connection:
             for sentence in (*postgres_rights.make(connection, wanted), postgres_rights.let_in(connection, lines)):
                 say(sentence)
+            postgres_rights.verify_logins(connection, wanted)
+        say("each role can log in")
         say("Add these pg_hba.conf entries on the other members too, and copy to every node the files in " + str(folder))
         return
-    say("\nRun this on the primary as a superuser (or repeat the command with --apply):\n")
+    say(f"\nRun this on the primary as a superuser, in the database {database} (or repeat the command with --apply):\n")
     for line in postgres_rights.script(wanted):
         say(f"  {line}")
     say("\nAdd these entries at the top of pg_hba.conf on every member, then run SELECT pg_reload_conf():\n")

@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any
 
 from actions.ownership import give_path
+from actions.postgres.passwords import scram_verifier
 from actions.program import rights_of_user
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
@@ -44,11 +45,10 @@ PASSWORDS: Mapping[str, str] = {
 """The roles of every server: monitor (pg_monitor), replication, pg_rewind, superuser, and one without any right."""
 
 _ROLES_SQL = (
-    f"CREATE ROLE quorate LOGIN PASSWORD '{PASSWORDS['quorate']}' IN ROLE pg_monitor",
-    f"CREATE ROLE replicator LOGIN REPLICATION PASSWORD '{PASSWORDS['replicator']}'",
-    f"CREATE ROLE quorate_rewind LOGIN PASSWORD '{PASSWORDS['quorate_rewind']}'",
-    f"CREATE ROLE plain LOGIN PASSWORD '{PASSWORDS['plain']}'",
-    f"ALTER ROLE postgres PASSWORD '{PASSWORDS['postgres']}'",
+    "CREATE ROLE quorate LOGIN IN ROLE pg_monitor",
+    "CREATE ROLE replicator LOGIN REPLICATION",
+    "CREATE ROLE quorate_rewind LOGIN",
+    "CREATE ROLE plain LOGIN",
     "GRANT EXECUTE ON FUNCTION pg_catalog.pg_ls_dir(text, boolean, boolean) TO quorate_rewind",
     "GRANT EXECUTE ON FUNCTION pg_catalog.pg_stat_file(text, boolean) TO quorate_rewind",
     "GRANT EXECUTE ON FUNCTION pg_catalog.pg_read_binary_file(text) TO quorate_rewind",
@@ -215,7 +215,8 @@ class PostgresServer:
         options = ["-U", "postgres", "-k", "-N", "-E", "UTF8", "--locale=C", "-A", "trust", f"--wal-segsize={segment_mib}"]
         self.run("initdb", "-D", str(self.data_dir), *options)
         self.write_config()
-        self.single_user(*_ROLES_SQL)
+        passwords = (f"ALTER ROLE {role} PASSWORD '{scram_verifier(password)}'" for role, password in PASSWORDS.items())
+        self.single_user(*_ROLES_SQL, *passwords)
 
     def base_backup_from(self, other: PostgresServer, *, name: str | None = None) -> None:
         """This instance as a standby of `other` (running): the data, this one's own configuration, standby.signal and primary_conninfo."""

@@ -57,7 +57,7 @@ def running_postgres() -> tuple[RunningPostgres, ...]:
 
 
 @contextlib.contextmanager
-def session(server: RunningPostgres) -> Iterator[psycopg.Connection]:
+def session(server: RunningPostgres, database: str = "postgres") -> Iterator[psycopg.Connection]:
     """As its superuser over the local socket, by the name of its system user. Raises NotHere."""
     own, why = os.geteuid(), ""
     for user in dict.fromkeys((SUPERUSER, pwd.getpwuid(server.owner_uid).pw_name)):
@@ -69,7 +69,7 @@ def session(server: RunningPostgres) -> Iterator[psycopg.Connection]:
                 port=server.port,
                 user=user,
                 password=server.password,
-                dbname="postgres",
+                dbname=database,
                 connect_timeout=ANSWER_S,
                 autocommit=True,
                 client_encoding="UTF8",  # else a database in SQL_ASCII, the default with the C locale, returns bytes
@@ -81,7 +81,10 @@ def session(server: RunningPostgres) -> Iterator[psycopg.Connection]:
             os.seteuid(own)
         with connection:
             connection.execute(f"SET statement_timeout = '{ANSWER_S}s'")
-            yield connection
+            try:
+                yield connection
+            except psycopg.Error as error:
+                raise NotHere(f"Postgres in {server.data_dir} returned an error: {' '.join(str(error).split())}") from None
         return
     raise NotHere(f"Postgres in {server.data_dir} refused the connection via {server.socket_dir}: {why}")
 

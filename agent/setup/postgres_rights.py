@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import re
+import time
 from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -16,11 +17,16 @@ import psycopg
 from psycopg import sql
 
 from actions.instance import Login
-from agent.setup.here import NotHere
+from actions.postgres.passwords import scram_verifier
+from agent.setup.here import ANSWER_S, NotHere
 from agent.setup.whole_files import put_whole
+from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import read_secret
 
 BEGIN, END = "# quorate init: begin", "# quorate init: end"
+LOGIN_ATTEMPTS = 4
+LOGIN_RETRY_S = 0.5
+"""Postgres reloads pg_hba.conf asynchronously."""
 READS_FILES = (
     "pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),"
     " pg_read_binary_file(text, bigint, bigint, boolean)"
@@ -54,11 +60,16 @@ def roles(section: Mapping[str, object]) -> tuple[Role, ...]:
 
 
 def script(wanted: Iterable[Role]) -> Iterator[str]:
-    """For psql on the primary, which reads each password from its file: none stands in it."""
-    for number, role in enumerate(wanted, 1):
+    """For psql on the primary. It contains no password, and prompts for one whose file cannot be read."""
+    for role in wanted:
         name = '"' + role.user.replace('"', '""') + '"'
-        yield f"\\set p{number} `cat {role.password_file}`"
-        yield f"CREATE ROLE {name} {role.options} PASSWORD :'p{number}';"
+        try:
+            verifier = scram_verifier(read_secret(role.password_file))
+        except ConfigurationError:
+            yield f"CREATE ROLE {name} {role.options};"
+            yield f"\\password {name}"
+        else:
+            yield f"CREATE ROLE {name} {role.options} PASSWORD '{verifier}';"
         yield from (f"{grant.format(name)};" for grant in role.grants)
 
 
@@ -88,14 +99,14 @@ def is_stored_as(login: Login, stored: str) -> bool:
 
 
 def make_role(connection: psycopg.Connection, login: Login, options: LiteralString, grants: Iterable[LiteralString]) -> str:
-    """One of them."""
+    """Create or update one role, and return a message for the user."""
     name = sql.Identifier(login.user)
     is_there = connection.execute("SELECT 1 FROM pg_roles WHERE rolname = %s", (login.user,)).fetchone() is not None
     verb = sql.SQL("ALTER" if is_there else "CREATE")
+    verifier = scram_verifier(login.password) if login.password else None
     with connection.transaction():
         connection.execute("SET LOCAL log_statement = 'none'")
-        connection.execute("SET LOCAL password_encryption = 'scram-sha-256'")  # as its lines of pg_hba.conf ask for it
-        connection.execute(sql.SQL("{} ROLE {} {} PASSWORD {}").format(verb, name, sql.SQL(options), sql.Literal(login.password)))
+        connection.execute(sql.SQL("{} ROLE {} {} PASSWORD {}").format(verb, name, sql.SQL(options), sql.Literal(verifier)))
         for grant in grants:
             connection.execute(sql.SQL(grant).format(name))
     return f"role {login.user}: {'privileges and password updated' if is_there else 'created'}"
@@ -143,3 +154,33 @@ def let_in(connection: psycopg.Connection, wanted: Iterable[str]) -> str:
         raise NotHere(f"Postgres rejected line {wrong[0]} of {file} ({wrong[1]}); the file was restored")
     connection.execute("SELECT pg_reload_conf()")
     return f"{file}: entries added; the previous version is {copy}"
+
+
+def verify_logins(connection: psycopg.Connection, wanted: Iterable[Role]) -> None:
+    """Log in to the same server with each role over TCP, as the agents will. Raises NotHere."""
+    ((setting,),) = connection.execute("SHOW listen_addresses").fetchall()
+    addresses = [address.strip() for address in setting.split(",")]
+    host = "127.0.0.1" if {"*", "0.0.0.0", "localhost", "127.0.0.1", ""} & set(addresses) else addresses[0]  # noqa: S104 - only compared
+    for role in wanted:
+        for _ in range(LOGIN_ATTEMPTS):
+            if not (error := _login_error(role, host, connection.info)):
+                break
+            time.sleep(LOGIN_RETRY_S)
+        else:
+            raise NotHere(f"role {role.user} exists, but cannot log in ({error}). Correct that, and run this command again")
+
+
+def _login_error(role: Role, host: str, server: psycopg.ConnectionInfo) -> str:
+    try:
+        psycopg.connect(
+            host=host,
+            port=server.port,
+            dbname=server.dbname,
+            user=role.user,
+            password=read_secret(role.password_file),
+            replication="true" if "REPLICATION" in role.options else "false",
+            connect_timeout=ANSWER_S,
+        ).close()
+    except psycopg.Error as error:
+        return " ".join(str(error).split())
+    return ""

@@ -50,6 +50,8 @@ def put_file(path: Path, text: str, mode: int) -> str:
     if has_text(path, text):
         return f"{path} is unchanged"
     copy = put_whole(path, text, mode=mode)
+    if not has_text(path, text):
+        raise NotWritten(f"{path} was written, but cannot be read back with the same content")
     return f"wrote {path}" + (f" (backup of the previous version: {copy})" if copy is not None else "")
 
 

@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../schema.json
-# Example checks for a Postgres primary and its standby. They need: CREATE ROLE quorate LOGIN PASSWORD '...' IN ROLE pg_monitor.
+# Example checks for a Postgres primary and its standby. In psql: CREATE ROLE quorate LOGIN IN ROLE pg_monitor; \password quorate
 nodes:
   app1: {address: 192.0.2.51, api: 192.0.2.51:8480}
 coordination:

@@ -134,3 +134,33 @@ def test_a_master_and_a_sentinel_are_found_and_a_replica_is_refused(part: str, t
     (group,) = load(output, {}).groups.values()
     assert (group.engine, [*group.members]) == ("sentinel", ["one"])
     assert f"127.0.0.1:{sentinel.port}" in output.read_text()
+
+
+def without_roles(primary: PostgresServer, folder: Path) -> tuple[object, ...]:
+    """Drop quorate's roles, and return the arguments of `init`."""
+    primary.psql("DROP OWNED BY quorate_rewind; DROP ROLE quorate, replicator, quorate_rewind")
+    return ("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", folder / "quorate.yaml")
+
+
+@pytest.mark.parametrize("options", [("--apply",), ()])
+def test_no_password_reaches_the_server_log(primary: PostgresServer, tmp_path: Path, options: tuple[str, ...]) -> None:
+    primary.psql("ALTER ROLE postgres SET log_min_duration_statement = 0")
+    done = init(*without_roles(primary, tmp_path), *options)
+    assert done.returncode == 0, done.stderr
+    for line in done.stdout.splitlines():
+        if line.startswith("  CREATE ROLE"):
+            primary.psql(line)
+    passwords = {file.stem: file.read_text().strip() for file in tmp_path.glob("*.password")}
+    log = primary.log_file.read_text()
+    assert log.count("CREATE ROLE") == len(passwords) == 3
+    assert [password for password in passwords.values() if password in log] == []
+    with psycopg.connect(host="127.0.0.1", port=primary.port, dbname="postgres", user="quorate", password=passwords["monitor"]) as link:
+        assert link.pgconn.used_password
+
+
+def test_apply_fails_until_the_roles_can_log_in(primary: PostgresServer, tmp_path: Path) -> None:
+    arguments = without_roles(primary, tmp_path)
+    primary.psql("REVOKE CONNECT ON DATABASE postgres FROM PUBLIC")
+    assert init(*arguments, "--apply").returncode == 1
+    primary.psql("GRANT CONNECT ON DATABASE postgres TO quorate, quorate_rewind")
+    assert init(*arguments, "--apply").returncode == 0

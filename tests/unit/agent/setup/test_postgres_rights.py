@@ -11,14 +11,14 @@ SECTION = {
 }
 
 
-def test_psql_reads_the_passwords_from_their_files() -> None:
+def test_psql_prompts_for_passwords_whose_files_are_missing() -> None:
     wanted = roles(SECTION)
     assert [*script(wanted)] == [
-        "\\set p1 `cat /x/monitor.password`",
-        'CREATE ROLE "o""dd" LOGIN PASSWORD :\'p1\';',
+        'CREATE ROLE "o""dd" LOGIN;',
+        '\\password "o""dd"',
         'GRANT pg_monitor TO "o""dd";',
-        "\\set p2 `cat /x/replication.password`",
-        "CREATE ROLE \"repl\" LOGIN REPLICATION PASSWORD :'p2';",
+        'CREATE ROLE "repl" LOGIN REPLICATION;',
+        '\\password "repl"',
     ]
 
 

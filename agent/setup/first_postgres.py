@@ -8,12 +8,14 @@ import os
 import shutil
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
+from pathlib import Path
 
 import psycopg
 
 from actions.base import ActionError
 from actions.postgres.commands import run
 from actions.postgres.instance import PostgresInstance
+from actions.postgres.misplaced_data import is_cluster, refuse_nearby_cluster
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.instances import Postgres
 from agent.configuration.model import Configuration, Group
@@ -27,6 +29,7 @@ from agent.setup import postgres_rights
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
 from agent.toolkit.files import sync_folder
+from agent.toolkit.mounts import missing_mount
 from agent.watchdog.process import kill_tree
 from agent.wiring import open_coordinator
 
@@ -54,8 +57,13 @@ async def create(configuration: Configuration, group: str, node: str, tell: Call
     instance, upstreams = instance_and_upstreams(configuration, group, node)
     first = first_member(section, node)
     try:
-        if instance.data_dir.exists() and any(instance.data_dir.iterdir()):
-            return f"{instance.data_dir} is not empty and was left unchanged"
+        if is_cluster(instance.data_dir):
+            if is_cluster(instance.data_dir.parent):
+                tell(f"warning: {instance.data_dir.parent} contains another PostgreSQL cluster, which the group does not use")
+            return f"{instance.data_dir} already contains a database and was left unchanged"
+        if mount := missing_mount(instance.data_dir):
+            raise QuorateError(f"{mount} is in /etc/fstab but is not mounted. Mount it")
+        refuse_nearby_cluster(instance.data_dir, _data_dirs(configuration))
         if node != first:
             return f"nothing to create on {node}; {first} creates the first database, and {node} takes a base backup from the primary"
         if instance.config_file is not None or os.geteuid() == 0:
@@ -69,6 +77,11 @@ async def create(configuration: Configuration, group: str, node: str, tell: Call
     except (ActionError, OSError, psycopg.Error) as error:
         raise QuorateError(f"cannot create a database in {instance.data_dir}: {' '.join(str(error).split())}") from None
     return f"created a database with quorate's roles in {instance.data_dir}"
+
+
+def _data_dirs(configuration: Configuration) -> set[Path]:
+    groups = (group for group in configuration.groups.values() if group.engine == "postgres")
+    return {postgres_of(group, member).data_dir for group in groups for member in group.members}
 
 
 def first_member(section: Group, default: str) -> str:
@@ -115,6 +128,8 @@ async def _ask(coordinator: Coordinator, group: str, why_not: Callable[[Mapping[
 
 async def _make(final: PostgresInstance, section: Postgres) -> None:
     """Beside its place, where nobody reaches it, and moved there when it is whole."""
+    if final.data_dir.exists() and any(final.data_dir.iterdir()):
+        raise ActionError("the directory has no database, but is not empty. Empty it, or use a subdirectory as data_dir")
     draft = final.data_dir.with_name(f"{final.data_dir.name}.quorate.new")
     instance, where = replace(final, data_dir=draft), ("-D", str(draft))
     await asyncio.to_thread(kill_tree, str(draft), os.geteuid(), ANSWER_S)  # of a run that was cut short
@@ -131,6 +146,7 @@ async def _make(final: PostgresInstance, section: Postgres) -> None:
     await _run(instance, "initdb", "--sync-only", *where)
     draft.rename(final.data_dir)
     sync_folder(draft.parent)
+    await _run(final, "pg_controldata", "-D", str(final.data_dir))
 
 
 def _make_roles(instance: PostgresInstance, section: Postgres) -> None:

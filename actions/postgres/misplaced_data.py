@@ -1,0 +1,53 @@
+"""Finds an existing cluster near a data directory that has none, as after a wrong `data_dir` or mount. Everything here blocks."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+from actions.base import ActionError
+
+IMAGE_LAYOUTS = ("data", "pgdata", "data/pgdata", "pgroot/data", "[0-9]*/docker")
+"""Where common container images keep the cluster, below their volume."""
+ANY_LAYOUT = ("*", "*/*")
+
+
+def is_cluster(directory: Path) -> bool:
+    """Each database's directory has a PG_VERSION too."""
+    return os.access(directory / "PG_VERSION", os.F_OK) and os.access(directory / "global", os.F_OK)
+
+
+def refuse_nested_cluster(data_dir: Path) -> None:
+    """Raises ActionError if the cluster is below `data_dir`, where a base backup would delete it."""
+    if not is_cluster(data_dir):
+        for found in _clusters_below(data_dir, ANY_LAYOUT):
+            raise _refusal(found, data_dir)
+
+
+def refuse_nearby_cluster(data_dir: Path, configured: Collection[Path]) -> None:
+    """Raises ActionError for a cluster below, above or beside `data_dir`. One beside it may be in `configured`."""
+    refuse_nested_cluster(data_dir)
+    for found in filter(is_cluster, data_dir.parents):
+        raise _refusal(found, data_dir)
+    volume = data_dir.parent
+    is_volume = volume != volume.parent and volume.is_mount()
+    for found in _clusters_below(volume, ANY_LAYOUT if is_volume else IMAGE_LAYOUTS):
+        is_kept_copy = any(found.name.startswith(f"{each.name}.") for each in configured)
+        if found not in configured and not is_kept_copy:
+            raise _refusal(found, data_dir)
+
+
+def _clusters_below(directory: Path, patterns: Collection[str]) -> Iterator[Path]:
+    """Without quorate's own staging directories."""
+    for pattern in patterns:
+        for found in sorted(directory.glob(pattern)):
+            if "quorate" not in str(found.relative_to(directory)) and is_cluster(found):
+                yield found
+
+
+def _refusal(found: Path, data_dir: Path) -> ActionError:
+    return ActionError(
+        f"{found} already contains a PostgreSQL cluster. To use it, stop its server and move its files into {data_dir} (see "
+        "docs/containers.md#use-an-existing-database). To start without it, move it elsewhere or choose another data_dir"
+    )

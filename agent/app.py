@@ -105,6 +105,7 @@ def run_agent(configuration_path: Path, node: str | None, on_started: Callable[[
     configure_logging()
     code = asyncio.run(App(configuration_path, node).run(on_started))
     if code == BEGIN_ANEW:
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)  # another reload must not end the new process before it has its handler
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - its own arguments
     return code
 

@@ -30,6 +30,7 @@ from agent.monitoring.history_file import HistoryFile
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
 from agent.notifications.notifications import Notifications
 from agent.parts import Parts
+from agent.reload_result import ReloadResult, write_result
 from agent.reloading import FileReader, begins_anew
 from agent.reporting.group_reporter import tell_signpost
 from agent.reporting.metrics import CheckKey
@@ -69,6 +70,7 @@ class Services:
     async def start(self) -> None:
         """Start everything, and listen last."""
         parts = self._parts
+        began_wall_s = parts.clock.wall_s()
         await self._make_signposts()
         sources = (
             self._scheduler,
@@ -100,6 +102,7 @@ class Services:
         application = make_app(status, parts.metrics, self._access, PeerEdge(verifier, parts.desks))
         host, port = host_and_port(parts.configuration.nodes[parts.node].listens_on)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
+        await write_result(parts.folder.path, ReloadResult(began_wall_s))
 
     async def _make_signposts(self) -> None:
         parts = self._parts
@@ -131,18 +134,23 @@ class Services:
     async def reload(self, reader: FileReader, stopping: asyncio.Event) -> bool:
         """Apply the changed file; an invalid one changes nothing. Returns whether the agent must restart to apply it."""
         parts = self._parts
+        began_wall_s = parts.clock.wall_s()
         try:
             fresh = await reader.read(parts.configuration)
             tokens = await asyncio.to_thread(tokens_of, fresh.configuration)
         except ConfigurationError as error:
             parts.metrics.reloaded(parts.clock.wall_s(), is_taken=False)
-            return not stopping.is_set() and begins_anew(error, parts.groups, self._refused)
+            if not stopping.is_set() and begins_anew(error, parts.groups, self._refused):
+                return True
+            await write_result(parts.folder.path, ReloadResult(began_wall_s, tuple(self._refused or error.problems)))
+            return False
         parts.configuration, self._access.tokens, self._refused[:] = fresh.configuration, tokens, ()
         for name, loop in parts.groups.items():
             loop.reconfigure(fresh.groups[name])
             await loop.tools.remembered.note_shared(loop.tools.knowledge.group.shared)
         await self._take_catalogue(fresh.catalogue)
         log.info("configuration.reloaded", path=str(reader.path))
+        await write_result(parts.folder.path, ReloadResult(began_wall_s))
         return False
 
     async def stop(self) -> None:

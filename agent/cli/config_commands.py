@@ -1,4 +1,4 @@
-"""`quorate config check|schema|show`: validate the configuration, print its schema, or print its effective values. Read-only.
+"""`quorate config check|reload|schema|show`: validate or reload the configuration, print its schema, or print its effective values.
 
 Errors in the file are raised as ConfigurationError; `main` prints them and exits 78.
 """
@@ -16,7 +16,7 @@ from typing import Annotated
 import typer
 import yaml
 
-from agent.cli.options import DEFAULT_FILE, note, own_node, say, say_json
+from agent.cli.options import DEFAULT_FILE, ConfigOption, NobodyAnswered, NodeOption, note, own_node, say, say_json
 from agent.configuration.cautions import cautions, cautions_of_words
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, has_sites
@@ -27,10 +27,11 @@ from agent.configuration.shown import shown
 from agent.configuration.this_host import lacking, unready
 from agent.engines.contract import Findings
 from agent.engines.parts import parts_of
+from agent.reload_result import WAIT_S, request_reload
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, UsageError
 
-app = typer.Typer(help="Validate or show the configuration.", no_args_is_help=True)
+app = typer.Typer(help="Validate, reload or show the configuration.", no_args_is_help=True)
 
 FileArgument = Annotated[
     Path | None,
@@ -156,6 +157,25 @@ async def _ask_consul(configuration: Configuration, node: str, site: str | None 
     finally:
         await coordinator.close()
     return Findings()
+
+
+@app.command()
+def reload(config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None:
+    """Reload the configuration of this host's agent.
+
+    The agent rereads the file that it was started with. Run this as root or as the agent's user. Exits 0 once the file is in effect, 78 if
+    it is invalid or the agent refuses it, 1 if no agent is running, and 3 if the agent does not report.
+
+    Example: quorate config reload
+    """
+    configuration = load(config, os.environ, skip_plugins=True)
+    name = own_node(configuration, node)
+    result = asyncio.run(request_reload(configuration.state_dir / name, SystemClock().wall_s()))
+    if result is None:
+        raise NobodyAnswered(f"the agent on {name} did not confirm the reload within {WAIT_S:g} s. See its log, and: quorate status")
+    if result.problems:
+        raise ConfigurationError(result.problems)
+    say(f"the agent on {name} has reloaded its configuration")
 
 
 @app.command()

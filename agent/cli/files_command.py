@@ -41,7 +41,9 @@ def files(
     if to is not None:
         _write({to / path.relative_to(wanted.parent if is_file else wanted): _text(path) for path in chosen}, force=force)
         if any(path.suffix == ".service" for path in chosen) and sys.prefix != UNITS_PREFIX:
-            note(f"warning: the units start {UNITS_PREFIX}/bin/quorate, but this quorate is in {sys.prefix}; adjust ExecStart")
+            note(
+                f"warning: the units start {UNITS_PREFIX}/bin/quorate, but this quorate is in {sys.prefix}; adjust ExecStart and ExecReload"
+            )
     elif is_file:
         typer.echo(_text(wanted).encode(), nl=False)
     else:

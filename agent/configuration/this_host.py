@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import fcntl
 import os
 import pwd
 import shutil
@@ -26,7 +25,7 @@ from agent.configuration.instances import Postgres, Redis
 from agent.configuration.model import Configuration
 from agent.configuration.shown import shown
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.files import open_regular
+from agent.toolkit.files import is_locked, open_regular
 from agent.toolkit.secrets import exposure
 from checks.network import RESOLVER, ProbeFailed
 
@@ -162,25 +161,13 @@ def _address(configuration: Configuration, node: str) -> Iterator[str]:
         try:
             tried.bind((address, port))
         except OSError as error:
-            if error.errno != errno.EADDRINUSE or not _runs(configuration.state_dir / node):
+            if error.errno != errno.EADDRINUSE or not is_locked(configuration.state_dir / node / "agent.lock"):
                 yield f"{place}: cannot listen on {entry.listens_on} ({REASONS.get(error.errno or 0, error.strerror)})"
 
 
 async def _resolve(host: str) -> str:
     async with asyncio.timeout(LOOKUP_S):
         return (await RESOLVER.resolve(host))[0]
-
-
-def _runs(folder: Path) -> bool:
-    """Whether this node's agent runs already: then the port is its own."""
-    try:
-        with (folder / "agent.lock").open("rb") as lock:
-            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
-    except OSError:
-        return False
-    return False
 
 
 def _nearest_existing(folder: Path) -> Path:

@@ -1,0 +1,71 @@
+"""The result of an agent's last start or reload, in its state directory, and the request for a reload that waits for it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+from dataclasses import dataclass
+from pathlib import Path
+
+from pydantic import TypeAdapter
+from pydantic_core import to_json
+
+from agent.toolkit.errors import QuorateError
+from agent.toolkit.files import StorageError, is_locked, replace_file
+from agent.toolkit.threads import in_thread
+
+FILE_NAME = "reload.json"
+WRITE_S = 2.0
+WAIT_S = 75.0
+"""Longer than the agent may take to read its file, and shorter than systemd waits for a reload."""
+POLL_S = 0.1
+
+
+@dataclass(frozen=True, slots=True)
+class ReloadResult:
+    """Without `problems`, the configuration is in effect."""
+
+    began_wall_s: float
+    problems: tuple[str, ...] = ()
+
+
+async def write_result(folder: Path, result: ReloadResult) -> None:
+    """If the disk fails, the waiting command reports that the outcome is unknown."""
+    with contextlib.suppress(StorageError, TimeoutError):
+        async with asyncio.timeout(WRITE_S):
+            await in_thread(lambda: replace_file(folder / FILE_NAME, to_json(result), durable=False), "reload result")
+
+
+async def request_reload(folder: Path, now_wall_s: float) -> ReloadResult | None:
+    """Signal the agent that uses `folder`. None if it does not report within WAIT_S. Raises QuorateError."""
+    before = _read_result(folder)
+    _signal_agent(folder / "agent.lock")
+    for _ in range(round(WAIT_S / POLL_S)):
+        await asyncio.sleep(POLL_S)
+        result = _read_result(folder)
+        if result is not None and result != before and result.began_wall_s >= now_wall_s:
+            return result
+    return None
+
+
+def _read_result(folder: Path) -> ReloadResult | None:
+    try:
+        return TypeAdapter(ReloadResult).validate_json((folder / FILE_NAME).read_bytes())
+    except (OSError, ValueError):
+        return None
+
+
+def _signal_agent(lock: Path) -> None:
+    try:
+        pid = int(lock.read_bytes())
+        # The pid of an agent in a container may belong to another process here.
+        if is_locked(lock) and b"agent" in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
+            os.kill(pid, signal.SIGHUP)
+            return
+    except PermissionError:
+        raise QuorateError("cannot signal the agent: permission denied. Run this command as the agent's user") from None
+    except (OSError, ValueError):
+        pass
+    raise QuorateError(f"no agent is running here with the state directory {lock.parent}. Start or restart it")

@@ -43,6 +43,7 @@ from agent.cli.options import (
     say_json,
 )
 from agent.toolkit.errors import UsageError
+from agent.toolkit.files import is_locked
 
 if TYPE_CHECKING:
     from agent.configuration.model import Configuration
@@ -214,16 +215,17 @@ def leave(group: GroupArgument, *, asked: Asked) -> None:
         raise Refused(f"{group} is not a PostgreSQL group. Pause it, stop the agents, and remove quorate's lines from its configuration")
     try:
         client_of(configuration, name, asked.shown_token_file).only(name).get("/livez")
+        is_running = True
     except NobodyAnswered:
-        pass
-    else:
+        is_running = is_locked(configuration.state_dir / name / "agent.lock")  # it may be starting, or hung
+    if is_running:
         end = "stop the agent and the watchdog on every host (`systemctl stop quorate.target`)"
         raise Refused(f"the agent on {name} is still running. Run `quorate pause {group}`, {end}, then retry")
-    table = take_away(configuration, group_spec_of(configuration, group), name)
     try:
         now = asyncio.run(hand_back(configuration, group, name))
     except ActionError as error:
         raise Refused(str(error)) from None
+    table = take_away(configuration, group_spec_of(configuration, group), name)
     say(f"quorate no longer manages this host's server: {now}")
     say(f"not removed: {configuration.state_dir / name}, the replication slots named quorate_*, and quorate's keys in the coordinator")
     if table:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from actions.base import ActionError
 from actions.postgres.instance import slot_name
 from agent.configuration.loader import load
 from agent.engines.postgres.leave import hand_back
@@ -73,3 +74,12 @@ async def test_a_standby_that_was_handed_back_waits_for_nobody_once_it_is_promot
     standby.psql("SELECT pg_promote()")
     assert standby.psql("SHOW synchronous_standby_names") == ""
     standby.psql("CREATE TABLE t AS SELECT 1")
+
+
+async def test_leave_reports_a_standby_that_does_not_replicate(
+    pair: tuple[PostgresServer, PostgresServer], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("agent.engines.postgres.leave.STREAMING_WITHIN_S", 0.5)
+    pair[0].stop()
+    with pytest.raises(ActionError, match="not replicating"):
+        await hand_back(load(write_file(tmp_path, pair), {}), "main", "b")

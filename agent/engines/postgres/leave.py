@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
+
+import psycopg
+
 from actions.base import ActionError, Guard
 from actions.postgres.files import is_sealed
+from actions.postgres.instance import PostgresInstance
 from actions.postgres.promotion import SetSyncNames
-from actions.postgres.session import PostgresSession
+from actions.postgres.session import PostgresSession, words_of
 from actions.postgres.settings import change_settings, read_recovery_status
 from actions.postgres.slots import drop_kept_slots
 from agent.configuration.model import Configuration
 from agent.engines.postgres.configured import instance_and_upstreams
+
+STREAMING_WITHIN_S = 10.0
+POLL_S = 0.25
 
 
 async def hand_back(configuration: Configuration, group: str, node: str) -> str:
@@ -20,6 +28,7 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
         if (await read_recovery_status(session)).in_recovery:
             await change_settings(instance, session, {"synchronous_standby_names": ""})  # of the time when it led
             await drop_kept_slots(instance, session)
+            await _verify_standby(instance, session)
             login = f", with the password in {instance.passfile}" if instance.replication.password else ""
             return f"a standby: it keeps replicating through primary_conninfo in postgresql.auto.conf{login}"
         if is_sealed(instance.data_dir):
@@ -28,5 +37,18 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
             )
         await SetSyncNames(instance, session, ()).apply(Guard())
         return "the primary: commits no longer wait for a standby (synchronous_standby_names is empty in postgresql.auto.conf)"
+    except psycopg.Error as error:
+        raise ActionError(f"Postgres returned an error: {words_of(error)}") from None
     finally:
         await session.drop()
+
+
+async def _verify_standby(instance: PostgresInstance, session: PostgresSession) -> None:
+    idle = "SELECT slot_name FROM pg_replication_slots WHERE NOT active AND slot_name = ANY(%s)"
+    for (slot,) in await session.rows(idle, (list(instance.kept_slots),)):
+        raise ActionError(f"replication slot {slot} could not be dropped, and would retain WAL. Drop it, then retry")
+    for _ in range(round(STREAMING_WITHIN_S / POLL_S)):
+        if await session.rows("SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"):
+            return
+        await asyncio.sleep(POLL_S)
+    raise ActionError("this standby is not replicating. If you keep it, check the primary and this server's log, then retry")

@@ -35,6 +35,7 @@ from actions.postgres.archive_gaps import COPY_LABEL
 from actions.postgres.commands import KEPT_BYTES, Finished, run
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, slot_name
 from actions.postgres.lifecycle import Start, Stop, standby_settings
+from actions.postgres.misplaced_data import refuse_nested_cluster
 from actions.postgres.offline import read_offline, read_setting
 from actions.postgres.process import current_postmaster, end_leftovers
 from actions.postgres.replication import (
@@ -235,6 +236,7 @@ class Copy(_Rejoin):
         instance = self.instance
         if mount := await asyncio.to_thread(missing_mount, instance.data_dir):
             raise ActionError(f"{mount} is in /etc/fstab but is not mounted, so no base backup is written to {instance.data_dir}. Mount it")
+        await asyncio.to_thread(refuse_nested_cluster, instance.data_dir)
         for program in ("pg_rewind", "pg_basebackup"):
             await end_leftovers(program, instance.data_dir)
             await end_leftovers(program, staging_folder(instance.data_dir))

@@ -323,6 +323,17 @@ async def test_a_new_member_without_any_data_is_copied(one_split: Split) -> None
             assert server.data_dir.stat().st_uid == server.directory.stat().st_uid
 
 
+async def test_a_cluster_below_the_data_directory_is_not_replaced(one_split: Split) -> None:
+    with new_server(VERSIONS[0]) as server:
+        moved = server.data_dir.rename(server.directory / "moved")
+        rejoin.keep.make_private_folder(server.data_dir, moved.stat())
+        nested = moved.rename(server.data_dir / "pgdata")
+        async with member(server, "fresh") as fresh:
+            with pytest.raises(ActionError, match=str(nested)):
+                await Copy(fresh.instance, fresh.session, one_split.new.upstream).apply(fresh.guard)
+        assert (nested / "global" / "pg_control").is_file()
+
+
 async def test_an_upstream_that_is_away_costs_nothing_of_the_old_data(one_split: Split) -> None:
     before = sorted(path.name for path in one_split.old.server.data_dir.iterdir() if "postmaster" not in path.name)
     away = Copy(one_split.old.instance, one_split.old.session, Upstream("new", "127.0.0.1", free_port()))

@@ -170,13 +170,13 @@ async def test_a_trusted_certificate_is_well(tmp_path: Path) -> None:
         assert (await ask(f"{server}/well", ca=ca)).status is Status.HEALTHY
 
 
-async def test_an_untrusted_certificate_is_our_fault_unless_nobody_wants_to_know(tmp_path: Path) -> None:
+async def test_an_untrusted_certificate_is_unhealthy_unless_verification_is_off(tmp_path: Path) -> None:
     _, trust = authority(tmp_path)
     other, _ = authority(tmp_path, "other.pem")
     async with serving(trust) as server:
         result = await ask(f"{server}/well", ca=other)
         unverified = await ask(f"{server}/well", verify=False)
-    assert result.status is Status.UNKNOWN
+    assert result.status is Status.UNHEALTHY
     assert result.sentence.startswith(f"the certificate of {server}/well failed verification: ")
     assert unverified.status is Status.HEALTHY
 
@@ -188,10 +188,10 @@ async def test_an_expired_certificate_is_the_targets_fault(tmp_path: Path) -> No
     assert (result.status, result.sentence) == (Status.UNHEALTHY, f"the certificate of {server}/well has expired")
 
 
-async def test_a_plain_server_where_tls_is_demanded_is_our_fault() -> None:
+async def test_a_plain_server_where_tls_is_demanded_is_unhealthy() -> None:
     async with serving() as server:
         result = await ask(server.replace("http:", "https:") + "/well")
-    assert result.status is Status.UNKNOWN
+    assert result.status is Status.UNHEALTHY
     assert "TLS handshake" in result.sentence
 
 

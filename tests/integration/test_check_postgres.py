@@ -408,26 +408,27 @@ async def test_a_standby_that_may_not_answer_yet_is_starting(make_postgres: Make
 
 
 @pytest.mark.parametrize(
-    ("options", "words"),
+    ("options", "words", "status"),
     [
-        ({"password": "wrong"}, "wrong or missing password"),
-        ({"password": None}, "wrong or missing password"),
-        ({"user": "nobody"}, "wrong or missing password"),
-        ({"database": "nope"}, 'database "nope" does not exist'),
-        ({"extra": "sslmode=require"}, "does not support TLS"),
-        ({"extra": "sslmode=verify-full sslrootcert=/no/such/file"}, "TLS"),
-        ({"extra": "sslmode=sometimes"}, "TLS"),
+        ({"password": "wrong"}, "wrong or missing password", Status.UNKNOWN),
+        ({"password": None}, "wrong or missing password", Status.UNKNOWN),
+        ({"user": "nobody"}, "wrong or missing password", Status.UNKNOWN),
+        ({"database": "nope"}, 'database "nope" does not exist', Status.UNHEALTHY),
+        ({"extra": "sslmode=require"}, "does not support TLS", Status.UNHEALTHY),
+        ({"extra": "sslmode=verify-full sslrootcert=/no/such/file"}, "TLS", Status.UNHEALTHY),
+        ({"extra": "sslmode=sometimes"}, "TLS", Status.UNKNOWN),
     ],
     ids=["wrong password", "no password", "no role", "no database", "no TLS", "no authority", "bad option"],
 )
-async def test_what_is_our_fault_is_unknown(
-    pair: tuple[PostgresServer, PostgresServer], options: dict[str, str | None], words: str, monkeypatch: pytest.MonkeyPatch
+async def test_a_failed_login_causes_no_action(
+    pair: tuple[PostgresServer, PostgresServer], options: dict[str, str | None], words: str, status: Status, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PGPASSFILE", "/dev/null")
     password = options.get("password", PASSWORDS["quorate"])
     conninfo = dsn(pair[0], **{key: str(value) for key, value in options.items() if key != "password"})
     result = await probe(pair[0], dsn=conninfo, password=password)
-    assert result.status is Status.UNKNOWN
+    assert result.status is status
+    assert result.is_alert_only is (status is Status.UNHEALTHY)
     assert words in result.sentence
     seen = await is_writable(parse_target(conninfo, None if password is None else SecretStr(password)), TIMEOUT_S)
     assert seen.writable is None
@@ -446,7 +447,7 @@ async def test_a_password_file_is_read_at_each_run(pair: tuple[PostgresServer, P
     assert empty.sentence == f"password_file: {file}: the first line is empty; expected the secret"
 
 
-async def test_a_certificate_of_another_authority_is_our_fault(postgres_bin: Path, tmp_path: Path) -> None:
+async def test_a_certificate_of_another_authority_is_unhealthy(postgres_bin: Path, tmp_path: Path) -> None:
     ours, other = trustme.CA(), trustme.CA()
     ours.cert_pem.write_to_path(str(tmp_path / "ours.pem"))
     other.cert_pem.write_to_path(str(tmp_path / "other.pem"))
@@ -456,7 +457,7 @@ async def test_a_certificate_of_another_authority_is_our_fault(postgres_bin: Pat
         trusted = await probe(server, dsn=dsn(server, extra=f"sslmode=verify-full sslrootcert={tmp_path / 'ours.pem'}"))
         untrusted = await probe(server, dsn=dsn(server, extra=f"sslmode=verify-full sslrootcert={tmp_path / 'other.pem'}"))
     assert trusted.status is Status.HEALTHY
-    assert untrusted.status is Status.UNKNOWN
+    assert untrusted.status is Status.UNHEALTHY
     assert "certificate verification" in untrusted.sentence
 
 

@@ -249,18 +249,21 @@ async def test_a_slow_answer_is_told(alone: RedisServer) -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "words"),
+    ("options", "words", "status"),
     [
-        ({"password": None}, "requires a password"),
-        ({"password": "wrong"}, "rejected the login: wrong user or password"),
-        ({"user": "nobody"}, "rejected the login: wrong user or password"),
-        ({"db": 99}, "has no database with this number"),
+        ({"password": None}, "requires a password", Status.UNKNOWN),
+        ({"password": "wrong"}, "rejected the login: wrong user or password", Status.UNKNOWN),
+        ({"user": "nobody"}, "rejected the login: wrong user or password", Status.UNKNOWN),
+        ({"db": 99}, "has no database with this number", Status.UNHEALTHY),
     ],
     ids=["no password", "wrong password", "no user", "no database"],
 )
-async def test_what_is_our_fault_is_unknown(pair: tuple[RedisServer, RedisServer], options: dict[str, object], words: str) -> None:
+async def test_a_failed_login_causes_no_action(
+    pair: tuple[RedisServer, RedisServer], options: dict[str, object], words: str, status: Status
+) -> None:
     result = await probe(pair[0], Level.READINESS, **options)
-    assert result.status is Status.UNKNOWN, result
+    assert result.status is status, result
+    assert result.is_alert_only is (status is Status.UNHEALTHY)
     assert words in result.sentence
 
 
@@ -315,7 +318,7 @@ def certificates(folder: Path, **given: object) -> dict[str, str]:
     }
 
 
-async def test_a_trusted_certificate_is_well_and_another_is_our_fault(binary: Path, tmp_path: Path) -> None:
+async def test_a_trusted_certificate_is_healthy_and_another_is_not(binary: Path, tmp_path: Path) -> None:
     other = tmp_path / "other"
     other.mkdir()
     certificates(other)
@@ -328,7 +331,7 @@ async def test_a_trusted_certificate_is_well_and_another_is_our_fault(binary: Pa
         plain = await probe(server)
         unreadable = await probe(server, tls=True, ca=tmp_path / "none.pem")
     assert [result.status for result in (well, by_url, unverified)] == [Status.HEALTHY] * 3
-    assert (untrusted.status, "failed verification" in untrusted.sentence) == (Status.UNKNOWN, True)
+    assert (untrusted.status, "failed verification" in untrusted.sentence) == (Status.UNHEALTHY, True)
     assert (unreadable.status, f"CA certificates from {tmp_path}/none.pem" in unreadable.sentence) == (Status.UNKNOWN, True)
     assert plain.status is Status.UNHEALTHY
 

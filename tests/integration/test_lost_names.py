@@ -92,12 +92,18 @@ async def test_every_check_type_is_unhealthy(failure: str, tmp_path: Path) -> No
     expected = {kind: ("unhealthy", ["name_not_resolved"]) for kind in checks}
     if failure == "silent":
         expected["docker"] = ("unhealthy", ["timeout"])
-    assert {each["name"]: (each["status"], each["causes"]) for each in json.loads(output)} == expected
+    assert {each["name"]: (each["status"], each["causes"]) for each in json.loads(output)["checks"]} == expected
 
 
 def failover_sections(alertmanager_url: str) -> dict[str, object]:
     """n1 leads two groups. Its check `web` can move one directly and the other through an alert. The voters probe n1 by name."""
-    group = {"engine": "service", "witnesses": ["n3"], "service": {"runs": "everywhere"}, "lease": {"ttl": "10s", "patience": "3s"}}
+    group = {
+        "engine": "service",
+        "witnesses": ["n3"],
+        "service": {"runs": "everywhere"},
+        "lease": {"ttl": "10s"},
+        "quorum": {"patience": "3s"},
+    }
     remediation = {
         "matchers": ["alertname=Down"],
         "node": "n1",

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from actions.base import ActionError
 from actions.postgres.instance import slot_name
 from agent.configuration.loader import load
 from agent.engines.postgres.leave import hand_back
@@ -81,5 +80,4 @@ async def test_leave_reports_a_standby_that_does_not_replicate(
 ) -> None:
     monkeypatch.setattr("agent.engines.postgres.leave.STREAMING_WITHIN_S", 0.5)
     pair[0].stop()
-    with pytest.raises(ActionError, match="not replicating"):
-        await hand_back(load(write_file(tmp_path, pair), {}), "main", "b")
+    assert "NOT replicating" in await hand_back(load(write_file(tmp_path, pair), {}), "main", "b")

@@ -28,7 +28,9 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
         if (await read_recovery_status(session)).in_recovery:
             await change_settings(instance, session, {"synchronous_standby_names": ""})  # of the time when it led
             await drop_kept_slots(instance, session)
-            await _verify_standby(instance, session)
+            await _require_slots_dropped(instance, session)
+            if not await _is_streaming(session):
+                return "a standby that is NOT replicating. If you keep it, check the primary and this server's log"
             login = f", with the password in {instance.passfile}" if instance.replication.password else ""
             return f"a standby: it keeps replicating through primary_conninfo in postgresql.auto.conf{login}"
         if is_sealed(instance.data_dir):
@@ -36,19 +38,22 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
                 f"Postgres would start read-only next time. Start the agents again, run `quorate pause {group}`, then stop them"
             )
         await SetSyncNames(instance, session, ()).apply(Guard())
-        return "the primary: commits no longer wait for a standby (synchronous_standby_names is empty in postgresql.auto.conf)"
     except psycopg.Error as error:
         raise ActionError(f"Postgres returned an error: {words_of(error)}") from None
     finally:
         await session.drop()
+    return "the primary: commits no longer wait for a standby (synchronous_standby_names is empty in postgresql.auto.conf)"
 
 
-async def _verify_standby(instance: PostgresInstance, session: PostgresSession) -> None:
+async def _require_slots_dropped(instance: PostgresInstance, session: PostgresSession) -> None:
     idle = "SELECT slot_name FROM pg_replication_slots WHERE NOT active AND slot_name = ANY(%s)"
     for (slot,) in await session.rows(idle, (list(instance.kept_slots),)):
         raise ActionError(f"replication slot {slot} could not be dropped, and would retain WAL. Drop it, then retry")
+
+
+async def _is_streaming(session: PostgresSession) -> bool:
     for _ in range(round(STREAMING_WITHIN_S / POLL_S)):
         if await session.rows("SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"):
-            return
+            return True
         await asyncio.sleep(POLL_S)
-    raise ActionError("this standby is not replicating. If you keep it, check the primary and this server's log, then retry")
+    return False

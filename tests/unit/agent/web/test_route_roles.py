@@ -5,11 +5,16 @@ from __future__ import annotations
 import re
 
 import aiohttp
+from aiohttp.test_utils import TestServer
 
+from agent.coordination.peers.signing import PeerVerifier
 from agent.reporting.metrics import Metrics
+from agent.web.peers import PeerEdge
 from agent.web.server import make_app
-from tests.unit.agent.web.face import Face, serving
+from tests.unit.agent.stage import ShiftedClock
+from tests.unit.agent.web.face import Face
 from tests.unit.agent.web.test_access import OPERATOR, PROXIED, READER, SENDER, WITH_TOKENS, bearer
+from tests.unit.agent.web.test_peers import KEYS
 
 ROUTES = {
     "none": (
@@ -93,8 +98,9 @@ async def admitted_clients(port: int, route: str) -> set[str]:
 
 async def test_every_route_admits_exactly_its_roles() -> None:
     expected = {route: ADMITTED[role] for role, routes in ROUTES.items() for route in routes}
-    routes = [f"{route.method} {route.resource.canonical}" for route in make_app(Face(), Metrics(), WITH_TOKENS).router.routes()]
+    app = make_app(Face(), Metrics(), WITH_TOKENS, PeerEdge(PeerVerifier("pg1", KEYS, ShiftedClock()), {}))
+    routes = [f"{route.method} {route.resource.canonical}" for route in app.router.routes()]
     assert {route.replace("HEAD ", "GET ") for route in routes} == expected.keys()
-    async with serving(Face(), WITH_TOKENS) as port:
+    async with TestServer(app) as server:
         for route in routes:
-            assert await admitted_clients(port, route) == expected[route.replace("HEAD ", "GET ")], route
+            assert await admitted_clients(server.port, route) == expected[route.replace("HEAD ", "GET ")], route

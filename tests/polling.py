@@ -68,5 +68,5 @@ async def holds_async(condition: Callable[[], object], for_s: float, what: str =
     """Watch `condition` for `for_s` seconds; AssertionError with `what` as soon as it is false."""
     end_s = time.monotonic() + for_s
     while time.monotonic() < end_s:
-        assert condition(), f"held not for {for_s} s: {what or getattr(condition, '__qualname__', condition)}"
+        assert await _ask(condition, PATIENCE_S), f"held not for {for_s} s: {what or getattr(condition, '__qualname__', condition)}"
         await asyncio.sleep(POLL_S)

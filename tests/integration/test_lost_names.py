@@ -21,7 +21,7 @@ import pytest
 from agent.demo.client import ask_status
 from agent.demo.supervisor import Program, Supervisor
 from tests.plugins.left_out import require_part
-from tests.polling import eventually_async
+from tests.polling import eventually_async, holds_async
 from tests.servers.alertmanager import Alertmanager
 from tests.servers.own_network import own_loopback
 
@@ -143,11 +143,8 @@ async def wait_for_level(level: str) -> None:
     await eventually_async(has_level, what=f"another node reports the check as {level}")
 
 
-async def assert_no_failover() -> None:
-    """Watch for well over the voters' patience."""
-    for _ in range(8):
-        await asyncio.sleep(1)
-        assert await eventually_async(leaders) == {("n1", 1)}
+async def has_not_failed_over() -> bool:
+    return await eventually_async(leaders) == {("n1", 1)}
 
 
 async def test_a_lost_name_pages_but_only_a_dead_service_fails_over(tmp_path: Path) -> None:
@@ -169,7 +166,7 @@ async def test_a_lost_name_pages_but_only_a_dead_service_fails_over(tmp_path: Pa
                 for failure in FAILURES:
                     names.failure = failure
                     await wait_for_level("bad")
-                    await assert_no_failover()
+                    await holds_async(has_not_failed_over, 8, f"no failover with {failure}")
 
                 web.close()
                 names.failure = ""  # the check stays unhealthy, and only its cause changes

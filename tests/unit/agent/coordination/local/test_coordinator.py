@@ -63,8 +63,9 @@ async def test_the_identity_is_the_files_and_outlives_all_clients(coordinator: L
 
 
 async def test_a_path_that_cannot_be_used_is_refused_in_one_sentence(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
     with pytest.raises(CoordinationRefused, match="cannot create"):
-        await LocalCoordinator.open(tmp_path / "absent" / "store.db", SystemClock())
+        await LocalCoordinator.open(tmp_path / "file" / "store.db", SystemClock())
     (tmp_path / "text").write_text("text", encoding="ascii")
     with pytest.raises(CoordinationRefused, match="not a quorate store"):
         await LocalCoordinator.open(tmp_path / "text", SystemClock())

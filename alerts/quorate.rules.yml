@@ -601,6 +601,14 @@ groups:
 
   - name: quorate-traffic
     rules:
+      - alert: QuorateTrafficOutage
+        expr: max by (traffic) (quorate_traffic_outage) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.traffic }}: clients get errors"
+          description: "A proxy cannot serve them, or sends them to an unhealthy side. Run `quorate traffic {{ $labels.traffic }}`."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratetrafficoutage
       - alert: QuorateTrafficDiffers
         expr: max by (traffic, proxy) (quorate_traffic_differs) == 1
         for: 1m

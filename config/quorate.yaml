@@ -669,6 +669,7 @@ gates:                                 # conditions that a deployment, a CI job 
       #listen: 127.0.0.1:8479           # a free port on which nginx reports the loaded weights
       #reload: [/usr/sbin/nginx, -s, reload]
       #settings: {}                     # additional directives for the upstream, such as {keepalive: "16"}
+      #access_log: /var/log/nginx/shop.log   # written by nginx in the format quorate_shop; without it, set `counts`
       #timeout: 5s
     #rollout:
       #steps: [5, 25, 50, 100]          # the new side's percentage in each step; [100] is blue-green
@@ -676,12 +677,14 @@ gates:                                 # conditions that a deployment, a CI job 
       #patience: 1h                     # maximum duration; the rollout is then undone as undecided
       #drain: 30s                       # the wait for the old side's open requests
       #more_errors: 1%                  # allowed excess over the old side's error rate, in percentage points
-      #slow: 300ms                      # Traefik: a longer request is slow; must be a bucket of its histogram
+      #more_client_errors: 10%          # allowed excess of 4xx responses
+      #slow: 300ms                      # nginx, Traefik: a longer request is slow; for Traefik, a bucket of its histogram
       #more_slow: 5%                    # allowed excess of slow requests
     #counts:                            # default: the proxy's counters; `none` relies on the checks alone
       #prometheus: http://192.0.2.41:9090
       #requests: sum(increase(http_requests_total{side="{side}"}[{window}]))
       #errors: sum(increase(http_requests_total{side="{side}", code=~"5.."}[{window}])) or vector(0)
+      #client_errors: sum(increase(http_requests_total{side="{side}", code=~"4.."}[{window}])) or vector(0)
       #slow: sum(increase(slow_requests_total{side="{side}"}[{window}]))
       #headers_file: /etc/quorate/prometheus.headers
       #ca: /etc/quorate/tls/ca.pem      # and the other TLS keys, as for the http check

@@ -139,6 +139,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
     ),
     "rollouts with each proxy, their faults, and the simulation of their statistics": (
         "integration/test_balance.py",
+        "integration/test_rollout_clients.py",
         "integration/test_rollout_faults.py",
         "integration/test_rollouts.py::*[traefik",
         "integration/test_rollouts.py::*[nginx",

@@ -25,29 +25,50 @@ class WeightOptions(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
     sides_key: ClassVar[str]
     """The option that has an entry for each side."""
-    measures: ClassVar[frozenset[str]] = frozenset()
-    """What `counters` can tell: errors, latency."""
 
     timeout: Duration = 5.0
     """Time allowed for each request to the proxy, and for it to apply a change."""
 
+    @property
+    def measures(self) -> frozenset[str]:
+        """What `counters` can tell: errors, latency."""
+        return frozenset()
+
 
 @dataclass(frozen=True, slots=True)
 class ProxyState:
-    """The weights that the running proxy uses, which are empty if it has none, and why it does not know a side."""
+    """What the running proxy does with the split."""
 
     weights: Weights = field(default_factory=dict)
+    """Empty if it has none."""
     missing: Mapping[str, str] = field(default_factory=dict)
+    """For each side that cannot be given traffic, the reason."""
+    down: Mapping[str, str] = field(default_factory=dict)
+    """The same for a side that fails the proxy's own health check. It keeps its weight, because a side at 0 is no longer checked."""
+    outage: str = ""
+    """Why the proxy itself answers clients with an error."""
+    open_requests: Mapping[str, int] = field(default_factory=dict)
+    """By side, if the proxy reports them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Counters:
-    """The counters of one side. They start again from 0 when the proxy is restarted."""
+    """The counters of one side, as in `agent.decision.canary.Counts`. They start again from 0 when the proxy is restarted."""
 
     requests: int = 0
     errors: int = 0
     slow: int = 0
-    open_requests: int | None = None
+    client_errors: int = 0
+    unknown: int = 0
+    by_weight: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """The counters of both sides, and the failures that they do not include."""
+
+    sides: Mapping[str, Counters]
+    unobserved: tuple[str, ...]
 
 
 Options = TypeVar("Options", bound=WeightOptions)
@@ -71,9 +92,9 @@ class WeightedProxy(ABC, Generic[Options]):
     async def update(self, weights: Weights) -> None:
         """Return once the running proxy uses these weights. Idempotent. A side at 0 gets no new request, even from a sticky client."""
 
-    async def counters(self, slow_s: float | None) -> Mapping[str, Counters]:  # noqa: ARG002 - for the proxies that count
-        """By side. A request is slow if it took longer than `slow_s`."""
-        raise ActionError(f"{self.kind} has no counters")
+    @abstractmethod
+    async def counters(self, slow_s: float | None) -> Reading:
+        """A request is slow if it took longer than `slow_s`."""
 
 
 def percentages(shares: Mapping[str, int]) -> Weights:

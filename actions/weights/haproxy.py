@@ -2,10 +2,14 @@
 
 A reload resets the weights, and the next poll sets them again. A client with a persistence cookie stays on a server that has the weight 0
 or is draining, so a side at 0 is put in maintenance. Requests in progress finish.
+
+Maintenance erases the state `drain`. A server that an operator has drained is therefore given the weight 0 first, which marks it within
+HAProxy, and returns to `drain` when its side gets traffic again.
 """
 
 from __future__ import annotations
 
+import contextlib
 import csv
 import math
 from collections.abc import Iterator, Mapping
@@ -17,11 +21,13 @@ from actions.base import ActionError
 from actions.proxies.haproxy import Server, ask, named, read_servers
 from actions.proxies.options import Socket, Word
 from actions.proxies.parts import asking
-from actions.weights.base import Counters, ProxyState, WeightedProxy, WeightOptions, Weights, percentages, server_weights
+from actions.weights.base import Counters, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, server_weights
 from agent.toolkit.words import clean
 
 MAX_WEIGHT = 256
 _SET_TO_MAINT = 0x01
+_SET_TO_DRAIN = 0x08
+_OUT_OF_SERVICE = ("DOWN", "MAINT", "DRAIN", "NOLB")
 _ANSWERED = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
 _UNANSWERED = ("econ", "eresp", "cli_abrt", "wredis")
 """A dead or hanging server has no 5xx response. `wredis` counts the requests that were sent to another server instead."""
@@ -31,7 +37,6 @@ class HAProxyWeightOptions(WeightOptions):
     """Options for one backend of HAProxy."""
 
     sides_key: ClassVar[str] = "servers"
-    measures: ClassVar[frozenset[str]] = frozenset({"errors"})
 
     socket: Socket
     """The runtime socket, with `level admin`: a path or HOST:PORT."""
@@ -39,6 +44,10 @@ class HAProxyWeightOptions(WeightOptions):
     """The backend that has the servers of both sides."""
     servers: dict[str, Annotated[tuple[Word, ...], Field(min_length=1, max_length=64)]]
     """The names of each side's servers."""
+
+    @property
+    def measures(self) -> frozenset[str]:
+        return frozenset({"errors"})
 
 
 class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
@@ -49,16 +58,27 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
     leads_by: ClassVar[str] = "the server weights of an HAProxy backend, through the runtime socket"
 
     async def read(self) -> ProxyState:
-        options, servers = self._options, await self._servers()
-        missing = {
-            side: f"the HAProxy backend {options.backend} has no server {', '.join(absent)}"
-            for side, names in options.servers.items()
-            if (absent := [name for name in names if name not in servers])
-        }
-        ready = {name: server.weight for name, server in servers.items() if server.is_ready}
-        return ProxyState(
-            percentages({side: sum(ready.get(name, 0) for name in names) for side, names in options.servers.items()}), missing
-        )
+        options = self._options
+        servers = await self._servers()
+        rows = await self._statistics()
+        backend = f"the HAProxy backend {options.backend}"
+        missing = {}
+        down = {}
+        shares = {}
+        open_requests = {}
+        for side, names in options.servers.items():
+            known = [servers[name] for name in names if name in servers and name in rows]
+            serving = [server for server in known if not rows[server.name]["status"].startswith(_OUT_OF_SERVICE)]
+            shares[side] = sum(server.weight for server in serving)
+            open_requests[side] = _total([rows[server.name] for server in known], "scur", "qcur")
+            if absent := [name for name in names if name not in servers]:
+                missing[side] = f"{backend} has no server {', '.join(absent)}"
+            elif all(map(_is_drained, known)):
+                missing[side] = f"every server of {side} in {backend} was set to drain; set one to ready"
+            elif not serving and not any(server.admin_state & _SET_TO_MAINT for server in known):
+                down[side] = f"every server of {side} in {backend} is down"
+        outage = "" if any(shares.values()) else f"neither side has a server in service in {backend}"
+        return ProxyState(percentages(shares), missing, down, outage, open_requests)
 
     async def update(self, weights: Weights) -> None:
         options = self._options
@@ -70,17 +90,24 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
         if commands and any(self._commands(weights, await self._servers())):
             raise ActionError(f"{named(options.socket)} does not have the weights even after the update")
 
-    async def counters(self, slow_s: float | None) -> Mapping[str, Counters]:  # noqa: ARG002 - HAProxy only has an average latency
+    async def counters(self, slow_s: float | None) -> Reading:  # noqa: ARG002 - HAProxy only has an average latency
+        options = self._options
+        rows = await self._statistics()
+        if any(row.get("mode") != "http" for row in rows.values()):
+            raise ActionError(f"the HAProxy backend {options.backend} has no HTTP counters. Use `mode http`, or set `counts`")
+        sides = {side: _counters([rows[name] for name in names if name in rows]) for side, names in options.servers.items()}
+        return Reading(sides, ("gRPC statuses, which HAProxy does not count; `counts` can query Prometheus",))
+
+    async def _statistics(self) -> Mapping[str, dict[str, str]]:
+        """The rows of `show stat`, by server."""
         options = self._options
         async with asking(named(options.socket), options.timeout):
             answer = await ask(options.socket, f"show stat {options.backend} 4 -1")
-        try:
-            rows = {row["svname"]: row for row in csv.DictReader(answer.removeprefix("# ").strip().splitlines())}
-            if any(row["mode"] != "http" for row in rows.values()):
-                raise ActionError(f"the HAProxy backend {options.backend} has no HTTP counters. Use `mode http`, or set `counts`")
-            return {side: _counters([rows[name] for name in names if name in rows]) for side, names in options.servers.items()}
-        except (KeyError, ValueError, TypeError, csv.Error):
-            raise ActionError(f"{named(options.socket)} did not return the counters of {options.backend}: {clean(answer)}") from None
+        with contextlib.suppress(csv.Error):
+            reader = csv.DictReader(answer.removeprefix("# ").strip().splitlines(), restval="")
+            if {"svname", "status"} <= set(reader.fieldnames or ()):
+                return {row["svname"]: row for row in reader}
+        raise ActionError(f"{named(options.socket)} did not return the counters of {options.backend}: {clean(answer)}")
 
     async def _servers(self) -> Mapping[str, Server]:
         options = self._options
@@ -88,14 +115,44 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
             return {server.name: server for server in await read_servers(options.socket, options.backend)}
 
     def _commands(self, weights: Weights, servers: Mapping[str, Server]) -> Iterator[str]:
-        """Servers are added before others are removed. One that an operator has set to `drain` stays so."""
-        wanted, prefix = _within_range(server_weights(weights, self._options.servers)), f"set server {self._options.backend}"
-        known = [(servers[name], weight) for name, weight in wanted.items() if name in servers]
-        yield from (f"{prefix}/{server.name} weight {weight}" for server, weight in known if weight and server.weight != weight)
-        yield from (f"{prefix}/{server.name} state ready" for server, weight in known if weight and server.admin_state & _SET_TO_MAINT)
-        yield from (
-            f"{prefix}/{server.name} state maint" for server, weight in known if not weight and not server.admin_state & _SET_TO_MAINT
-        )
+        """Servers are added before others are removed. A side's share is divided among its servers that are not drained."""
+        options = self._options
+        drained = {name for name, server in servers.items() if _is_drained(server)}
+        usable = {side: tuple(name for name in names if name not in drained) or names for side, names in options.servers.items()}
+        wanted = _within_range(server_weights(weights, usable))
+        known = [(servers[name], wanted[usable[side][0]]) for side, names in options.servers.items() for name in names if name in servers]
+        changes = [(server, change) for server, weight in known if weight for change in _putting_in(server, weight)]
+        changes.sort(key=lambda each: each[1] == "state ready")  # all weights are in place before a server gets traffic
+        changes += [(server, change) for server, weight in known if not weight for change in _taking_out(server)]
+        return (f"set server {options.backend}/{server.name} {change}" for server, change in changes)
+
+
+def _is_drained(server: Server) -> bool:
+    is_marked = server.admin_state & _SET_TO_MAINT and server.own_weight and not server.weight
+    return bool(is_marked or server.admin_state & _SET_TO_DRAIN)
+
+
+def _putting_in(server: Server, weight: int) -> Iterator[str]:
+    is_in_maintenance = server.admin_state & _SET_TO_MAINT
+    if is_in_maintenance and _is_drained(server):
+        yield "state drain"
+    if server.weight != weight:
+        yield f"weight {weight}"
+    if is_in_maintenance and not _is_drained(server):
+        yield "state ready"
+
+
+def _taking_out(server: Server) -> Iterator[str]:
+    """A drained server whose configured weight is 0 cannot be marked, so it is left as it is."""
+    if server.admin_state & _SET_TO_MAINT:
+        return
+    if not _is_drained(server):
+        yield "state maint"
+        if server.own_weight and not server.weight:
+            yield f"weight {server.own_weight}"
+    elif server.own_weight:
+        yield "weight 0"
+        yield "state maint"
 
 
 def _within_range(weights: Mapping[str, int]) -> Mapping[str, int]:
@@ -104,8 +161,17 @@ def _within_range(weights: Mapping[str, int]) -> Mapping[str, int]:
     return {name: weight and max(1, round(weight / divisor)) for name, weight in weights.items()}
 
 
-def _counters(rows: list[dict[str, str]]) -> Counters:
-    def total(*columns: str) -> int:
+def _total(rows: list[dict[str, str]], *columns: str) -> int:
+    try:
         return sum(int(row[column] or 0) for row in rows for column in columns)
+    except (KeyError, ValueError):
+        raise ActionError(f"HAProxy did not return the counters {', '.join(columns)}") from None
 
-    return Counters(total(*_ANSWERED, *_UNANSWERED), total("hrsp_5xx", *_UNANSWERED), open_requests=total("scur"))
+
+def _counters(rows: list[dict[str, str]]) -> Counters:
+    """A response that breaks off (`srv_abrt`) is counted twice: with its status, and in `eresp`."""
+    return Counters(
+        requests=_total(rows, *_ANSWERED, *_UNANSWERED) - _total(rows, "srv_abrt"),
+        errors=_total(rows, "hrsp_5xx", *_UNANSWERED),
+        client_errors=_total(rows, "hrsp_4xx"),
+    )

@@ -1,4 +1,4 @@
-"""nginx: an upstream with weighted servers, in a file that its http block includes, applied by a reload. nginx has no counters.
+"""nginx: an upstream with weighted servers, in a file that its http block includes, applied by a reload.
 
 A successful reload command does not prove that the file was loaded. So the file has a second `server`, on loopback, which returns the
 weights and a digest of the upstream. A side at 0 is left out, because nginx rejects an unknown host name even if it is `down`.
@@ -17,7 +17,8 @@ from actions.command import ended_badly, kept_environment, run_command
 from actions.proxies.nginx import RELOAD, OwnAddress, Settings, UpstreamName, ask
 from actions.proxies.options import Command
 from actions.proxies.parts import WholeFile, look_until
-from actions.weights.base import HEADER, POLL_S, ProxyState, WeightedProxy, WeightOptions, Weights, read_own, server_weights
+from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, read_own, server_weights
+from actions.weights.nginx_log import FORMAT, AccessLog
 from agent.toolkit.option_types import AbsolutePath
 
 ServerAddress = Annotated[str, Field(pattern=r"^([A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}$|^unix:/[A-Za-z0-9_./-]+$")]
@@ -41,6 +42,12 @@ class NginxWeightOptions(WeightOptions):
     """The command that reloads nginx. The agent's user must be permitted to run it."""
     settings: Settings = Field(default={})
     """Additional directives for the upstream, such as `keepalive: 16`."""
+    access_log: AbsolutePath | None = None
+    """A log that nginx writes in the format quorate_UPSTREAM, in which a rollout counts the requests."""
+
+    @property
+    def measures(self) -> frozenset[str]:
+        return frozenset() if self.access_log is None else frozenset({"errors", "latency"})
 
     @model_validator(mode="after")
     def _no_server_in_settings(self) -> Self:
@@ -61,6 +68,7 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
         self._file = WholeFile(options.path, options.timeout)
         self._host = f"q{sha256(options.upstream.encode()).hexdigest()[:12]}"  # short enough for any server_names_hash_bucket_size
         self._reloaded_for = ""
+        self._log = AccessLog(options.access_log, options.upstream, options.servers, options.timeout) if options.access_log else None
 
     async def read(self) -> ProxyState:
         answer = await self._answer()
@@ -85,6 +93,13 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
         if await look_until(self._answer, lambda found: found == answer, options.timeout, POLL_S) != answer:
             raise ActionError(f"nginx has not loaded {options.path}. Check that its http block includes the file, and see its error log")
 
+    async def counters(self, slow_s: float | None) -> Reading:
+        if self._log is None:
+            raise ActionError("nginx has no counters. Set `access_log` or `counts`")
+        weights = (await self.read()).weights
+        sides = await self._log.counters([side for side in self._options.servers if weights.get(side)], slow_s)
+        return Reading(sides, ("responses without Content-Length that break off, which nginx logs as complete",))
+
     async def _reload(self, before: str) -> None:
         """A file that nginx rejects would keep it from starting, so it is restored. A stopped nginx will start with the new one."""
         what = "the nginx reload command"
@@ -101,6 +116,8 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
         lines = [f"server {name} weight={weight}" for name, weight in server_weights(weights, options.servers).items() if weight]
         lines += [f"{name} {value}".strip() for name, value in options.settings.items()]
         upstream = "".join((f"upstream {options.upstream} {{\n", *(f"    {line};\n" for line in lines), "}\n"))
+        if options.access_log is not None:
+            upstream += f"log_format quorate_{options.upstream} '{FORMAT}';\n"
         answer = json.dumps([{side: weights[side] for side in options.servers}, sha256(upstream.encode()).hexdigest()[:16]])
         report = (f"listen {options.listen}", f"server_name {self._host}", "access_log off", f"return 200 '{answer}'")
         server = "".join(("server {\n", *(f"    {line};\n" for line in report), "}\n"))

@@ -7,30 +7,27 @@ from __future__ import annotations
 
 import asyncio
 import json
-import math
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Annotated, ClassVar
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated, ClassVar, TypeVar
+from urllib.parse import quote
 
-from pydantic import BaseModel, Field, ValidationError
+from pydantic import BaseModel, Field, TypeAdapter, ValidationError
 
 from actions.base import ActionError
 from actions.proxies.options import BaseUrl
 from actions.proxies.parts import WholeFile, look_until
 from actions.proxies.traefik import YamlPath
-from actions.weights.base import HEADER, POLL_S, Counters, ProxyState, WeightedProxy, WeightOptions, Weights, percentages, read_own
+from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, read_own
+from actions.weights.traefik_metrics import counters_in
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.tls_options import TlsOptions
-from agent.toolkit.units import format_duration
 from agent.toolkit.words import quoted
 
 if TYPE_CHECKING:
-    from prometheus_client.samples import Sample
-
     from actions.http_exchange import HttpResponse
 
-DURATIONS = "traefik_service_request_duration_seconds"
-CLIENT_LEFT = "499"
-"""How Traefik counts a request that hung until its client gave up."""
+T = TypeVar("T")
+MAX_SERVICES = 10_000
 ServiceName = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+(@[a-z]+)?$")]
 
 
@@ -38,7 +35,6 @@ class TraefikWeightOptions(WeightOptions, TlsOptions):
     """Options for a weighted service in a file that Traefik watches."""
 
     sides_key: ClassVar[str] = "services"
-    measures: ClassVar[frozenset[str]] = frozenset({"errors", "latency"})
 
     path: YamlPath
     """A dedicated .yaml file in the directory that Traefik's file provider watches."""
@@ -55,20 +51,59 @@ class TraefikWeightOptions(WeightOptions, TlsOptions):
     sticky: bool = False
     """Keep each client on one side with a cookie, for as long as that side has any weight."""
 
+    @property
+    def measures(self) -> frozenset[str]:
+        return frozenset({"errors", "latency"})
+
 
 class _Child(BaseModel):
     name: str
     weight: int = 1
 
 
-class _Weighted(BaseModel):
+class _Children(BaseModel):
+    """The part of a weighted, mirroring or failover service that names other services."""
+
     services: tuple[_Child, ...] = ()
+    service: str = ""
+    fallback: str = ""
 
 
-class _Service(BaseModel):
+class _Element(BaseModel):
+    """A router or a service."""
+
+    name: str
     status: str
     error: tuple[str, ...] = ()
-    weighted: _Weighted = _Weighted()
+
+    @property
+    def is_disabled(self) -> bool:
+        return self.status == "disabled"
+
+    @property
+    def quoted_error(self) -> str:
+        return quoted("; ".join(self.error))
+
+
+class _Service(_Element):
+    weighted: _Children = _Children()
+    mirroring: _Children = _Children()
+    failover: _Children = _Children()
+    hashed: _Children = Field(default=_Children(), alias="highestRandomWeight")
+    routers: tuple[str, ...] = Field(default=(), alias="usedBy")
+    servers: dict[str, str] = Field(default={}, alias="serverStatus")
+
+    @property
+    def children(self) -> set[str]:
+        provider = self.name.partition("@")[2]
+        names = [child.name for child in (*self.weighted.services, *self.hashed.services)]
+        names += [self.mirroring.service, self.failover.service, self.failover.fallback]
+        return {name if "@" in name else f"{name}@{provider}" for name in names if name}
+
+
+_ROUTER = TypeAdapter(_Element)
+_SERVICE = TypeAdapter(_Service)
+_SERVICES = TypeAdapter(tuple[_Service, ...])
 
 
 class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
@@ -81,17 +116,29 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
     def __init__(self, options: TraefikWeightOptions) -> None:
         super().__init__(options)
         self._file = WholeFile(options.path, options.timeout)
+        self._name = f"{options.service}@file"
         self._services = {side: name if "@" in name else f"{name}@file" for side, name in options.services.items()}
 
     async def read(self) -> ProxyState:
         missing = {}
+        down = {}
         for side, name in self._services.items():
             service = await self._service(name)
             if service is None:
                 missing[side] = f"Traefik has no service {name} (the side is stopped, or the name is wrong)"
-            elif service.status == "disabled":
-                missing[side] = f"Traefik has disabled the service {name}{quoted('; '.join(service.error))}"
-        return ProxyState(await self._weights(), missing)
+            elif service.is_disabled:
+                missing[side] = f"Traefik has disabled the service {name}{service.quoted_error}"
+            elif service.servers and "UP" not in service.servers.values():
+                down[side] = f"every server of {name} fails Traefik's health check"
+        split = await self._service(self._name)
+        weights = self._weights_of(split)
+        if split is None:
+            outage = f"Traefik has no service {self._name}"
+        elif split.is_disabled:
+            outage = f"Traefik has disabled the service {self._name}{split.quoted_error}"
+        else:
+            outage = await self._router_problem(split) or "; ".join(reason for side, reason in down.items() if weights.get(side))
+        return ProxyState(weights, missing, down, outage)
 
     async def update(self, weights: Weights) -> None:
         options = self._options
@@ -105,27 +152,70 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
             late = f"Traefik has not loaded {options.path} within {options.timeout:g} s"
             raise ActionError(f"{late}. Check that its file provider watches this directory, and see its log")
 
-    async def counters(self, slow_s: float | None) -> Mapping[str, Counters]:
+    async def counters(self, slow_s: float | None) -> Reading:
         url = self._options.metrics or f"{self._options.api}/metrics"
         response = await self._get("Traefik's metrics endpoint", url)
         if response.is_truncated:
             raise ActionError(f"the metrics at {url} are larger than 4 MiB. Use `counts` to query Prometheus instead")
         if response.status != 200 or "\ntraefik_" not in response.text:
             raise ActionError(f"there are no Traefik metrics at {url} (HTTP {response.status}). Enable them with --metrics.prometheus")
-        return await asyncio.to_thread(counters_in, response.text, self._services, slow_s)
+        sides = await asyncio.to_thread(counters_in, response.text, self._services, slow_s)
+        unobserved = "responses that break off, which Traefik does not count"
+        if reason := await self._why_shares_differ():
+            sides = {side: replace(counters, by_weight=0) for side, counters in sides.items()}
+            return Reading(sides, (f"{unobserved}; they cannot be inferred from the weights, because {reason}",))
+        return Reading(sides, (f"{unobserved}, unless they are frequent in a step below 100 %",))
+
+    async def _why_shares_differ(self) -> str:
+        """Why the sides' requests need not be in proportion to their weights; empty if they must be."""
+        if self._options.sticky:
+            return "clients are sticky"
+        sides = set(self._services.values())
+        for service in await self._all_services():
+            if service.name in sides and service.routers:
+                return f"the router {service.routers[0]} also uses a side"
+            if service.name != self._name and service.children & sides:
+                return f"the service {service.name} also uses a side"
+        return ""
+
+    async def _router_problem(self, split: _Service) -> str:
+        """Empty if a working router leads to the split, directly or through other services."""
+        problem = f"no router of Traefik uses the service {self._name}"
+        services = None
+        users = [split]
+        for user in users:  # grows, but has each service only once
+            for name in user.routers:
+                router = await self._api(_ROUTER, f"routers/{quote(name, safe='@')}")
+                if router is None:
+                    continue
+                if not router.is_disabled:
+                    return ""
+                problem = f"Traefik has disabled the router {name}{router.quoted_error}"
+            services = services or await self._all_services()
+            users.extend([each for each in services if user.name in each.children and each not in users])
+        return problem
 
     async def _weights(self) -> Weights:
-        service = await self._service(f"{self._options.service}@file")
-        children = {} if service is None or service.status == "disabled" else {c.name: c.weight for c in service.weighted.services}
+        return self._weights_of(await self._service(self._name))
+
+    def _weights_of(self, split: _Service | None) -> Weights:
+        children = {} if split is None or split.is_disabled else {child.name: child.weight for child in split.weighted.services}
         return percentages({side: children.get(name, 0) for side, name in self._services.items()})
 
     async def _service(self, name: str) -> _Service | None:
+        return await self._api(_SERVICE, f"services/{name}")
+
+    async def _all_services(self) -> tuple[_Service, ...]:
+        return await self._api(_SERVICES, f"services?per_page={MAX_SERVICES}") or ()
+
+    async def _api(self, model: TypeAdapter[T], path: str) -> T | None:
+        """None if Traefik has no such router or service."""
         api = self._options.api
-        response = await self._get(f"Traefik's API at {api}", f"{api}/api/http/services/{name}")
-        if response.status == 404 and "service not found" in response.text:
+        response = await self._get(f"Traefik's API at {api}", f"{api}/api/http/{path}")
+        if response.status == 404 and ("service not found" in response.text or "router not found" in response.text):
             return None
         try:
-            return _Service.model_validate_json(response.text)
+            return model.validate_json(response.text)
         except ValidationError:
             hint = "Set headers_file" if response.status in (401, 403) else "Enable it, or set `api` to the URL of its entry point"
             raise ActionError(f"Traefik's API is not available at {api} (HTTP {response.status}). {hint}") from None
@@ -136,31 +226,3 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         options = self._options
         headers = await read_headers(options.headers_file, options.timeout)
         return await exchange(whom, Request("GET", url, tls=options.client_tls), headers, options.timeout)
-
-
-def counters_in(metrics: str, services: Mapping[str, str], slow_s: float | None) -> Mapping[str, Counters]:
-    """A service has no series before its first request. A stream is never slow, because its duration says nothing about latency."""
-    from prometheus_client.parser import text_string_to_metric_families  # noqa: PLC0415 - only during a rollout
-
-    labels = [f'service="{name}"' for name in services.values()]
-    lines = "\n".join(line for line in metrics.splitlines() if line.startswith(DURATIONS) and any(each in line for each in labels))
-    try:
-        samples = [sample for family in text_string_to_metric_families(lines) for sample in family.samples]
-        return {side: _counters([s for s in samples if s.labels.get("service") == name], slow_s) for side, name in services.items()}
-    except (ValueError, KeyError, IndexError, OverflowError):
-        raise ActionError("Traefik did not return valid Prometheus metrics") from None
-
-
-def _counters(samples: list[Sample], slow_s: float | None) -> Counters:
-    totals = [sample for sample in samples if sample.name == f"{DURATIONS}_count"]
-    errors = sum(sample.value for sample in totals if sample.labels["code"].startswith("5") or sample.labels["code"] == CLIENT_LEFT)
-    at_most: dict[float, float] = {}
-    for sample in samples:
-        if sample.name == f"{DURATIONS}_bucket" and sample.labels.get("protocol") not in ("websocket", "sse"):
-            bound_s = float(sample.labels["le"])
-            at_most[bound_s] = at_most.get(bound_s, 0) + sample.value
-    if at_most and slow_s is not None and slow_s not in at_most:
-        buckets = ", ".join(format_duration(bound_s) for bound_s in sorted(at_most) if math.isfinite(bound_s))
-        raise ActionError(f"rollout.slow is {format_duration(slow_s)}, but must be one of Traefik's histogram buckets: {buckets}")
-    slow = at_most[math.inf] - at_most[slow_s] if at_most and slow_s is not None else 0
-    return Counters(round(sum(sample.value for sample in totals)), round(errors), round(slow))

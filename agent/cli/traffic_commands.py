@@ -10,9 +10,9 @@ import typer
 
 from agent.cli.job_progress import JobCommand, split_client
 from agent.cli.operator_requests import DetachOption, ReasonOption, who
-from agent.cli.options import Asked, NobodyAnswered, Output, asking, say, say_json
+from agent.cli.options import Asked, NobodyAnswered, Output, Refused, asking, say, say_json
 from agent.cli.traffic_view import traffic_lines
-from agent.reporting.traffic_status import CONFIRM_S, TrafficStatus, WeightsAccepted
+from agent.reporting.traffic_status import CONFIRM_S, SETTLE_S, TrafficStatus, WeightsAccepted
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import has_passed
@@ -41,7 +41,7 @@ def rollout(
 ) -> None:
     """Move traffic to the other side in steps, and roll back if it is worse.
 
-    Exit codes: 0 the old side is drained and may be stopped, 1 rolled back or refused, 3 too little traffic to decide (also rolled back)
+    Exit codes: 0 the new side serves all traffic, 1 rolled back or refused, 3 too little traffic to decide (also rolled back)
     or no agent answers. Ctrl-C does not stop the rollout; `quorate job abort` rolls it back.
 
     Example: quorate rollout shop --to green --reason v1.4
@@ -92,8 +92,8 @@ def traffic(
 ) -> None:
     """Show the weights of a traffic split on each proxy, or set them.
 
-    --set takes effect at once, without steps, and aborts an open rollout. It exits with 0 when every proxy has confirmed the weights, and
-    with 3 if one has not.
+    --set takes effect at once, without steps, and aborts an open rollout. It exits with 0 when every proxy has confirmed the weights,
+    with 3 if one has not or cannot serve clients, and with 1 if a side with traffic is unhealthy (unless forced).
 
     Example: quorate traffic shop --set blue=100 --reason "v1.4 loses orders"
     """
@@ -108,15 +108,29 @@ def traffic(
         return
     client = _client(asked, name)
     response = client.get(_path(name))
+    before = response.parsed(TrafficStatus)
     if not given and not release:
-        _show(response.parsed(TrafficStatus), asked.output)
+        _show(before, asked.output)
         return
     body = {"who": who(), "why": reason, **({} if release else {"weights": given, "force": force})}
     response = client.preferring(response.node).post(f"{_path(name)}/release" if release else _path(name), body, is_repeatable=True)
-    status, waiting = _await_proxies(client.preferring(response.node), name, response.parsed(WeightsAccepted).serial)
-    _show(status, asked.output)
+    serial = response.parsed(WeightsAccepted).serial
+    _verify(client.preferring(response.node), before, serial, asked.output, is_forced=force)
+
+
+def _verify(client: ApiClient, before: TrafficStatus, serial: int, output: Output, *, is_forced: bool) -> None:
+    """Show the result of a change, and raise unless clients are served with its weights."""
+    status, waiting = _await_proxies(client, before.name, serial)
+    if not waiting and any(weight and not before.weights.get(side) for side, weight in status.weights.items()):
+        time.sleep(SETTLE_S)
+        status, waiting = _await_proxies(client, before.name, serial)
+    _show(status, output)
+    if status.serial > serial:
+        raise Refused("the change was stored, but a later change has replaced it")
     if waiting:
         raise NobodyAnswered(f"the change is stored, but not confirmed by {', '.join(waiting)}")
+    if status.outage and not is_forced:
+        raise Refused(f"the weights are set, but {status.outage}")
 
 
 def _client(asked: Asked, name: str) -> ApiClient:

@@ -25,7 +25,9 @@ def traffic_lines(status: TrafficStatus) -> Iterator[tuple[str, bool]]:
     for proxy in status.proxies:
         remark = f" ({proxy.problem})" if proxy.problem else "" if proxy.is_reporting else " (last report)"
         yield f"  proxy on {proxy.node}: {weights_text(proxy.weights)}{remark}", bool(proxy.problem)
-    if (verdict := traffic_verdict(status)) is not None and not any(proxy.problem for proxy in status.proxies):
+    if status.outage:
+        yield f"  ! OUTAGE: {status.outage}", True
+    elif (verdict := traffic_verdict(status)) is not None and not any(proxy.problem for proxy in status.proxies):
         yield f"  ! {verdict.why}. {': '.join(filter(None, (verdict.step.words, verdict.step.command)))}", True
 
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from agent.configuration.model import Configuration
 
 DEFAULT_EVENTS = (
-    *("group.*", "leader.changed", "check.changed", "gate.changed", "traffic.at_risk"),
+    *("group.*", "leader.changed", "check.changed", "gate.changed", "traffic.outage", "traffic.at_risk"),
     *("remediation.asks", "remediation.ended", "job.failed", "notification.failed"),
 )
 

@@ -69,8 +69,10 @@ class Rollout(Section):
     """How long to wait after the last step for the old side's open requests. With HAProxy, the wait ends when it has none."""
     more_errors: Percent = 0.01
     """By how many percentage points the new side's error rate may exceed the old side's."""
+    more_client_errors: Percent = 0.1
+    """By how many percentage points the new side's share of 4xx responses may exceed the old side's."""
     slow: Duration = 0.3
-    """A request that takes longer is slow. Only for Traefik; it must be a bucket of its histogram."""
+    """A request that takes longer is slow. For nginx, and for Traefik, where it must be a bucket of the histogram."""
     more_slow: Percent = 0.05
     """By how many percentage points the new side's share of slow requests may exceed the old side's."""
 
@@ -84,6 +86,8 @@ class PrometheusCounts(TlsOptions):
     """The number of all requests."""
     errors: Query
     """The number of failed requests. An empty result is not zero; append `or vector(0)` if the series may not exist."""
+    client_errors: Query | None = None
+    """The number of 4xx responses. Default: they are not compared."""
     slow: Query | None = None
     """The number of slow requests. Default: latency is not compared."""
     headers_file: AbsolutePath | None = None

@@ -88,10 +88,10 @@ def _rollout(base: Path, split: Split) -> Iterator[Problem]:
         yield Problem((*base, "rollout"), sentence)
     for kind, options in split.proxies.items():
         if split.counts is None and not options.measures:
-            sentence = f"{kind} has no counters. Set `counts` to Prometheus queries, or to none to rely on the checks alone"
+            sentence = f"{kind} has no counters. Set its `access_log`, or set `counts` to Prometheus queries or to none (checks only)"
             yield Problem(base, sentence, grounds)
         elif "slow" in rollout.model_fields_set and (split.counts is not None or not split.compares_latency):
-            sentence = "this key applies only to Traefik's own counters. Remove it; `counts.slow` can compare latency with any proxy"
+            sentence = "this key applies only to Traefik's counters and nginx's access_log. Remove it; `counts.slow` works with any proxy"
             yield Problem((*base, "rollout", "slow"), sentence, grounds)
 
 

@@ -27,9 +27,9 @@ class ProxyReport:
     actual: Weights = field(default_factory=dict)
     """Empty if unknown."""
     problem: str = ""
-    """Why the proxy is not known to have the wanted weights."""
+    """Why the proxy is not known to serve clients with the wanted weights."""
     missing: Mapping[str, str] = field(default_factory=dict)
-    """For each side that the proxy does not know, the reason."""
+    """For each side that cannot be given traffic, the reason."""
     abandoned_job: str = ""
     beat: int = 0
     counts: Mapping[str, Counts] = field(default_factory=dict)
@@ -37,6 +37,16 @@ class ProxyReport:
     counts_problem: str = ""
     open_requests: Mapping[str, int] = field(default_factory=dict)
     """By side, if the proxy knows them."""
+    down: Mapping[str, str] = field(default_factory=dict)
+    """For each side that fails the proxy's own health check, the reason."""
+    outage: str = ""
+    """Why the proxy itself answers clients with an error."""
+    unobserved: tuple[str, ...] | None = None
+    """The failures that `counts` does not include. An agent of version 0.2.0 does not report them."""
+
+    def unavailable(self, side: str) -> str:
+        """Why the proxy has no server for this side; empty if it has one."""
+        return self.missing.get(side) or self.down.get(side, "")
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ every second. Receiving all traffic needs evidence that it is not.
 from __future__ import annotations
 
 import math
+import operator
 from bisect import bisect_left
 from dataclasses import dataclass
 from typing import ClassVar
@@ -18,6 +19,9 @@ SIGNIFICANCE = 0.0001
 Z = 1.645
 """For a one-sided confidence of 95 %."""
 MAX_NEEDED = 1_000_000
+SHORTFALL_SIGNIFICANCE = 0.00001
+MAX_SHORTFALL = 0.05
+"""The part of the responses that its weight predicts which the new side may lack, because requests are still in progress."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,23 +32,33 @@ class Counts:
     requests: int = 0
     errors: int = 0
     slow: int = 0
+    client_errors: int = 0
+    """4xx responses, and the gRPC statuses that correspond to them."""
+    unknown: int = 0
+    """gRPC calls whose status the proxy has not recorded."""
+    by_weight: int = 0
+    """The requests that are known to have been divided strictly by weight."""
+
+    def _numbers(self) -> tuple[int, ...]:
+        return self.requests, self.errors, self.slow, self.client_errors, self.unknown, self.by_weight
 
     def __add__(self, other: Counts) -> Counts:
-        return Counts(self.requests + other.requests, self.errors + other.errors, self.slow + other.slow)
+        return Counts(*map(operator.add, self._numbers(), other._numbers()))
 
     def since(self, before: Counts) -> Counts:
         """The increase. It is zero across a reset of the counters."""
-        increase = (self.requests - before.requests, self.errors - before.errors, self.slow - before.slow)
+        increase = tuple(map(operator.sub, self._numbers(), before._numbers()))
         return Counts() if min(increase) < 0 else Counts(*increase)
 
 
 @dataclass(frozen=True, slots=True)
 class Margins:
-    """By how much the new side's share of errors and of slow requests may exceed the old side's. `slow` is None if it is not measured."""
+    """By how much the new side's share of each kind of request may exceed the old side's. None if it is not measured."""
 
     may_grow: ClassVar[bool] = True
     errors: float
     slow: float | None
+    client_errors: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,9 +97,32 @@ def _tests(counts: Comparison, margins: Margins) -> dict[str, tuple[_Share, _Sha
     return tests
 
 
+def _client_error_test(counts: Comparison, margins: Margins) -> dict[str, tuple[_Share, _Share, float]]:
+    """It is no part of the proof. Client errors are common, so proving an equal rate would take many more requests."""
+    if margins.client_errors is None:
+        return {}
+    new = _Share(counts.new.client_errors, counts.new.requests)
+    old = _Share(counts.old.client_errors, counts.old.requests)
+    return {"client errors (4xx)": (new, old, margins.client_errors)}
+
+
+def suggests_more_client_errors(counts: Comparison, margins: Margins) -> bool:
+    """Whether the new side exceeds the margin with 95 % confidence, which is not yet enough for a rollback."""
+    return any(_is_within(old, new, -margin) for new, old, margin in _client_error_test(counts, margins).values())
+
+
+def is_below_share(new: int, old: int, share: float) -> bool:
+    """Whether the new side has fewer requests than its share predicts from the old side's."""
+    return 0 < share < 1 and new < (1 - MAX_SHORTFALL) * old * share / (1 - share)
+
+
+def is_significantly_below_share(new: int, old: int, share: float) -> bool:
+    return is_below_share(new, old, share) and binomial_tail(old, new + old, 1 - share) < SHORTFALL_SIGNIFICANCE
+
+
 def regression(counts: Comparison, margins: Margins) -> str:
-    """What the new side has significantly more of: "errors" or "slow requests". Empty if neither."""
-    for name, (new, old, margin) in _tests(counts, margins).items():
+    """What the new side has significantly more of, such as "errors". Empty if nothing."""
+    for name, (new, old, margin) in (_tests(counts, margins) | _client_error_test(counts, margins)).items():
         if new.bad >= MIN_BAD and old.total and new.rate - old.rate > margin:
             bad = round(new.rate * new.total)
             if binomial_tail(bad, bad + round(old.rate * old.total), new.total / (new.total + old.total)) < SIGNIFICANCE:

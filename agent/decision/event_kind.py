@@ -75,5 +75,6 @@ class ConditionKind(StrEnum):
     CHECK = "check.changed"
     GATE = "gate.changed"
     TRAFFIC = "traffic.at_risk"
+    TRAFFIC_OUTAGE = "traffic.outage"
     CHANNEL = "notification.failed"
     """A channel takes no messages; told by the others."""

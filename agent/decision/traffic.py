@@ -112,7 +112,18 @@ def record_problem(spec: SplitSpec, state: SplitState, shared: Shared) -> str:
         return "the coordinator has lost the weights, or was restored to older ones"
     if set(record.weights) != set(spec.sides) and (record.weights or not is_balanced):
         return "the stored weights do not match the configured sides"
+    if record.weights and not _is_valid(spec, record):
+        return "the stored weights are invalid"
     return ""
+
+
+def _are_percentages(spec: SplitSpec, weights: Weights) -> bool:
+    return set(weights) == set(spec.sides) and sum(weights.values()) == ALL and min(weights.values()) >= 0
+
+
+def _is_valid(spec: SplitSpec, record: TrafficRecord) -> bool:
+    """Stored weights reach a proxy's configuration, so nothing is accepted but the configured sides with their percentages."""
+    return record.active in spec.sides and _are_percentages(spec, record.weights)
 
 
 def next_state(spec: SplitSpec, state: SplitState, shared: Shared | None, sides: Mapping[str, SideState], silent_s: float) -> SplitState:
@@ -120,12 +131,12 @@ def next_state(spec: SplitSpec, state: SplitState, shared: Shared | None, sides:
     if shared is not None and not record_problem(spec, state, shared):
         state = replace(state, record=replace(stored_record(spec, shared), beat=0))
     record = state.record
-    if set(state.weights) != set(spec.sides):
+    if not _are_percentages(spec, state.weights):
         state = replace(state, weights={})
     if spec.balance_hold_s is not None:
         weights, recovering = balanced(sides, state.weights, state.recovering, spec.balance_hold_s)
         state = replace(state, weights=weights, recovering=recovering)
-    if record is None or set(record.weights) != set(spec.sides):
+    if record is None or not _is_valid(spec, record):
         return state
     has_ended = shared is not None and shared.open_job != record.job
     if not record.is_provisional or not (has_ended or silent_s >= FALL_BACK_S or state.has_fallen_back):
@@ -153,7 +164,7 @@ def completed(spec: SplitSpec, given: Weights) -> Weights:
     weights = {side: given.get(side, ALL - sum(given.values())) for side in spec.sides} if given else {}
     if not any(weights.values()):
         raise ValueError("at least one side needs a weight above 0, or clients would be sent nowhere")
-    if sum(weights.values()) != ALL or min(weights.values()) < 0:
+    if not _are_percentages(spec, weights):
         raise ValueError(f"expected percentages that add up to 100, such as {spec.sides[0]}=90,{spec.sides[1]}=10")
     return weights
 

@@ -17,14 +17,15 @@ from agent.notifications.notices import Notice, Stage
 from agent.reporting.check_verdicts import backup_verdict, check_problems, gate_verdict, silence_verdict
 from agent.reporting.events import Event
 from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict, lasting
-from agent.reporting.traffic_verdict import traffic_verdict
+from agent.reporting.traffic_verdict import outage_verdict, traffic_verdict
 from checks.base import Status
 
 STATES = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED})
 """Events whose state is looked at instead."""
 LEVELS = {Severity.CRITICAL: Level.BAD, Severity.WARNING: Level.FAIR, Severity.INFO: Level.GOOD}
 NO_STEP = Step()
-OUTAGES = (ConditionKind.NO_WRITES, ConditionKind.SITE_LOST)
+OUTAGES = (ConditionKind.NO_WRITES, ConditionKind.SITE_LOST, ConditionKind.TRAFFIC_OUTAGE)
+REPLACES = {ConditionKind.SITE_LOST: ConditionKind.NO_WRITES, ConditionKind.TRAFFIC_OUTAGE: ConditionKind.TRAFFIC}
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +50,8 @@ class AlertCondition:
         return self.event in OUTAGES or (self.event is ConditionKind.CHECK and self.level is Level.BAD)
 
     def is_selected_by(self, patterns: tuple[str, ...]) -> bool:
-        """A channel that pages for write outages must not miss the loss of a site."""
-        names = OUTAGES if self.event is ConditionKind.SITE_LOST else (self.event,)
+        """A channel that receives a condition also receives the worse one that is reported in its place."""
+        names = (self.event, REPLACES.get(self.event, self.event))
         return any(is_wanted(name.value, patterns) for name in names)
 
     @property
@@ -131,7 +132,10 @@ def _of_gates(document: StatusDocument) -> Iterator[AlertCondition]:
 
 def _of_traffic(document: StatusDocument) -> Iterator[AlertCondition]:
     for split in document.traffic:
-        yield _condition(ConditionKind.TRAFFIC, split.name, f"traffic {split.name} has the wanted weights again", traffic_verdict(split))
+        name = split.name
+        yield _condition(ConditionKind.TRAFFIC_OUTAGE, name, f"traffic {name} no longer reports an outage", outage_verdict(split))
+        at_risk = _condition(ConditionKind.TRAFFIC, name, f"traffic {name} has the wanted weights again", traffic_verdict(split))
+        yield replace(at_risk, is_ill=None, sentence="") if split.outage else at_risk
 
 
 def _condition(event: ConditionKind, subject: str, well: str, verdict: Verdict | None, *, is_down: bool = True) -> AlertCondition:

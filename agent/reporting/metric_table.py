@@ -455,6 +455,12 @@ TABLE: tuple[Shown | Counted, ...] = (
         ("traffic", "proxy"),
         lambda d: [((split.name, proxy.node), bool(proxy.problem)) for split in d.traffic for proxy in split.proxies],
     ),
+    Shown(
+        "quorate_traffic_outage",
+        "1 if a proxy cannot serve the split's clients, or sends them to an unhealthy side.",
+        ("traffic",),
+        lambda d: [((split.name,), bool(split.outage)) for split in d.traffic],
+    ),
     # -------- jobs and drills
     Shown(
         "quorate_job_running", "1 while a job of this kind is open. The subject is a group or a traffic split.", _JOB, job_metrics.running

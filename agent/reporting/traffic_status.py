@@ -9,6 +9,8 @@ from agent.decision.traffic import LastRollout
 
 CONFIRM_S = 15.0
 """How long a rollout or an operator's change waits for every proxy to confirm the weights."""
+SETTLE_S = 5.0
+"""A proxy checks only a side that has traffic. So a change that adds a side is confirmed again after this time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +37,9 @@ class ProxyStatus:
     is_reporting: bool
     """If false, `weights` are the last that the node has reported."""
     problem: str = ""
-    """Why it does not have the wanted weights, or is not known to."""
+    """Why it does not serve clients with the wanted weights, or is not known to."""
+    outage: str = ""
+    """Why the proxy itself answers clients with an error."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +73,15 @@ class TrafficStatus:
     @property
     def weights(self) -> Mapping[str, int]:
         return {side.name: side.weight for side in self.sides if side.weight is not None}
+
+    @property
+    def outage(self) -> str:
+        """Why clients get errors: a proxy cannot serve them, or sends them to an unhealthy side. Empty if neither is known."""
+        reasons = [f"{proxy.node}: {proxy.outage}" for proxy in self.proxies if proxy.outage]
+        in_use = [proxy.weights for proxy in self.proxies if proxy.is_reporting and proxy.weights] or [self.weights]
+        serving = [side for side in self.sides if any(weights.get(side.name) for weights in in_use)]
+        reasons += [f"{side.name} has traffic and is unhealthy ({side.sentence})" for side in serving if side.is_healthy is False]
+        return "; ".join(reasons)
 
 
 @dataclass(frozen=True, slots=True)

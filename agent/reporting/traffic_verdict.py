@@ -7,7 +7,18 @@ from agent.reporting.traffic_status import TrafficStatus
 
 
 def traffic_verdict(status: TrafficStatus) -> Verdict | None:
-    """None if there is no problem. An unhealthy side is reported by its checks."""
+    """The worst problem, or None. An unhealthy side without traffic is reported only by its checks."""
+    return outage_verdict(status) or _risk_verdict(status)
+
+
+def outage_verdict(status: TrafficStatus) -> Verdict | None:
+    if not status.outage:
+        return None
+    step = Step("To see each side and proxy", f"quorate traffic {status.name}")
+    return Verdict(Level.BAD, f"traffic {status.name}: OUTAGE", status.outage, step)
+
+
+def _risk_verdict(status: TrafficStatus) -> Verdict | None:
     name = status.name
     if differing := [proxy for proxy in status.proxies if proxy.problem]:
         why = "; ".join(f"{proxy.node}: {proxy.problem}" for proxy in differing)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Any
 
 from actions.base import ActionError
@@ -35,23 +35,40 @@ class OwnProxy:
         if before.serial != state.serial:
             self._baseline, before = {}, ProxyReport()
         if state.record is None or not state.record.is_provisional or state.has_fallen_back:
-            return report
-        report = replace(report, beat=before.beat + 1, counts=before.counts)
-        return await self._counted(report) if self._is_counted else report
+            return replace(report, open_requests={})  # they change all the time, and each change of the report is a write
+        report = replace(report, beat=before.beat + 1, counts=before.counts, unobserved=before.unobserved)
+        return await self._counted(report, before) if self._is_counted else report
+
+    async def _read(self) -> tuple[ProxyState, str]:
+        """The state, or an empty one with the error."""
+        try:
+            return await self._proxy.read(), ""
+        except ActionError as error:
+            return ProxyState(), str(error)
 
     async def _apply(self, wanted: Weights) -> ProxyReport:
-        try:
-            found, problem = await self._proxy.read(), ""
-            target = routable(wanted, found.weights, found.missing)
-        except ActionError as error:
+        found, read_error = await self._read()
+        target = routable(wanted, found.weights, found.missing)
+        if read_error:
             # A proxy that is starting needs its file, and a rollback must not depend on its API. But no unverified side is added.
-            found, problem = ProxyState(), str(error)
             adds_a_side = any(weight and self._attempted.get(side) == 0 for side, weight in wanted.items())
             target = {} if adds_a_side or wanted == self._attempted else wanted
         failure = await self._update(target, is_loaded=found.weights == target) if target else ""
-        problem = "; ".join(reason for side, reason in found.missing.items() if wanted.get(side)) or failure or problem
-        actual = target if target and not failure else found.weights
-        return ProxyReport(0, wanted, actual, clean(problem, MAX_PROBLEM), found.missing)
+        if target and not failure and found.weights != target:
+            found, read_error = await self._read()
+        unavailable = "; ".join(reason for side, reason in {**found.down, **found.missing}.items() if wanted.get(side))
+        problem = unavailable or failure or read_error or found.outage
+        if not problem and any(bool(weight) != bool(found.weights.get(side)) for side, weight in wanted.items()):
+            problem = "the proxy has other weights"
+        return ProxyReport(
+            wanted=wanted,
+            actual=found.weights,
+            problem=clean(problem, MAX_PROBLEM),
+            missing=found.missing,
+            open_requests=found.open_requests,
+            down=found.down,
+            outage=clean(found.outage, MAX_PROBLEM),
+        )
 
     async def _update(self, target: Weights, *, is_loaded: bool) -> str:
         """The error, if it fails. A proxy may still load the weights after the timeout."""
@@ -67,12 +84,16 @@ class OwnProxy:
             return str(error)
         return ""
 
-    async def _counted(self, report: ProxyReport) -> ProxyReport:
+    async def _counted(self, report: ProxyReport, before: ProxyReport) -> ProxyReport:
         try:
-            counters = await self._proxy.counters(self._slow_s)
+            reading = await self._proxy.counters(self._slow_s)
         except ActionError as error:
             return replace(report, counts_problem=clean(str(error), MAX_PROBLEM))
-        before, self._baseline = self._baseline, {side: Counts(each.requests, each.errors, each.slow) for side, each in counters.items()}
-        counts = {side: report.counts.get(side, Counts()) + now.since(before.get(side, now)) for side, now in self._baseline.items()}
-        open_requests = {side: each.open_requests for side, each in counters.items() if each.open_requests is not None}
-        return replace(report, counts=counts, open_requests=open_requests)
+        totals = {side: Counts(**asdict(counters)) for side, counters in reading.sides.items()}
+        was_steady = not (report.problem or before.problem or before.counts_problem) and reading.unobserved == before.unobserved
+        counts = {}
+        for side, total in totals.items():
+            increase = total.since(self._baseline.get(side, total))
+            counts[side] = report.counts.get(side, Counts()) + (increase if was_steady else replace(increase, by_weight=0))
+        self._baseline = totals
+        return replace(report, counts=counts, unobserved=reading.unobserved)

@@ -158,11 +158,12 @@ class TrafficSplit:
         report = self._report if is_own else None if self.keys is None else self.keys.reports.get(node)
         is_reporting = is_own or (self.is_connected is True and node in self._tools.gates.living())
         problem = "" if report is None else report.problem
-        if not is_reporting and self.is_connected and (report is None or report.actual != self._state.weights):
+        if not is_reporting and self.is_connected and (report is None or report.problem or report.wanted != self._state.weights):
             problem = "its agent is unreachable, so the proxy keeps its last weights"
         elif not is_reporting:
             problem = ""
-        return ProxyStatus(node, {} if report is None else report.actual, 0 if report is None else report.serial, is_reporting, problem)
+        report = report or ProxyReport()
+        return ProxyStatus(node, report.actual, report.serial, is_reporting, problem, report.outage if is_reporting else "")
 
     # -------------------------------------------------------------- following
 
@@ -227,7 +228,7 @@ class TrafficSplit:
         rollouts = traffic.stored_record(self.spec, keys.shared).rollouts
         for side in self.sides().values():
             reports = ((node, keys.reports[node]) for node in self.nodes if node in keys.reports and node in self._tools.gates.living())
-            reasons = [f"on {node}, {report.missing[side.name]}" for node, report in reports if side.name in report.missing]
+            reasons = [f"on {node}, {reason}" for node, report in reports if (reason := report.unavailable(side.name))]
             reasons += [f"it is unhealthy ({side.sentence})"] if side.is_healthy is False else []
             if (last := rollouts.get(side.name)) is not None and last.is_rejected:
                 reasons.append(f"its last rollout did not pass (quorate job show {last.job})")

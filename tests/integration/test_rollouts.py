@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 @pytest.mark.parametrize("kind", ["traefik", "haproxy", "nginx"])
 async def test_a_good_version_goes_out_without_a_failed_request(kind, tmp_path):
     drain = "5m" if kind == "haproxy" else "20s"  # HAProxy tells when the old side is idle
-    async with shop_behind(kind, tmp_path, rollout=ROLLOUT | {"drain": drain}) as shop, browser() as session:
+    async with shop_behind(kind, tmp_path, is_sticky=True, rollout=ROLLOUT | {"drain": drain}) as shop, browser() as session:
         blue = shop.sides["blue"]
         long = shop.spawn(fetch(session, f"{shop.proxies['edge1'].clients}/long", 600))
         await eventually_async(lambda: blue.open)
@@ -37,10 +37,10 @@ async def test_a_good_version_goes_out_without_a_failed_request(kind, tmp_path):
         assert blue.requests - requests <= 2  # those that were on their way
         steps = job["results"]["steps"]
         assert [(step["percent"], step["has_passed"]) for step in steps] == [(5, True), (25, True), (50, True), (100, True)]
-        if kind != "nginx":
-            assert steps[0]["counts"]["new"]["requests"] >= 20
-            assert steps[2]["counts"]["new"]["requests"] >= 268
-            assert steps[3]["counts"]["old"] == steps[2]["counts"]["old"]
+        assert job["results"]["open_requests"] == (0 if kind == "haproxy" else None)
+        assert steps[0]["counts"]["new"]["requests"] >= 20
+        assert steps[2]["counts"]["new"]["requests"] >= 268
+        assert steps[3]["counts"]["old"] == steps[2]["counts"]["old"]
         status = json.loads((await shop.run("traffic", "shop", "--output", "json", node="edge2"))[1])
         assert (status["active"], status["idle"], status["sides"][1]["last_rollout"]["why"]) == ("green", "blue", "v1.4")
 
@@ -49,7 +49,7 @@ async def test_a_good_version_goes_out_without_a_failed_request(kind, tmp_path):
 @pytest.mark.parametrize("fault", ["500", "refuses", "hangs"])
 @pytest.mark.parametrize("kind", ["traefik", "haproxy"])
 async def test_a_bad_version_is_rolled_back_although_its_checks_pass(kind, fault, tmp_path):
-    async with shop_behind(kind, tmp_path, rollout=ROLLOUT | {"hold": "5m"}) as shop:
+    async with shop_behind(kind, tmp_path, is_sticky=True, rollout=ROLLOUT | {"hold": "5m"}) as shop:
         green = shop.sides["green"]
         green.fault = fault
         if fault == "refuses":
@@ -93,7 +93,7 @@ async def test_without_enough_traffic_it_is_undecided_and_one_error_in_ten_is_no
         assert (code, job["outcome"], job["results"]["steps"][0]["counts"]["new"]) == (
             3,
             "undecided",
-            {"requests": 10, "errors": 1, "slow": 0},
+            {"requests": 10, "errors": 1, "slow": 0, "client_errors": 0, "unknown": 0, "by_weight": 0},
         )
         await shop.until_weights(BLUE)
 
@@ -122,6 +122,7 @@ async def test_with_prometheus_a_proxy_needs_no_counters(tmp_path):
             "prometheus": f"http://127.0.0.1:{prometheus.port}",
             "requests": f"sum(increase({series % ''}[{{window}}]))",
             "errors": f"sum(increase({series % ',code=~`5..`'}[{{window}}])) or vector(0)",
+            "client_errors": f"sum(increase({series % ',code=~`4..`'}[{{window}}])) or vector(0)",
         }
         async with shop_behind("traefik", tmp_path, counts=counts, rollout=ROLLOUT | {"steps": [50, 100]}) as shop:
             shop.send_traffic()
@@ -136,3 +137,7 @@ async def test_with_prometheus_a_proxy_needs_no_counters(tmp_path):
             code, job = await shop.rollout("--hold", "5m")
             assert (code, job["results"]["steps"][0]["counts"]["new"]["errors"] >= 5) == (1, True)
             await shop.until_weights(GREEN)
+
+            shop.sides["blue"].fault = "404"
+            code, job = await shop.rollout("--hold", "5m")
+            assert (code, job["results"]["steps"][0]["counts"]["new"]["client_errors"] >= 5) == (1, True)

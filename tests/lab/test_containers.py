@@ -167,5 +167,7 @@ def test_the_rollout_example_deploys_a_good_version_and_rolls_a_bad_one_back(doc
         assert deploy("shop:1.2") == (1, {"1.1 200", "1.2 500"})
         docker.shell(f"{there}; docker compose down -t 0; docker compose up -d")
         assert until(docker, "curl -sf http://127.0.0.1:8000/") == "1.1"
+        docker.shell(f"{there}; docker compose kill green")
+        assert until(docker, f"{there}; docker compose exec -T quorate quorate traffic shop | grep -o OUTAGE") == "OUTAGE"
     finally:
         docker.attempt(f"{there}; docker compose down -v -t 0")

@@ -114,8 +114,8 @@ class Shop:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def send_traffic(self, timeout_s=30):
-        """Every tenth request comes from one of 20 clients that keep their cookies."""
+    def send_traffic(self, timeout_s=30, headers=None, sticky_every=10):
+        """Every `sticky_every`-th request comes from one of 20 clients that keep their cookies."""
 
         async def one(session, url):
             sent_s = time.monotonic()
@@ -123,11 +123,11 @@ class Shop:
 
         async def steadily():
             async with contextlib.AsyncExitStack() as stack:
-                plain, *sticky = [await stack.enter_async_context(browser(is_sticky=number > 0)) for number in range(21)]
+                plain, *sticky = [await stack.enter_async_context(browser(is_sticky=number > 0, headers=headers)) for number in range(21)]
                 urls, began_s, number = [proxy.clients for proxy in self.proxies.values()], time.monotonic(), 0
                 while True:
                     number += 1
-                    self.spawn(one(plain if number % 10 else sticky[number // 10 % 20], urls[number % 2]))
+                    self.spawn(one(plain if number % sticky_every else sticky[number // sticky_every % 20], urls[number % 2]))
                     with contextlib.suppress(TimeoutError):
                         await asyncio.wait_for(asyncio.Event().wait(), max(0.001, began_s + number / RATE - time.monotonic()))
 
@@ -146,14 +146,15 @@ class Shop:
 
 
 @contextlib.asynccontextmanager
-async def shop_behind(kind: str, folder: Path, checks=None, **split) -> AsyncIterator[Shop]:
+async def shop_behind(kind: str, folder: Path, checks=None, *, is_sticky=False, has_own_check=False, **split) -> AsyncIterator[Shop]:
     """Yields once every agent finds both sides healthy and both proxies configured."""
     async with contextlib.AsyncExitStack() as stack:
         consul = stack.enter_context(loopback_cluster(require_part("Consul"), servers=1))
         sides = await stack.enter_async_context(two_sides())
-        shop = Shop(folder, consul, sides, [stack.enter_context(running(kind, sides)) for _ in EDGES])
+        proxies = [stack.enter_context(running(kind, sides, is_sticky=is_sticky, has_own_check=has_own_check)) for _ in EDGES]
+        shop = Shop(folder, consul, sides, proxies)
         stack.push_async_callback(shop.close)
-        defaults = {} if "balance" in split else {"rollout": ROLLOUT, **({"counts": "none"} if kind == "nginx" else {})}
+        defaults = {} if "balance" in split else {"rollout": ROLLOUT}
         shop.configure(defaults | split, checks)
         for node in NODES:
             shop.start(node)

@@ -21,14 +21,20 @@ from tests.servers.nginx import NginxServer
 from tests.servers.traefik import TraefikServer
 
 SIDES = ("blue", "green")
+GRPC = {"Content-Type": "application/grpc"}
+ROUTER = {"rule": "PathPrefix(`/`)", "service": "shop", "entryPoints": ["web"]}
 
 
 class Side:
-    """Answers with its name. `fault` is "500", "hangs" or "slow", and affects every `every`-th request, but never /health."""
+    """Answers with its name. /health is for quorate's checks, /ready for the proxy's, and /ws is a WebSocket.
+
+    `fault` is an HTTP status, "grpc", "breaks", "hangs" or "slow", and affects every `every`-th of the other requests.
+    """
 
     def __init__(self, name):
         self.name, self.port = name, free_port()
         self.fault, self.every, self.is_healthy = "", 1, True
+        self.is_ready = True
         self.requests = self.errors = self.open = 0
         self.release = asyncio.Event()
         """Ends the requests for /long."""
@@ -38,17 +44,34 @@ class Side:
     async def _answer(self, request):
         if request.path == "/health":
             return web.Response(status=200 if self.is_healthy else 503)
+        if request.path == "/ready":
+            return web.Response(status=200 if self.is_ready else 503)
         self.requests += 1
         self.open += 1
         try:
+            if request.path == "/ws":
+                socket = web.WebSocketResponse()
+                await socket.prepare(request)
+                await socket.receive()
+                return socket
             fault = self.fault if self.requests % self.every == 0 else ""
             self.errors += bool(fault)
             if request.path == "/long" or fault in ("hangs", "slow"):
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self.release.wait(), 0.4 if fault == "slow" else 600)
-            return web.Response(status=500 if fault == "500" else 200, text=self.name)
+            if fault == "breaks":
+                return await self._break_off(request)
+            headers = {"Grpc-Status": "13"} if fault == "grpc" else {}
+            return web.Response(status=int(fault) if fault.isdigit() else 200, text=self.name, headers=headers)
         finally:
             self.open -= 1
+
+    async def _break_off(self, request):
+        response = web.StreamResponse(headers={"Content-Length": "100000"})
+        await response.prepare(request)
+        await response.write(b"x" * 20000)
+        request.transport.close()
+        return response
 
     async def start(self):
         self._runner = web.ServerRunner(web.Server(self._answer, access_log=None, handler_cancellation=True), shutdown_timeout=0.1)
@@ -62,7 +85,8 @@ class Side:
         await self._site.stop()
 
     async def stop(self):
-        await self._runner.cleanup()
+        if self._runner.server is not None:
+            await self._runner.cleanup()
 
 
 @contextlib.asynccontextmanager
@@ -78,17 +102,17 @@ async def two_sides() -> AsyncIterator[dict[str, Side]]:
 class WeightedTraefik(TraefikServer):
     kind = "traefik_file"
 
-    def __init__(self, ports: Mapping[str, int]):
+    def __init__(self, ports: Mapping[str, int], *, is_sticky=False, has_own_check=False):
+        self._check = {"healthCheck": {"path": "/ready", "interval": "1s", "timeout": "20s"}} if has_own_check else {}
         super().__init__(require_part("Traefik"), self.services(ports), "--metrics.prometheus=true", watches_folder=True)
         self.clients = f"http://127.0.0.1:{self.web_port}"
         self.options = {"path": str(self.directory / "shop.yaml"), "service": "shop", "services": {side: side for side in SIDES}}
-        self.options |= {"api": self.url, "sticky": True}
+        self.options |= {"api": self.url, "sticky": is_sticky}
 
-    @staticmethod
-    def services(ports):
-        services = {side: {"loadBalancer": {"servers": [{"url": f"http://127.0.0.1:{port}"}]}} for side, port in ports.items()}
-        router = {"rule": "PathPrefix(`/`)", "service": "shop", "entryPoints": ["web"]}
-        return yaml.safe_dump({"http": {"routers": {"shop": router}, "services": services}})
+    def services(self, ports, routers=None, **others):
+        sides = {side: {"loadBalancer": {"servers": [{"url": f"http://127.0.0.1:{port}"}], **self._check}} for side, port in ports.items()}
+        sections = {"routers": {"shop": ROUTER} if routers is None else routers, "services": sides | others}
+        return yaml.safe_dump({"http": {name: section for name, section in sections.items() if section}})
 
 
 class WeightedHAProxy(HAProxyServer):
@@ -96,9 +120,11 @@ class WeightedHAProxy(HAProxyServer):
 
     kind = "haproxy"
 
-    def __init__(self, ports: Mapping[str, int]):
+    def __init__(self, ports: Mapping[str, int], *, is_sticky=False, has_own_check=False):
         super().__init__(require_part("HAProxy"), {"b1": ports["blue"], "b2": ports["blue"], "g1": ports["green"]})
-        self.backend = "  balance roundrobin\n  retries 0\n  cookie side insert indirect\n"
+        self.backend = "  balance roundrobin\n  retries 0\n  timeout tunnel 1h\n"
+        self.backend += "  cookie side insert indirect\n" * is_sticky
+        self.backend += "  option httpchk GET /ready\n  timeout check 20s\n  default-server check inter 500ms\n" * has_own_check
         self.backend += "  timeout server 8s\n  http-request set-timeout server 1h if { path /long }\n"
         self.backend += "".join(f"  server {name} 127.0.0.1:{port} cookie {name}\n" for name, port in self.servers.items())
         self.servers, self.mode = {}, "http"
@@ -111,11 +137,16 @@ class WeightedNginx(NginxServer):
 
     kind = "nginx"
 
-    def __init__(self, ports: Mapping[str, int]):
+    def __init__(self, ports: Mapping[str, int], **_):
         super().__init__(require_part("nginx"), "http")
-        self.file.write_text(f"{HEADER}upstream app {{ server 127.0.0.1:1 down; }}\n", encoding="utf-8")
+        self.access_log = self.directory / "app.log"
+        upgrade = "proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;"
+        locations = f"access_log {self.access_log} quorate_app; location /ws {{ proxy_pass http://app; {upgrade} }} location / "
+        self.config.write_text(self.config.read_text(encoding="utf-8").replace("location / ", locations), encoding="utf-8")
+        self.file.write_text(f"{HEADER}upstream app {{ server 127.0.0.1:1 down; }}\nlog_format quorate_app -;\n", encoding="utf-8")
         self.clients = f"http://127.0.0.1:{self.port}"
         self.options = {"path": str(self.file), "upstream": "app", "listen": self.told_at[0], "reload": [*self.command, "-s", "reload"]}
+        self.options["access_log"] = str(self.access_log)
         self.options["servers"] = {side: [f"127.0.0.1:{port}"] for side, port in ports.items()}
 
 
@@ -123,8 +154,8 @@ PROXIES: Mapping[str, Any] = {"traefik": WeightedTraefik, "haproxy": WeightedHAP
 
 
 @contextlib.contextmanager
-def running(kind: str, sides: Mapping[str, Side]) -> Iterator[Any]:
-    with PROXIES[kind]({name: side.port for name, side in sides.items()}) as proxy:
+def running(kind: str, sides: Mapping[str, Side], **settings: bool) -> Iterator[Any]:
+    with PROXIES[kind]({name: side.port for name, side in sides.items()}, **settings) as proxy:
         proxy.start()
         if kind == "nginx":
             eventually((proxy.directory / "nginx.pid").exists)
@@ -140,9 +171,9 @@ async def fetch(session: aiohttp.ClientSession, url: str, timeout_s: float = 30)
         return type(error).__name__
 
 
-def browser(*, is_sticky: bool = False) -> aiohttp.ClientSession:
+def browser(*, is_sticky: bool = False, headers: Mapping[str, str] | None = None) -> aiohttp.ClientSession:
     cookies = aiohttp.CookieJar(unsafe=True) if is_sticky else aiohttp.DummyCookieJar()
-    return aiohttp.ClientSession(cookie_jar=cookies, connector=aiohttp.TCPConnector(limit=0))
+    return aiohttp.ClientSession(cookie_jar=cookies, headers=headers, connector=aiohttp.TCPConnector(limit=0))
 
 
 async def answers(url: str, count: int) -> Counter[str]:

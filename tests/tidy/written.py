@@ -121,7 +121,7 @@ def files() -> Mapping[str, str]:
         "docs/checks.md": {"checks": table()},
         "docs/check-types.md": {kind.kind: measurement_table(kind) for kind in kinds() if kind.measurements},
         "docs/routing.md": {"followers": follower_table()},
-        "docs/rollouts.md": {"example": example_files("rollout", "compose.yaml", "quorate.yaml", "deploy.sh")},
+        "docs/rollouts.md": {"example": example_files("rollout", "compose.yaml", "routes.yaml", "quorate.yaml", "deploy.sh")},
         "docs/metrics.md": {"metrics": metric_table()},
         "docs/commands.md": {"commands": command_reference()},
     }

@@ -8,27 +8,26 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
-from typing import ClassVar
+from dataclasses import replace
 
 from agent.configuration.section import Name, Section
-from agent.configuration.traffic import Steps
+from agent.configuration.traffic import Split, Steps
 from agent.coordination.traffic import SplitKeys
-from agent.decision.canary import Comparison, Counts, Margins
-from agent.decision.rollout import Judgement, Outcome, StepRules, StepView, judge_step
+from agent.decision.canary import Counts, Margins
+from agent.decision.rollout import Judgement, Outcome, StepRules, StepView, judge_drain, judge_step
 from agent.decision.traffic import ALL, LastRollout, TrafficRecord, stored_record
 from agent.jobs.contract import JobAborted, JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
 from agent.jobs.record import Place, Step
 from agent.jobs.rollouts.observer import StepObserver, reports_for, unconfirmed
+from agent.jobs.rollouts.results import RolloutResults, StepResult, counts_text, limitations, success_text
 from agent.jobs.rules import BEAT_S
 from agent.reporting.job_status import JobOutcome
 from agent.reporting.status import lasting
-from agent.reporting.traffic_status import CONFIRM_S
+from agent.reporting.traffic_status import CONFIRM_S, SETTLE_S
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.option_types import Duration
 from agent.toolkit.units import format_duration
-from agent.toolkit.words import counted
 from agent.traffic.split import TrafficSplit
 
 POLL_S = 0.25
@@ -44,32 +43,6 @@ class RolloutParameters(Section):
     to: Name | None = None
     steps: Steps | None = None
     hold: Duration | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class StepResult:
-    """`counts` is None if nothing was counted."""
-
-    may_grow: ClassVar[bool] = True
-    percent: int
-    has_passed: bool
-    counts: Comparison | None
-
-
-@dataclass(frozen=True, slots=True)
-class RolloutResults:
-    """The settings at the start, and the steps so far. `serial` is that of the record on which the plan was based."""
-
-    may_grow: ClassVar[bool] = True
-    new: str
-    old: str
-    serial: int
-    percents: tuple[int, ...]
-    hold_s: float
-    patience_s: float
-    drain_s: float
-    margins: Margins | None
-    steps: tuple[StepResult, ...] = ()
 
 
 Context = JobContext[RolloutResults]
@@ -105,9 +78,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             raise JobRefused(f"{old} is not healthy ({old_side.sentence}), so there is nothing to compare with or return to. {way_out}")
         if hold_s >= settings.patience:
             raise JobRefused(f"hold must be shorter than rollout.patience ({format_duration(settings.patience)})")
-        margins = (
-            None if section.counts == "none" else Margins(settings.more_errors, settings.more_slow if section.compares_latency else None)
-        )
+        margins = _margins(section)
         percents = given.steps or settings.steps
         percents = (0, ALL) if percents == (ALL,) and margins is not None else percents
         limit_s = settings.patience + settings.drain + LIMIT_MARGIN_S
@@ -119,14 +90,14 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         )
         results = RolloutResults(new, old, record.serial, percents, hold_s, settings.patience, settings.drain, margins)
         durations = f"each step lasts at least {lasting(hold_s)}, and draining up to {lasting(settings.drain)}"
-        lines = (*(step.title for step in steps), durations, *_limitations(margins))
+        lines = (*(step.title for step in steps), durations, *limitations(results))
         return Plan(steps, results, undo=(Step("roll_back", "roll back", Place.ANY, limit_s),), lines=lines)
 
     # -------------------------------------------------------------- steps
 
     async def prepare(self, context: Context) -> None:
         results = context.results
-        context.conclude("", _limitations(results.margins))
+        context.conclude("", limitations(results))
         async for record, view in self._observe(context, self._rules(results, 0), is_preparing=True):
             sides, reports = self._split.sides().values(), reports_for(self._split, record)
             problems = [f"{node}: {reason}" for node, report in reports.items() for reason in report.missing.values()]
@@ -146,38 +117,37 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         rules = self._rules(results, results.percents[place])
         async for _, view in self._observe(context, rules):
             judgement = judge_step(rules, view)
+            counts = counts_text(rules, view.counts)
             if judgement.outcome is not Outcome.WAIT:
                 result = StepResult(rules.percent, judgement.outcome is Outcome.PASS, view.counts)
-                context.record(replace(results, steps=(*results.steps[:place], result)))
-                context.event(f"{_counts_text(rules, view.counts)}: {'passed' if result.has_passed else 'not passed'}")
+                unobserved = tuple(sorted({*results.unobserved, *view.unobserved}))
+                context.record(replace(results, steps=(*results.steps[:place], result), unobserved=unobserved))
+                context.event(f"{rules.percent} %, {counts}: {'passed' if result.has_passed else 'not passed'}")
                 return self._end(rules, view, judgement)
             left = f"{lasting(rules.hold_s - view.held_s)} to go" if view.held_s < rules.hold_s else ""
-            context.progress("; ".join(filter(None, (_counts_text(rules, view.counts).partition(", ")[2], left, judgement.reason))))
+            context.progress("; ".join(filter(None, (counts, left, judgement.reason))))
         return None
 
     async def drain(self, context: Context) -> None:
         results = context.results
-        rules = replace(self._rules(results, ALL), hold_s=0.0, needs_proof=False)
-        async for record, view in self._observe(context, rules):
-            if (judgement := judge_step(rules, view)).outcome is Outcome.ROLL_BACK or view.elapsed_s > rules.patience_s + results.drain_s:
-                raise JobFailed(f"while {rules.old} was drained, {judgement.reason}")
-            known = [report.open_requests.get(rules.old) for report in reports_for(self._split, record).values()]
-            remaining = None if None in known else sum(filter(None, known))
-            if not view.unconfirmed and view.is_new_healthy and (remaining == 0 or view.held_s >= results.drain_s):
-                if remaining:
-                    context.event(f"{rules.old} still has {counted(remaining, 'open request')} after {lasting(results.drain_s)}")
+        rules = self._rules(results, ALL)
+        async for _, view in self._observe(context, rules):
+            judgement = judge_drain(rules, view, results.drain_s)
+            if judgement.outcome is Outcome.ROLL_BACK:
+                raise JobFailed(f"stopped while draining {rules.old}: {judgement.reason}")
+            if judgement.outcome is Outcome.PASS:
+                context.record(replace(results, open_requests=view.open_requests))
                 return
-            left = f"{lasting(max(0.0, results.drain_s - view.held_s))} to go"
-            context.progress(judgement.reason if view.unconfirmed or not view.is_new_healthy else left)
+            context.progress(judgement.reason or f"{lasting(max(0.0, results.drain_s - view.held_s))} to go")
 
     async def activate(self, context: Context) -> None:
         results = context.results
         record = await self._write(context, ALL, is_final=True)
         if missing := await self._await_proxies(context, record):
-            raise JobUndecided(
-                f"{results.new} is active, but keep {results.old} running, because these proxies may fall back to it: {missing}"
-            )
-        context.conclude(f"{results.new} has all traffic; {results.old} is drained and may be stopped", _limitations(results.margins))
+            raise JobUndecided(f"{results.new} is active, but keep {results.old} running. These proxies have not confirmed it: {missing}")
+        if not (side := self._split.sides()[results.new]).is_healthy:
+            raise JobUndecided(f"{results.new} is active but not healthy ({side.sentence}), so keep {results.old} running")
+        context.conclude(success_text(results), limitations(results))
 
     async def roll_back(self, context: Context) -> None:
         results, began = context.results, self.host.clock.now()
@@ -190,12 +160,26 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         if record.is_provisional and record.weights[results.new] and self._split.sides()[results.old].is_healthy is False:
             way_out = f"quorate traffic {self.subject} --set {results.new}=100"
             raise JobFailed(f"{results.old} is unhealthy, and gets all traffic only when it has recovered. To prevent that: {way_out}")
-        if missing := await self._await_proxies(context, await self._write(context, 0, is_final=True)):
-            raise JobFailed(f"these proxies may still send traffic to {results.new}: {missing}")
+        final = await self._write(context, 0, is_final=True)
+        await self._confirm_rollback(context, final)
         took_s = observer_elapsed_s(began, self.host.clock.now())
+        if not record.weights[results.old]:
+            await asyncio.sleep(SETTLE_S)
+            await self._confirm_rollback(context, final)
         context.conclude("", (f"{results.old} has all traffic; every proxy confirmed that after {took_s:.1f} s",))
 
     # -------------------------------------------------------------- their parts
+
+    async def _confirm_rollback(self, context: Context, record: TrafficRecord) -> None:
+        """Raises JobFailed unless every proxy serves its clients from the old side, and that side is healthy."""
+        results = context.results
+        missing = await self._await_proxies(context, record)
+        if outages := [f"{node} ({report.outage})" for node, report in reports_for(self._split, record).items() if report.outage]:
+            raise JobFailed(f"clients still get errors from these proxies: {'; '.join(outages)}")
+        if missing:
+            raise JobFailed(f"these proxies may still send traffic to {results.new}: {missing}")
+        if not (side := self._split.sides()[results.old]).is_healthy:
+            raise JobFailed(f"{results.old} has all traffic, but is not healthy ({side.sentence})")
 
     def _rules(self, results: RolloutResults, percent: int) -> StepRules:
         """The proof is needed before the new side gets all traffic. In a blue-green rollout it can only come afterwards."""
@@ -277,18 +261,13 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         return "; ".join(f"{node} ({reason})" for node, reason in unconfirmed(self._split, record).items())
 
 
-def _limitations(margins: Margins | None) -> tuple[str, ...]:
-    if margins is None:
-        return ("only the checks are used; errors and latency are not compared (counts: none)",)
-    return () if margins.slow is not None else ("latency is not compared; that needs Traefik's counters or counts.slow",)
-
-
-def _counts_text(rules: StepRules, counts: Comparison | None) -> str:
-    def side(name: str, each: Counts) -> str:
-        slow = f" and {each.slow:,} slow" if rules.margins is not None and rules.margins.slow is not None else ""
-        return f"{name} {counted(each.errors, 'error')}{slow} in {each.requests:,}"
-
-    if counts is None:
-        return f"{rules.percent} %"
-    new = [side(rules.new, counts.new)] if rules.percent else []
-    return f"{rules.percent} %, {'; '.join((*new, side(rules.old, counts.old)))}{' at its last step' * (rules.percent == ALL)}"
+def _margins(section: Split) -> Margins | None:
+    if section.counts == "none":
+        return None
+    settings = section.rollout
+    counts_client_errors = section.counts is None or section.counts.client_errors is not None
+    return Margins(
+        errors=settings.more_errors,
+        slow=settings.more_slow if section.compares_latency else None,
+        client_errors=settings.more_client_errors if counts_client_errors else None,
+    )

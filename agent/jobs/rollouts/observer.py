@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from actions.base import ActionError
 from agent.configuration.traffic import PrometheusCounts
@@ -40,9 +40,17 @@ def unconfirmed(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, str]
             reasons[node] = "its agent has not confirmed the weights"
         elif record.is_provisional and (age_s or 0) > STALE_S:
             reasons[node] = "its agent has stopped reporting"
-        elif report.problem or report.actual != record.weights:
+        elif report.problem or report.wanted != record.weights:
             reasons[node] = report.problem or "its proxy has other weights"
     return reasons
+
+
+def _unobserved(reports: Mapping[str, ProxyReport]) -> Iterator[str]:
+    for node, report in reports.items():
+        if report.unobserved is not None:
+            yield from report.unobserved
+        elif report.counts:
+            yield f"4xx responses, gRPC statuses and the proxy's own errors on {node}, whose agent needs an upgrade"
 
 
 class StepObserver:
@@ -51,6 +59,7 @@ class StepObserver:
     def __init__(self, split: TrafficSplit, clock: Clock, rules: StepRules, record: TrafficRecord, baseline: Counts | None) -> None:
         self._split, self._clock, self._rules, self._record, self._baseline = split, clock, rules, record, baseline
         self._began = self._last_confirmed = clock.now()
+        self._last_response: Instant | None = None
         self._first_confirmed: Instant | None = None
         self._samples: deque[tuple[Instant, Comparison]] = deque(maxlen=MAX_SAMPLES)
         self._queried: tuple[Instant, tuple[Comparison | None, Comparison | None, str]] | None = None
@@ -63,15 +72,22 @@ class StepObserver:
         held_s = 0.0 if self._first_confirmed is None else observer_elapsed_s(self._first_confirmed, now)
         section = split.section.counts
         counted = await self._from_prometheus(section, held_s) if isinstance(section, PrometheusCounts) else self._from_reports(reports)
+        new_down = (f"{node}: {reason}" for node, report in reports.items() if (reason := report.unavailable(rules.new)))
+        is_old_down = bool(reports) and all(rules.old in report.down for report in reports.values())
+        open_requests = [report.open_requests[rules.old] for report in reports.values() if rules.old in report.open_requests]
         return StepView(
             observer_elapsed_s(self._began, now),
             held_s,
             sides[rules.new].is_healthy,
-            sides[rules.old].is_healthy,
+            False if is_old_down else sides[rules.old].is_healthy,
             *counted,
             unconfirmed=missing,
             unconfirmed_s=observer_elapsed_s(self._last_confirmed, now),
             fallen_back=tuple(node for node, report in reports.items() if report.abandoned_job == self._record.job),
+            new_down=next(new_down, ""),
+            silent_s=observer_elapsed_s(self._last_response, self._clock.now()) if self._last_response else 0.0,
+            open_requests=sum(open_requests) if len(open_requests) == len(split.nodes) else None,
+            unobserved=tuple(_unobserved(reports)),
         )
 
     def _compared(self, new: Counts, old: Counts) -> Comparison:
@@ -85,6 +101,8 @@ class StepObserver:
             sum((each.counts.get(side, Counts()) for each in reports.values()), Counts()) for side in (self._rules.new, self._rules.old)
         )
         now, samples = self._clock.now(), self._samples
+        if not samples or samples[-1][1].new != new:
+            self._last_response = now
         samples.append((now, Comparison(new, old)))
         while len(samples) > 1 and observer_elapsed_s(samples[1][0], now) >= RECENT_S:
             samples.popleft()

@@ -32,14 +32,16 @@ class _Answer(BaseModel):
 
 async def query_counts(section: PrometheusCounts, side: str, window_s: float) -> Counts:
     """Raises ActionError. An empty result is an error, because missing data must not pass for the absence of errors."""
-    headers, numbers = await read_headers(section.headers_file, TIMEOUT_S), []
-    for key, query in (("requests", section.requests), ("errors", section.errors), ("slow", section.slow)):
+    headers = await read_headers(section.headers_file, TIMEOUT_S)
+    queries = {"requests": section.requests, "errors": section.errors, "slow": section.slow, "client_errors": section.client_errors}
+    numbers = {}
+    for key, query in queries.items():
         if query is not None:
             text = query.replace("{side}", side).replace("{window}", f"{max(1, math.floor(window_s))}s")
             url = f"{section.prometheus.rstrip('/')}/api/v1/query?{urlencode({'query': text})}"
             response = await exchange("Prometheus", Request("GET", url, tls=section.client_tls), headers, TIMEOUT_S)
-            numbers.append(_number(response.status, response.text, f"counts.{key} for {side}"))
-    return Counts(*numbers)
+            numbers[key] = _number(response.status, response.text, f"counts.{key} for {side}")
+    return Counts(**numbers)
 
 
 def _number(status: int, text: str, what: str) -> int:

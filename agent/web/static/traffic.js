@@ -50,8 +50,8 @@ function sideLine(side) {
 }
 
 function proxyLine(proxy) {
-  const level = proxy.problem ? "fair" : proxy.is_reporting ? "good" : "unknown";
+  const level = proxy.outage ? "bad" : proxy.problem ? "fair" : proxy.is_reporting ? "good" : "unknown";
   const remark = proxy.problem || (proxy.is_reporting ? "" : "last report");
-  const text = element("span", `${weightsText(proxy.weights)}${remark && ` (${remark})`}`, proxy.problem ? "fair" : null);
+  const text = element("span", `${weightsText(proxy.weights)}${remark && ` (${remark})`}`, proxy.problem ? level : null);
   return within("li", null, symbol(level), element("strong", `proxy on ${proxy.node}`), text);
 }

@@ -6,10 +6,9 @@ services:
       - --api.insecure=true                      # the API and the metrics are on port 8080, which is not published
       - --metrics.prometheus=true
       - --global.checknewversion=false
-      - --providers.docker.exposedbydefault=false
-      - --providers.file.directory=/weights
+      - --providers.file.directory=/dynamic
     ports: ["${PORT:-8000}:80"]
-    volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro", "weights:/weights:ro"]
+    volumes: ["weights:/dynamic", "./routes.yaml:/dynamic/routes.yaml:ro"]
     depends_on: [quorate]
     restart: unless-stopped
 
@@ -20,22 +19,10 @@ services:
 
   blue:
     image: ${blue_image:-traefik/whoami}
-    labels:
-      traefik.enable: "true"
-      traefik.http.services.blue.loadbalancer.server.port: "80"
-      traefik.http.routers.shop.rule: PathPrefix(`/`)
-      traefik.http.routers.shop.entrypoints: web
-      traefik.http.routers.shop.service: shop@file
     restart: unless-stopped
 
   green:
     image: ${green_image:-traefik/whoami}
-    labels:                                      # both sides define the same router, so either can be stopped
-      traefik.enable: "true"
-      traefik.http.services.green.loadbalancer.server.port: "80"
-      traefik.http.routers.shop.rule: PathPrefix(`/`)
-      traefik.http.routers.shop.entrypoints: web
-      traefik.http.routers.shop.service: shop@file
     restart: unless-stopped
 
 volumes:

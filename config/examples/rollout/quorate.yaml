@@ -6,6 +6,7 @@ nodes:
 checks:                                                 # directly at each side, not through the proxy
   blue: {type: http, url: "http://blue/health", severity: info}     # info: the idle side may be stopped
   green: {type: http, url: "http://green/health", severity: info}
+  traefik: {type: tcp, address: "traefik:80"}
 traffic:
   shop:
     sides:
@@ -15,6 +16,6 @@ traffic:
     traefik_file:
       path: /var/lib/quorate-proxy/shop.yaml
       service: shop
-      services: {blue: blue@docker, green: green@docker}
+      services: {blue: blue, green: green}
       api: http://traefik:8080
     rollout: {steps: [5, 25, 50, 100], hold: 1m}

@@ -1,4 +1,5 @@
 import asyncio
+import csv
 
 import pytest
 
@@ -13,7 +14,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 def haproxy(sides):
-    with running("haproxy", sides) as server:
+    with running("haproxy", sides, is_sticky=True) as server:
         yield server
 
 
@@ -23,13 +24,13 @@ def weights_of(haproxy, **options):
 
 async def test_each_side_gets_its_share_whatever_its_number_of_servers(haproxy, sides):
     proxy = weights_of(haproxy)
-    assert await proxy.read() == ProxyState({"blue": 67, "green": 33})
+    assert await proxy.read() == ProxyState({"blue": 67, "green": 33}, open_requests={"blue": 0, "green": 0})
     await proxy.update({"blue": 95, "green": 5})
     await sides["green"].refuse()
     found = await answers(haproxy.clients, 200)
     assert found["blue"] in range(188, 193)
-    assert await proxy.read() == ProxyState({"blue": 95, "green": 5})
-    assert await proxy.counters(None) == {"blue": Counters(found["blue"], 0, 0, 0), "green": Counters(found["503"], found["503"], 0, 0)}
+    assert (await proxy.read()).weights == {"blue": 95, "green": 5}
+    assert (await proxy.counters(None)).sides == {"blue": Counters(found["blue"]), "green": Counters(found["503"], found["503"])}
 
 
 async def test_a_sticky_client_leaves_a_side_at_0_whose_open_request_finishes(haproxy, sides):
@@ -40,18 +41,46 @@ async def test_a_sticky_client_leaves_a_side_at_0_whose_open_request_finishes(ha
         request = asyncio.create_task(fetch(session, f"{haproxy.clients}/long"))
         await eventually_async(lambda: sides["green"].open)
         await proxy.update({"blue": 100, "green": 0})
-        assert (await fetch(session, haproxy.clients), (await proxy.counters(None))["green"].open_requests) == ("blue", 1)
+        assert (await fetch(session, haproxy.clients), (await proxy.read()).open_requests["green"]) == ("blue", 1)
         sides["green"].release.set()
         assert await request == "green"
 
 
-async def test_a_server_that_an_operator_drains_stays_so(haproxy):
-    proxy = weights_of(haproxy)
-    await proxy.update({"blue": 100, "green": 0})
+def states(haproxy):
+    rows = csv.DictReader(haproxy.said("show stat app 4 -1").strip().splitlines())
+    return [row["status"] for row in rows]
+
+
+async def test_a_server_that_an_operator_drains_stays_so_until_it_is_set_to_ready(haproxy):
     haproxy.said("set server app/b2 state drain")
-    before = haproxy.said("show servers state app").splitlines()[3].split()[:9]
-    await proxy.update({"blue": 100, "green": 0})
-    assert haproxy.said("show servers state app").splitlines()[3].split()[:9] == before
+    await weights_of(haproxy).update({"blue": 0, "green": 100})
+    assert states(haproxy) == ["MAINT", "MAINT", "no check"]
+    await weights_of(haproxy).update({"blue": 50, "green": 50})
+    assert states(haproxy) == ["no check", "DRAIN", "no check"]
+    assert (await answers(haproxy.clients, 100))["blue"] in range(48, 53)
+
+    await weights_of(haproxy).update({"blue": 0, "green": 100})
+    haproxy.said("set server app/b2 state ready")
+    await weights_of(haproxy).update({"blue": 0, "green": 100})
+    await weights_of(haproxy).update({"blue": 100, "green": 0})
+    assert states(haproxy) == ["no check", "no check", "MAINT"]
+
+
+async def test_a_side_whose_only_server_is_drained_is_missing(haproxy):
+    proxy = weights_of(haproxy)
+    await proxy.update({"blue": 50, "green": 50})
+    haproxy.said("set server app/g1 state drain")
+    state = await proxy.read()
+    assert (state.weights, set(state.missing)) == ({"blue": 100, "green": 0}, {"green"})
+
+
+@pytest.mark.parametrize(("fault", "errors", "client_errors"), [("404", 0, 10), ("breaks", 10, 0)])
+async def test_failures_without_a_5xx_are_counted(haproxy, sides, fault, errors, client_errors):
+    proxy = weights_of(haproxy)
+    await proxy.update({"blue": 0, "green": 100})
+    sides["green"].fault = fault
+    await answers(haproxy.clients, 10)
+    assert (await proxy.counters(None)).sides["green"] == Counters(10, errors, client_errors=client_errors)
 
 
 async def test_mistakes_in_the_setup_are_named(haproxy):

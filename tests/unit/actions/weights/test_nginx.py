@@ -1,7 +1,7 @@
 import pytest
 
 from actions.base import ActionError
-from actions.weights.base import ProxyState
+from actions.weights.base import Counters, ProxyState
 from actions.weights.nginx import NginxWeightOptions, NginxWeights
 from tests.polling import eventually_async
 from tests.servers.weighted_proxies import answers, running
@@ -28,6 +28,38 @@ async def test_weights_are_applied_and_read_back_without_needless_reloads(nginx)
     workers = nginx.workers
     await weights_of(nginx, settings={"keepalive": "4"}).update({"blue": 95, "green": 5})
     assert nginx.workers == workers
+
+
+async def test_requests_are_counted_in_the_access_log_across_a_rotation(nginx, sides):
+    proxy = weights_of(nginx)
+    await proxy.update({"blue": 0, "green": 100})
+    await proxy.counters(None)
+    expected = {
+        "": Counters(2),
+        "404": Counters(4, client_errors=2),
+        "500": Counters(6, 2, client_errors=2),
+        "grpc": Counters(8, 4, client_errors=2),
+        "breaks": Counters(10, 6, client_errors=2),
+        "slow": Counters(12, 6, slow=2, client_errors=2),
+    }
+    for fault, counters in expected.items():
+        nginx.access_log.rename(nginx.directory / f"app.log.{fault}")
+        nginx.reload()
+        sides["green"].fault = fault
+        await answers(nginx.clients, 2)
+        await eventually_async(lambda: nginx.access_log.read_text().count("\n") == 2)
+        assert (await proxy.counters(0.3 if fault == "slow" else None)).sides == {"blue": Counters(), "green": counters}
+
+
+async def test_an_attempt_that_nginx_repeats_on_the_other_side_is_an_error(nginx, sides):
+    proxy = weights_of(nginx)
+    await proxy.update({"blue": 5, "green": 95})
+    nginx.reload()
+    await proxy.counters(None)
+    await sides["green"].refuse()
+    assert await answers(nginx.clients, 1) == {"blue": 1}
+    await eventually_async(nginx.access_log.read_text)
+    assert (await proxy.counters(None)).sides == {"blue": Counters(1), "green": Counters(1, 1)}
 
 
 async def test_a_file_that_nginx_rejects_is_restored(nginx):

@@ -4,7 +4,7 @@ from actions.base import ActionError
 from actions.weights.base import Counters, ProxyState
 from actions.weights.traefik import TraefikWeightOptions, TraefikWeights
 from tests.polling import eventually_async
-from tests.servers.weighted_proxies import answers, browser, fetch, running
+from tests.servers.weighted_proxies import ROUTER, answers, browser, fetch, running
 
 pytestmark = pytest.mark.slow
 
@@ -21,18 +21,18 @@ def weights_of(traefik, **options):
 
 async def test_weights_are_applied_read_back_and_counted(traefik, sides):
     proxy = weights_of(traefik)
-    assert (await proxy.read(), await proxy.counters(0.3)) == (ProxyState(), {"blue": Counters(), "green": Counters()})
+    assert ((await proxy.read()).weights, (await proxy.counters(0.3)).sides) == ({}, {"blue": Counters(), "green": Counters()})
     await proxy.update({"blue": 95, "green": 5})
     sides["green"].fault, sides["green"].every = "500", 2
     assert await answers(traefik.clients, 200) == {"blue": 190, "green": 5, "500": 5}
     assert await proxy.read() == ProxyState({"blue": 95, "green": 5})
-    assert await proxy.counters(5.0) == {"blue": Counters(190), "green": Counters(10, 5)}
+    assert (await proxy.counters(5.0)).sides == {"blue": Counters(190, by_weight=190), "green": Counters(10, 5, by_weight=10)}
     with pytest.raises(ActionError, match="buckets: 100ms, 300ms, 1200ms, 5s"):
         await proxy.counters(0.25)
 
 
 async def test_a_sticky_client_leaves_a_side_at_0_which_may_then_be_removed(traefik, sides):
-    proxy = weights_of(traefik)
+    proxy = weights_of(traefik, sticky=True)
     await proxy.update({"blue": 50, "green": 50})
     async with browser(is_sticky=True) as session:
         (first,) = {await fetch(session, traefik.clients) for _ in range(6)}
@@ -45,6 +45,34 @@ async def test_a_sticky_client_leaves_a_side_at_0_which_may_then_be_removed(trae
 
         assert (await eventually_async(missing)).keys() == {first}
         assert await fetch(session, traefik.clients) == other
+
+
+async def test_an_outage_is_reported_exactly_when_no_working_router_leads_to_the_split(traefik, sides):
+    proxy = weights_of(traefik)
+    await proxy.update({"blue": 100, "green": 0})
+    ports = {name: side.port for name, side in sides.items()}
+    for dynamic, answer in (
+        (traefik.services(ports, {}), "404"),
+        (traefik.services(ports, {"shop": ROUTER | {"service": "outer"}}, outer={"mirroring": {"service": "shop"}}), "blue"),
+        (traefik.services(ports, {"shop": ROUTER | {"middlewares": ["absent"]}}), "404"),
+        (traefik.services(ports), "blue"),
+        (traefik.services({"green": ports["green"]}), "404"),
+    ):
+        traefik.change(dynamic)
+
+        async def is_reported(answer=answer):
+            return answer in await answers(traefik.clients, 1) and bool((await proxy.read()).outage) == (answer == "404")
+
+        await eventually_async(is_reported, what=dynamic)
+
+
+async def test_the_requests_of_a_side_with_its_own_router_are_not_divided_by_weight(traefik, sides):
+    direct = ROUTER | {"rule": "PathPrefix(`/blue`)", "service": "blue"}
+    traefik.change(traefik.services({name: side.port for name, side in sides.items()}, {"shop": ROUTER, "direct": direct}))
+    proxy = weights_of(traefik)
+    await proxy.update({"blue": 50, "green": 50})
+    await answers(f"{traefik.clients}/blue", 10)
+    assert (await proxy.counters(None)).sides["blue"] == Counters(10, by_weight=0)
 
 
 async def test_mistakes_in_the_setup_are_named(traefik, tmp_path):

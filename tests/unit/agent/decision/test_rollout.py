@@ -5,11 +5,13 @@ import numpy as np
 import pytest
 
 from agent.decision.canary import Comparison, Counts, Margins
-from agent.decision.rollout import Outcome, StepRules, StepView, judge_step
+from agent.decision.rollout import Outcome, StepRules, StepView, judge_drain, judge_step
 
-RULES = StepRules("green", "blue", 25, hold_s=300, patience_s=3600, margins=Margins(0.01, None))
+RULES = StepRules("green", "blue", 25, hold_s=300, patience_s=3600, margins=Margins(0.01, None, 0.1))
 CLEAN = StepView(310, 300, counts=Comparison(Counts(100), Counts(300)))
 BAD = Comparison(Counts(100, 50), Counts(300))
+SHORT = Comparison(Counts(660, by_weight=660), Counts(3000, by_weight=3000))
+EVEN = Comparison(Counts(200, by_weight=200), Counts(600, by_weight=600))
 SILENT = {"edge2": "no report from its agent"}
 
 
@@ -38,10 +40,58 @@ SILENT = {"edge2": "no report from its agent"}
         ({}, {"unconfirmed": SILENT, "unconfirmed_s": 29}, Outcome.WAIT),
         ({}, {"unconfirmed": SILENT, "unconfirmed_s": 30}, Outcome.ROLL_BACK),
         ({}, {"fallen_back": ("edge1",)}, Outcome.ROLL_BACK),
+        ({}, {"new_down": "edge1: no server is up", "held_s": 0}, Outcome.ROLL_BACK),
+        ({}, {"counts": Comparison(Counts(20, client_errors=20), Counts(60))}, Outcome.ROLL_BACK),
+        ({}, {"counts": Comparison(Counts(20, client_errors=12), Counts(60, client_errors=12))}, Outcome.WAIT),
+        ({}, {"counts": Comparison(Counts(20, client_errors=7), Counts(60, client_errors=12))}, Outcome.PASS),
+        ({}, {"counts": Comparison(Counts(900, 900), Counts(2700, 2700))}, Outcome.WAIT),
+        ({}, {"counts": Comparison(Counts(900, client_errors=900), Counts(2700, client_errors=2700))}, Outcome.WAIT),
+        ({}, {"counts": SHORT}, Outcome.ROLL_BACK),
+        ({}, {"counts": SHORT, "recent": SHORT, "held_s": 120}, Outcome.ROLL_BACK),
+        ({}, {"counts": SHORT, "held_s": 30}, Outcome.WAIT),  # long polls have not returned yet
+        ({}, {"counts": SHORT, "recent": EVEN}, Outcome.PASS),
+        ({}, {"counts": Comparison(Counts(660), Counts(3000))}, Outcome.PASS),  # sticky clients
+        ({"percent": 100}, {"silent_s": 100}, Outcome.WAIT),
+        ({"percent": 100}, {"silent_s": 30}, Outcome.PASS),
     ],
 )
 def test_a_step_is_judged(rules, view, outcome):
     assert judge_step(replace(RULES, **rules), replace(CLEAN, **view)).outcome is outcome
+
+
+@pytest.mark.parametrize(
+    ("view", "outcome"),
+    [
+        ({"held_s": 29}, Outcome.WAIT),
+        ({"held_s": 1, "open_requests": 0}, Outcome.PASS),
+        ({"open_requests": 20}, Outcome.PASS),
+        ({"unconfirmed": SILENT}, Outcome.WAIT),
+        ({"counts": BAD}, Outcome.ROLL_BACK),
+        ({"counts": BAD, "is_old_healthy": False}, Outcome.WAIT),
+    ],
+)
+def test_the_drain_never_passes_while_the_new_side_fails(view, outcome):
+    assert judge_drain(replace(RULES, percent=100), replace(CLEAN, **view), drain_s=30).outcome is outcome
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("percent", [5, 50])
+@pytest.mark.parametrize("share_of_404s", [0.02, 0.2, 0.6])
+def test_simulated_small_samples_of_a_good_version_are_rarely_rolled_back(percent, share_of_404s):
+    """Each step is evaluated after every 5 of its first 500 requests, which are divided at random."""
+    random = np.random.default_rng(1)
+    rules = replace(RULES, percent=percent)
+
+    def counts(requests):
+        totals = zip(requests.cumsum().tolist(), random.binomial(requests, share_of_404s).cumsum().tolist(), strict=True)
+        return [Counts(total, client_errors=bad, by_weight=total) for total, bad in totals]
+
+    def is_rolled_back():
+        new = random.binomial(5, percent / 100, 100)
+        views = (StepView(300, 300, counts=each) for each in map(Comparison, counts(new), counts(5 - new)))
+        return any(judge_step(rules, view).outcome is Outcome.ROLL_BACK for view in views)
+
+    assert sum(is_rolled_back() for _ in range(1000)) <= 3
 
 
 TICK_S, RUNS = 2, 200

@@ -38,6 +38,17 @@ def test_weights_for_other_sides_are_not_applied():
     assert record_problem(renamed, SplitState(), ON_GREEN)
 
 
+@pytest.mark.parametrize(
+    ("active", "weights"),
+    [("blue", {"blue": 0, "green": 0}), ("blue", {"blue": 101, "green": -1}), ("blue", {"blue": 50, "green; x": 50}), ("red", BLUE)],
+)
+def test_invalid_stored_weights_are_reported_and_never_reach_a_proxy(active, weights):
+    state = following(ON_GREEN)
+    shared = Shared(TrafficRecord(8, active, weights))
+    assert next_state(SPEC, state, shared, HEALTHY, 0) == state
+    assert record_problem(SPEC, state, shared)
+
+
 def test_a_node_falls_back_after_30_s_and_never_follows_that_rollout_again():
     state = following(CANARY)
     assert next_state(SPEC, state, CANARY, HEALTHY, 29.9).weights == QUARTER

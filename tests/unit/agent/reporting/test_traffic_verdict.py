@@ -2,8 +2,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.reporting.traffic_status import SideStatus, TrafficStatus
+import pytest
+
+from agent.notifications.troubles import standings_of
+from agent.reporting.status import Level
+from agent.reporting.traffic_status import ProxyStatus, SideStatus, TrafficStatus
 from agent.reporting.traffic_verdict import traffic_verdict
+from tests.unit.agent.reporting.samples import document
 
 SHOP = TrafficStatus("shop", (SideStatus("blue", 100, is_healthy=True), SideStatus("green", 0, is_healthy=True)), ())
 
@@ -20,3 +25,17 @@ def test_setting_the_weights_is_no_advice_for_a_full_disk() -> None:
     assert verdict.line == "traffic shop: this node cannot save the weights; cannot write shop.json: No space left on device"
     assert "state directory" in verdict.step.words
     assert not verdict.step.command
+
+
+@pytest.mark.parametrize(
+    "split",
+    [
+        replace(SHOP, sides=(SideStatus("blue", 100, is_healthy=False), SHOP.sides[1])),
+        replace(SHOP, proxies=(ProxyStatus("edge1", {}, 0, is_reporting=True, problem="no router", outage="no router"),)),
+    ],
+)
+def test_an_outage_pages_once(split: TrafficStatus) -> None:
+    conditions = standings_of(replace(document(), traffic=(split,)), {})
+    (found,) = (each for each in conditions if each.subject == "shop" and each.is_ill)
+    assert (found.event, found.level, found.is_urgent) == ("traffic.outage", Level.BAD, True)
+    assert found.is_selected_by(("traffic.at_risk",))

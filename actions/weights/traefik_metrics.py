@@ -1,0 +1,62 @@
+"""Counts each side's requests in Traefik's Prometheus metrics."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from actions.base import ActionError
+from actions.weights.base import Counters
+from actions.weights.statuses import GRPC_UNKNOWN, Result, grpc_result, http_result
+from agent.toolkit.units import format_duration
+
+if TYPE_CHECKING:
+    from prometheus_client.samples import Sample
+
+DURATIONS = "traefik_service_request_duration_seconds"
+STREAMS = ("websocket", "sse")
+"""A stream is counted when it ends, and its duration says nothing about latency."""
+
+
+def counters_in(metrics: str, services: Mapping[str, str], slow_s: float | None) -> Mapping[str, Counters]:
+    """A service has no series before its first request."""
+    from prometheus_client.parser import text_string_to_metric_families  # noqa: PLC0415 - only during a rollout
+
+    labels = [f'service="{name}"' for name in services.values()]
+    lines = "\n".join(line for line in metrics.splitlines() if line.startswith(DURATIONS) and any(each in line for each in labels))
+    try:
+        samples = [sample for family in text_string_to_metric_families(lines) for sample in family.samples]
+        return {side: _counters([s for s in samples if s.labels.get("service") == name], slow_s) for side, name in services.items()}
+    except (ValueError, KeyError, IndexError, OverflowError):
+        raise ActionError("Traefik did not return valid Prometheus metrics") from None
+
+
+def _counters(samples: list[Sample], slow_s: float | None) -> Counters:
+    results: Counter[Result] = Counter()
+    at_most: Counter[float] = Counter()
+    for sample in samples:
+        if sample.name == f"{DURATIONS}_count":
+            results[_result(sample.labels)] += round(sample.value)
+        elif sample.name == f"{DURATIONS}_bucket" and sample.labels.get("protocol") not in STREAMS:
+            at_most[float(sample.labels["le"])] += round(sample.value)
+    if at_most and slow_s is not None and slow_s not in at_most:
+        buckets = ", ".join(format_duration(bound_s) for bound_s in sorted(at_most) if math.isfinite(bound_s))
+        raise ActionError(f"rollout.slow is {format_duration(slow_s)}, but must be one of Traefik's histogram buckets: {buckets}")
+    return Counters(
+        requests=results.total(),
+        errors=results[Result.ERROR],
+        slow=0 if slow_s is None else at_most[math.inf] - at_most[slow_s],
+        client_errors=results[Result.CLIENT_ERROR],
+        unknown=results[Result.UNKNOWN],
+        by_weight=at_most[math.inf],
+    )
+
+
+def _result(labels: Mapping[str, str]) -> Result:
+    """Traefik records UNKNOWN for a gRPC call whose status is not among the headers, which includes successful calls."""
+    code = int(labels["code"])
+    if not labels.get("protocol", "").startswith("grpc") or code >= 100:
+        return http_result(code)
+    return Result.UNKNOWN if code == GRPC_UNKNOWN else grpc_result(code)

@@ -1,0 +1,88 @@
+"""What a rollout records, and how it is described. The text claims only what was observed."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import ClassVar
+
+from agent.decision.canary import Comparison, Counts, Margins
+from agent.decision.rollout import StepRules
+from agent.decision.traffic import ALL
+from agent.reporting.status import lasting
+from agent.toolkit.words import counted
+
+
+@dataclass(frozen=True, slots=True)
+class StepResult:
+    """`counts` is None if nothing was counted."""
+
+    may_grow: ClassVar[bool] = True
+    percent: int
+    has_passed: bool
+    counts: Comparison | None
+
+
+@dataclass(frozen=True, slots=True)
+class RolloutResults:
+    """The settings at the start, and the steps so far. `serial` is that of the record on which the plan was based."""
+
+    may_grow: ClassVar[bool] = True
+    new: str
+    old: str
+    serial: int
+    percents: tuple[int, ...]
+    hold_s: float
+    patience_s: float
+    drain_s: float
+    margins: Margins | None
+    steps: tuple[StepResult, ...] = ()
+    unobserved: tuple[str, ...] = ()
+    """The failures that the proxies could not count."""
+    open_requests: int | None = None
+    """Of the old side, after the drain. None if unknown."""
+
+
+def success_text(results: RolloutResults) -> str:
+    if results.open_requests is None:
+        old = f"has had no new requests for {lasting(results.drain_s)}, but the proxy does not report whether any are still open"
+    elif results.open_requests:
+        old = f"still has {counted(results.open_requests, 'open request')}, which stopping it would interrupt"
+    else:
+        old = "is drained and may be stopped"
+    return f"{results.new} has all traffic; {results.old} {old}"
+
+
+def limitations(results: RolloutResults) -> tuple[str, ...]:
+    margins = results.margins
+    unobserved = list(results.unobserved)
+    if margins is None:
+        unobserved.append("errors, latency, and whether clients reach the split at all; only health checks are used (counts: none)")
+    if margins is not None and margins.client_errors is None:
+        unobserved.append("4xx responses; that needs the proxy's counters or counts.client_errors")
+    if margins is not None and margins.slow is None:
+        unobserved.append("latency; that needs Traefik's counters, nginx's access_log or counts.slow")
+    if unknown := sum(step.counts.new.unknown for step in results.steps if step.counts is not None):
+        unobserved.append(f"the status of {counted(unknown, 'gRPC call')}, which the proxy did not record; `counts` can query Prometheus")
+    return tuple(f"not observed: {each}" for each in unobserved)
+
+
+def counts_text(rules: StepRules, counts: Comparison | None) -> str:
+    if counts is None or rules.margins is None:
+        return "no requests counted"
+    old = f"{rules.old} {_side_text(counts.old, rules.margins)}"
+    if rules.percent == ALL:
+        old += " at its last step"
+    return f"{rules.new} {_side_text(counts.new, rules.margins)}; {old}" if rules.percent else old
+
+
+def _side_text(counts: Counts, margins: Margins) -> str:
+    if not counts.requests:
+        return "no requests"
+    parts = [counted(counts.errors, "error")] if counts.errors or not counts.unknown else []
+    if counts.client_errors:
+        parts.append(counted(counts.client_errors, "client error"))
+    if counts.unknown:
+        parts.append(f"{counts.unknown:,} of unknown status")
+    if margins.slow is not None:
+        parts.append(f"{counts.slow:,} slow")
+    return f"{', '.join(parts)} in {counts.requests:,}"

@@ -1,0 +1,124 @@
+"""Rollouts and the status report what clients get from real proxies, although the sides' checks pass."""
+
+from __future__ import annotations
+
+import contextlib
+
+import aiohttp
+import pytest
+
+from tests.polling import eventually_async
+from tests.servers.traffic import BLUE, GREEN, ROLLOUT, shop_behind
+from tests.servers.weighted_proxies import GRPC, browser, fetch
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+KINDS = ("traefik", "haproxy", "nginx")
+HALF = ROLLOUT | {"steps": [50, 100]}
+
+
+async def outage_metric(shop):
+    async with aiohttp.ClientSession() as session, session.get(f"http://{shop.api['ops']}/metrics") as response:
+        lines = (await response.text()).splitlines()
+    return [float(line.split()[1]) for line in lines if line.startswith("quorate_traffic_outage")]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_404s_and_broken_responses_are_rolled_back_but_the_old_share_of_404s_passes(kind, tmp_path):
+    async with shop_behind(kind, tmp_path, rollout=HALF) as shop:
+        green = shop.sides["green"]
+        shop.send_traffic()
+        for green.fault, green.every in (("404", 1), ("breaks", 3)):
+            code, job = await shop.rollout()
+            assert (code, [step["has_passed"] for step in job["results"]["steps"]]) == (1, [False])
+            await shop.until_weights(BLUE)
+        for side in shop.sides.values():
+            side.fault = "404"
+            side.every = 5
+        code, job = await shop.rollout()
+        counts = job["results"]["steps"][0]["counts"]["new"]
+        assert (code, counts["client_errors"] / counts["requests"]) == (0, pytest.approx(0.2, abs=0.03))
+
+
+@pytest.mark.parametrize("kind", ["traefik", "nginx"])
+async def test_grpc_errors_are_rolled_back(kind, tmp_path):
+    async with shop_behind(kind, tmp_path, rollout=HALF) as shop:
+        shop.sides["green"].fault = "grpc"
+        shop.send_traffic(headers=GRPC)
+        code, job = await shop.rollout()
+        counts = job["results"]["steps"][0]["counts"]
+        assert (code, counts["new"]["errors"], counts["old"]["errors"]) == (1, counts["new"]["requests"], 0)
+
+
+@pytest.mark.parametrize("kind", ["traefik", "haproxy"])
+async def test_a_side_that_fails_the_proxys_own_check_is_rolled_back(kind, tmp_path):
+    async with shop_behind(kind, tmp_path, has_own_check=True, rollout=HALF | {"drain": "30m"}) as shop, browser() as session:
+        shop.spawn(fetch(session, f"{shop.proxies['edge1'].clients}/long", 600))
+        await eventually_async(lambda: shop.sides["blue"].open)
+        shop.send_traffic()
+        rollout = shop.spawn(shop.rollout())
+        await shop.until_step("drain blue")
+        shop.sides["green"].is_ready = False
+        assert (await rollout)[0] == 1
+        assert await shop.served_by() == [{"blue"}] * 2
+
+        code, job = await shop.rollout("--hold", "30m")
+        assert (code, [step["has_passed"] for step in job["results"]["steps"]]) == (1, [False])
+        assert (await shop.run("traffic", "shop", "--set", "green=100", "--force"))[0] == 3
+        assert (await shop.served_by(), await outage_metric(shop)) == ([{"503"}] * 2, [1])
+
+
+async def test_a_split_that_loses_its_router_is_an_outage_that_no_rollback_hides(tmp_path):
+    async with shop_behind("traefik", tmp_path, rollout=HALF | {"hold": "30m"}) as shop:
+        rollout = shop.spawn(shop.rollout())
+        await shop.until_weights({"blue": 50, "green": 50})
+        traefik = shop.proxies["edge2"]
+        traefik.change(traefik.services({name: side.port for name, side in shop.sides.items()}, routers={}))
+        code, job = await rollout
+        assert await shop.served_by() == [{"blue"}, {"404"}]
+        status = await shop.until(bool)
+        assert [bool(proxy.outage) for proxy in status.proxies] == [False, True]
+        assert (code, job["sentence"].endswith(f"edge2 ({status.proxies[1].outage})")) == (1, True)
+        assert not any("has all traffic" in line for line in job["report"])
+        assert await outage_metric(shop) == [1]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_open_websockets_are_not_called_drained_and_only_a_dead_active_side_is_an_outage(kind, tmp_path):
+    checks = {side: {"type": "http", "url": f"http://127.0.0.1:{{{side}}}/health", "severity": "info"} for side in BLUE}
+    async with shop_behind(kind, tmp_path, checks, rollout=HALF, counts="none") as shop:
+        async with browser() as session, contextlib.AsyncExitStack() as sockets:
+            for proxy in shop.proxies.values():
+                await sockets.enter_async_context(session.ws_connect(f"{proxy.clients}/ws"))
+            code, job = await shop.rollout()
+            assert (code, shop.sides["blue"].open, job["results"]["open_requests"]) == (0, 2, 2 if kind == "haproxy" else None)
+            assert "drained" not in job["sentence"]
+        await shop.until_weights(GREEN)
+
+        await shop.sides["blue"].stop()
+        await shop.until(lambda split: split.sides[0].is_healthy is False)
+        assert await outage_metric(shop) == [0]
+        await shop.sides["green"].stop()
+        await shop.until(lambda split: split.sides[1].is_healthy is False)
+        assert await outage_metric(shop) == [1]
+        assert (await shop.run("traffic", "shop", "--set", "green=100"))[0] == 1
+
+
+@pytest.mark.parametrize("kind", ["traefik", "haproxy"])
+async def test_sticky_clients_are_named_as_the_obstacle_and_the_advice_works(kind, tmp_path):
+    async with shop_behind(kind, tmp_path, is_sticky=True, rollout=HALF | {"patience": "25s"}) as shop:
+        shop.send_traffic(sticky_every=1)
+        await eventually_async(lambda: len(shop.seen) > 100)
+        code, job = await shop.rollout()
+        assert (code, shop.sides["green"].requests, "--steps 100" in job["sentence"]) == (3, 0, True)
+        assert ((await shop.rollout("--steps", "100"))[0], shop.failures) == (0, {})
+
+
+async def test_a_side_whose_only_server_is_drained_gets_no_traffic(tmp_path):
+    async with shop_behind("haproxy", tmp_path, rollout=HALF | {"hold": "30m"}, counts="none") as shop:
+        rollout = shop.spawn(shop.rollout())
+        await shop.until_weights({"blue": 50, "green": 50})
+        shop.proxies["edge1"].said("set server app/g1 state drain")
+        assert (await rollout)[0] == 1
+        assert (await shop.run("traffic", "shop", "--set", "green=100", "--force"))[0] == 3
+        assert [proxy.weights for proxy in (await shop.until(bool)).proxies] == [BLUE, GREEN]
+        assert await shop.served_by() == [{"blue"}, {"green"}]

@@ -112,6 +112,8 @@ def abort(
 ) -> None:
     """Stop a job, and undo what it has done.
 
+    The exit code is 1 if it could not be fully undone.
+
     Example: quorate job abort 3f9a71c0 --reason "the disk is busy"
     """
     client, _ = _find(asked, identity)

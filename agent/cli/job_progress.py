@@ -164,13 +164,13 @@ class _Follower:
 
 
 def report(job: JobStatus, output: Output, wanted: JobOutcome = JobOutcome.SUCCEEDED) -> None:
-    """Print the result. Raises typer.Exit if the job has ended with another outcome than `wanted`."""
+    """Print the result. Raises typer.Exit if the job has ended with another outcome than `wanted`, or was not fully undone."""
     if output is Output.JSON:
         say_json(job)
     else:
         for line in result_lines(job):
             say(line)
-    if job.outcome not in (None, wanted):
+    if job.outcome not in (None, wanted) or job.has_undo_failed:
         raise typer.Exit(CANNOT_TELL if job.outcome is JobOutcome.UNDECIDED else NO)
 
 

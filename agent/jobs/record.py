@@ -95,6 +95,7 @@ class Job:
     sentence: str = ""
     way_back: str = ""
     ended_wall_s: float | None = None
+    has_undo_failed: bool = False
 
     @property
     def current(self) -> Step | None:

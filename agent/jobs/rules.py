@@ -110,7 +110,7 @@ def failed(job: Job, outcome: JobOutcome, sentence: str, node: str, wall_s: floa
     way_back = (step and step.way_back) or job.way_back
     if job.outcome is not None:
         both = clean(f"{job.sentence}. It was not fully undone: {sentence}", 2 * MAX_SENTENCE)
-        return with_event(replace(advanced(job), sentence=both, way_back=way_back), sentence, node, wall_s)
+        return with_event(replace(advanced(job), sentence=both, way_back=way_back, has_undo_failed=True), sentence, node, wall_s)
     if outcome is JobOutcome.REFUSED and job.schedule:
         outcome = JobOutcome.SKIPPED
     undo = () if job.is_past_return or (job.step, job.attempt) == (0, 0) else job.undo

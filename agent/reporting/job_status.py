@@ -65,6 +65,7 @@ class JobStatus:
     report: tuple[str, ...] = ()
     """The results as text."""
     events: tuple[JobEvent, ...] = ()
+    has_undo_failed: bool = False
 
     @property
     def activity(self) -> str:

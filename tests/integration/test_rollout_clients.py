@@ -77,7 +77,7 @@ async def test_a_split_that_loses_its_router_is_an_outage_that_no_rollback_hides
         assert await shop.served_by() == [{"blue"}, {"404"}]
         status = await shop.until(bool)
         assert [bool(proxy.outage) for proxy in status.proxies] == [False, True]
-        assert (code, job["sentence"].endswith(f"edge2 ({status.proxies[1].outage})")) == (1, True)
+        assert (code, job["has_undo_failed"]) == (1, True)
         assert not any("has all traffic" in line for line in job["report"])
         assert await outage_metric(shop) == [1]
 

@@ -90,7 +90,7 @@ async def test_traffic_never_returns_to_an_unhealthy_old_side(tmp_path):
         shop.sides["blue"].is_healthy = False
         for node in shop.api:
             await shop.until(lambda split: split.sides[0].is_healthy is False, node)
-        assert (await shop.run("job", "abort", identity))[0] == 0
+        assert (await shop.run("job", "abort", identity))[0] == 1
         assert (await shop.until(lambda split: split.has_fallen_back)).weights == QUARTER
         assert (await shop.run("rollout", "shop"))[0] == 1
         assert (await shop.run("traffic", "shop", "--set", "blue=100"))[0] == 1

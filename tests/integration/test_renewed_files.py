@@ -68,7 +68,7 @@ async def test_what_is_renewed_is_taken_at_once(redis_binary: Path, tmp_path: Pa
             shown = await eventually_async(lambda: shown_by_api(api), 60, "the API listens")
             renewed = certificates(tmp_path / "renewed")
             server.do("CONFIG", "SET", "requirepass", "second", *(word for pair in renewed.items() for word in pair))
-            await eventually_async(lambda: says("cache is unknown", 1), 60, "nobody here knows the new authority")
+            await eventually_async(lambda: says("cache is unhealthy", 1), 60, "nobody here knows the new authority")
             (tmp_path / "password").write_text("second\n", encoding="utf-8")
             shutil.copy(tmp_path / "renewed" / "ca.pem", tmp_path / "ca.pem")
             await eventually_async(lambda: says("cache is healthy", 2), 60, "the check is healthy again")

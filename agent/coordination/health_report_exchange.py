@@ -14,6 +14,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant
 from agent.toolkit.repeated_warning import RepeatedWarning
+from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import wait_for_event
 
 TELL_S = 5.0
@@ -65,7 +66,7 @@ class HealthReportExchange:
         if not self._tasks:
             self._listens.clear()
             self._bell.set()
-            self._tasks = (asyncio.create_task(self._speak(), name="tell checks"), asyncio.create_task(self._listen(), name="hear checks"))
+            self._tasks = (start_loop(self._speak, "tell checks"), start_loop(self._listen, "hear checks"))
 
     async def stop(self) -> None:
         """Fall silent; the others notice by themselves."""

@@ -12,6 +12,7 @@ from agent.monitoring.check_history import CheckHistory, decode
 from agent.toolkit.clock import Clock
 from agent.toolkit.files import StorageError, open_regular, replace_file
 from agent.toolkit.repeated_warning import RepeatedWarning
+from agent.toolkit.restarting import start_loop
 from agent.toolkit.threads import LateAnswer, Worker
 
 log = structlog.get_logger()
@@ -39,7 +40,7 @@ class HistoryFile:
             self.history.keep(names, {})
         elif names:
             self.history.keep(names, await self._load())
-            self._saving = asyncio.create_task(self._save_regularly(), name="save check history")
+            self._saving = start_loop(self._save_regularly, "save check history")
 
     async def close(self) -> None:
         if self._saving is not None:

@@ -18,6 +18,7 @@ from agent.reporting.events import EventLog
 from agent.reporting.traffic_status import TrafficStatus
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
+from agent.toolkit.restarting import start_loop
 
 if TYPE_CHECKING:
     from agent.traffic.split import TrafficSplit
@@ -67,7 +68,7 @@ class Traffic:
             if self._snapshot is not None:
                 self.splits[name].hear(self._snapshot)
         if names:
-            self._watching = self._watching or asyncio.create_task(self._watch(), name="traffic")
+            self._watching = self._watching or start_loop(self._watch, "traffic")
         else:
             await self.stop()
 

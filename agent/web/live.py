@@ -11,6 +11,7 @@ import asyncio
 from aiohttp import web
 
 from agent.reporting.summary import gist
+from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import wait_for_event
 from agent.web.source import StatusSource
 from agent.web.streams import WRITE_S, Streams
@@ -40,7 +41,7 @@ class Live:
         bell.set()
         self._pages.add(bell)
         if len(self._pages) == 1 or self._looking is None:
-            self._looking = asyncio.create_task(self._look(), name="look for pages")
+            self._looking = start_loop(self._look, "look for pages")
         try:
             return await self._streams.answer(request, lambda response: _tell(response, bell), STAYS_S)
         finally:

@@ -27,6 +27,7 @@ from agent.coordination.consul.requests import (
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.machine import machine_id
 from agent.toolkit.processes import Life, is_over, own_life
+from agent.toolkit.restarting import start_loop
 
 log = structlog.get_logger()
 
@@ -60,7 +61,7 @@ class Sessions:
             session = await self._client.ask(create_session(self._full_name(name)), timeout_s)
             self._open.add(session)
             if self._renewals is None:
-                self._renewals = asyncio.create_task(self._renew_for_ever(), name="consul sessions")
+                self._renewals = start_loop(self._renew_for_ever, "consul sessions")
             with contextlib.suppress(CoordinationError):  # they end by themselves when nobody renews them
                 await self._sweep(name, timeout_s)
         return session

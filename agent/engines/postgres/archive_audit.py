@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
 import psycopg
 import structlog
@@ -12,6 +13,7 @@ from actions.postgres.archive_gaps import Gaps, close_gaps
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.session import PostgresSession, words_of
 from agent.decision.view import ServiceState, ServiceView
+from agent.toolkit.restarting import start_loop
 
 log = structlog.get_logger()
 
@@ -40,7 +42,7 @@ class ArchiveAudit:
             if self._task is not None:
                 self._task.cancel()
             self._timeline, self._gap = timeline, ""
-            self._task = None if timeline is None else asyncio.create_task(self._run(timeline), name="audit the WAL archive")
+            self._task = None if timeline is None else start_loop(partial(self._run, timeline), "audit the WAL archive")
         return self._gap
 
     async def _run(self, timeline: int) -> None:

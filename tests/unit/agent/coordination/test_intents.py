@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -132,3 +133,8 @@ async def test_what_nobody_can_read_is_cleared_too(coordinator: LocalCoordinator
         await coordinator.transact((Operation(Verb.SET, intent_key("pg", name), value=b"junk"),), 5)
     await ask(coordinator)
     assert intent_key("pg", "x") not in await entries(coordinator)
+
+
+def test_a_request_with_a_field_of_a_newer_version_is_still_pending() -> None:
+    newer = json.dumps({**json.loads(encode(STORED)), "deadline_s": 5}).encode()
+    assert decode_intent("i", 7, newer, SEEN) == Intent("i", 7, IntentKind.SWITCHOVER, "b", 3, "ada", "maintenance of a", SEEN)

@@ -29,8 +29,11 @@ def with_settings(inventory: Inventory, settings: Mapping[str, str]) -> Inventor
 
 
 def for_heartbeat(inventory: Inventory | None, members: Iterable[MemberView]) -> Inventory | None:
-    """The inventory without its settings, unless one of the other `members` needs them to name a difference."""
+    """The inventory without its settings and users, unless one of the other `members` needs them to name a difference."""
     if inventory is None:
         return None
-    digests = {member.inventory.settings_digest for member in members if member.inventory is not None}
+    others = [member.inventory for member in members if member.inventory is not None]
+    if inventory.redis is not None and all(other.redis is None or other.redis.digest in ("", inventory.redis.digest) for other in others):
+        inventory = replace(inventory, redis=replace(inventory.redis, users=None))
+    digests = {other.settings_digest for other in others}
     return inventory if digests - {"", inventory.settings_digest} else replace(inventory, settings=None)

@@ -86,6 +86,33 @@ class RefusalCause(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class AclUser:
+    """A Redis user. `login_digest` covers its passwords, and is keyed so that it cannot be used to test a guess."""
+
+    may_grow: ClassVar[bool] = True
+    name: str
+    rules_digest: str
+    login_digest: str
+
+
+@dataclass(frozen=True, slots=True)
+class RedisAccess:
+    """The ACL users and the modules of a Redis server."""
+
+    may_grow: ClassVar[bool] = True
+    digest: str = ""
+    """Of all users; empty: unknown."""
+    users: tuple[AclUser, ...] | None = None
+    """None: there are too many or, in a heartbeat, no member reports another digest."""
+    key_id: str | None = None
+    """Identifies the key of the login digests. Empty: there is no key. None: no user has a password."""
+    modules: tuple[str, ...] | None = None
+    """Name and version of each; None: unknown."""
+    problem: str = ""
+    """Why the users could not be read."""
+
+
+@dataclass(frozen=True, slots=True)
 class Inventory:
     """Server objects and settings that replication does not copy, for comparing members. Reported only; no rule reads it."""
 
@@ -101,6 +128,7 @@ class Inventory:
     """Of the settings that should be the same on every member; empty: unknown."""
     settings: tuple[tuple[str, str], ...] | None = None
     """Those settings, by name. None: there are too many or, in a heartbeat, no member reports another digest."""
+    redis: RedisAccess | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from agent.decision.candidate import has_replay_backlog, why_never
 from agent.decision.quorum import is_fresh
 from agent.decision.view import Inventory, View
+from agent.reporting.access_warnings import access_warnings
 from agent.toolkit.instant import Instant
 from agent.toolkit.words import size_text
 
@@ -34,6 +35,9 @@ def failover_warnings(view: View, leader: str | None, now: Instant) -> tuple[str
         others = {name: member.inventory for name, member in standbys.items() if member.inventory is not None}
         found += _lost_slots(primary.inventory, others)
         found += filter(None, (_different_rules(primary.name, primary.inventory, name, other) for name, other in others.items()))
+        if primary.inventory.redis is not None:
+            replicas = {name: other.redis for name, other in others.items() if other.redis is not None}
+            found += access_warnings(primary.name, primary.inventory.redis, replicas)
     return tuple(found)
 
 

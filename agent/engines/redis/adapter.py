@@ -9,6 +9,7 @@ import shutil
 import ssl
 from collections.abc import Mapping
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 from actions.base import ActionAbandoned, ActionError, CancellableWait, Guard
@@ -65,7 +66,12 @@ class RedisAdapter:
     guarded_as = Kind.NOTED
 
     def __init__(
-        self, instance: RedisInstance, upstreams: Mapping[str, Upstream], observed: Mapping[str, Address], fence_budget_s: float
+        self,
+        instance: RedisInstance,
+        upstreams: Mapping[str, Upstream],
+        observed: Mapping[str, Address],
+        fence_budget_s: float,
+        peer_key_file: Path | None = None,
     ) -> None:
         self._instance = instance
         self.data_dir = instance.data_dir
@@ -77,6 +83,7 @@ class RedisAdapter:
         self._copying: Copy | None = None
         nodes = {(upstream.host, upstream.port): name for name, upstream in upstreams.items()}
         self._reader = RedisReader(instance, nodes, self._learn)
+        self._peer_key_file = peer_key_file
         self._inventory: Inventory | None = None
         self._survey = BackgroundPoller((self._read_inventory,), SystemClock())
 
@@ -96,7 +103,7 @@ class RedisAdapter:
         return seen if self._copying is None else replace(seen, rebuild=RebuildProgress(*self._copying.progress))
 
     async def _read_inventory(self) -> str:
-        self._inventory = await read_inventory(self._instance.local)
+        self._inventory = await read_inventory(self._instance.local, self._peer_key_file)
         return ""
 
     def _note_stranger(self) -> None:
@@ -272,7 +279,7 @@ def redis_service(configuration: Configuration, group: str, node: str) -> RedisA
         if name != node:
             observed[name] = address_of(configuration, group, name, instance.local.tls)
             upstreams[name] = Upstream(name, observed[name].host, observed[name].port)
-    return RedisAdapter(instance, upstreams, observed, section.lease.fence_budget)
+    return RedisAdapter(instance, upstreams, observed, section.lease.fence_budget, configuration.api.peer_key_file)
 
 
 def redis_instance(configuration: Configuration, group: str, node: str) -> RedisInstance:

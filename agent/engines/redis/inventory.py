@@ -1,29 +1,92 @@
-"""Reads the Redis settings that should be the same on every member. They are listed here, and none of them can contain a secret."""
+"""Reads what should be the same on every Redis member: some settings, the ACL users and the modules.
+
+The result is published, so it contains no secret. Redis stores a password as its unsalted SHA-256, and any plain digest of that would
+allow offline guessing. Passwords are therefore compared by an HMAC, or not at all if there is no key.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import hmac
+import re
+from itertools import groupby
+from pathlib import Path
 
 from actions.base import ActionError
 from actions.redis.instance import Address
-from actions.redis.session import connected
+from actions.redis.session import RedisRefused, RedisSession, connected
+from agent.coordination.peers.keys import load_peer_keys
 from agent.decision.settings import with_settings
-from agent.decision.view import Inventory
+from agent.decision.view import AclUser, Inventory, RedisAccess
+from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.threads import in_thread
+from agent.toolkit.words import clean
 
 COMPARED = (
     *("maxmemory", "maxmemory-policy", "maxclients", "databases", "timeout", "proto-max-bulk-len", "notify-keyspace-events"),
     *("appendonly", "appendfsync", "save", "stop-writes-on-bgsave-error", "repl-backlog-size"),
 )
 TIMEOUT_S = 5.0
+MAX_USERS = 100
+IGNORED_RULES = frozenset({"sanitize-payload", "skip-sanitize-payload", "resetchannels", "alldbs"})
+"""Whether Redis lists these depends on its version, and on how the user was created."""
 
 
-async def read_inventory(address: Address) -> Inventory | None:
-    """None if the server does not tell."""
+async def read_inventory(address: Address, peer_key_file: Path | None) -> Inventory | None:
+    """None if the server does not respond."""
     try:
         async with asyncio.timeout(TIMEOUT_S), connected(address) as session:
-            reply = await session.do("CONFIG", "GET", *COMPARED)
+            inventory = Inventory(redis=await read_access(session, await _read_key(peer_key_file)))
+            try:
+                reply = await session.do("CONFIG", "GET", *COMPARED)
+            except RedisRefused:
+                return inventory
     except (ActionError, TimeoutError):
         return None
     if not isinstance(reply, list):
+        return inventory
+    return with_settings(inventory, {str(name): str(value) or '""' for name, value in zip(reply[::2], reply[1::2], strict=False)})
+
+
+async def _read_key(file: Path | None) -> bytes | None:
+    try:
+        return None if file is None else await in_thread(lambda: load_peer_keys(file).signing)
+    except ConfigurationError:
         return None
-    return with_settings(Inventory(), {str(name): str(value) or '""' for name, value in zip(reply[::2], reply[1::2], strict=False)})
+
+
+async def read_access(session: RedisSession, key: bytes | None) -> RedisAccess:
+    """Raises ActionError if the connection fails."""
+    modules = None
+    try:
+        loaded = re.findall(r"^module:name=([^,]+),ver=(\d+)", str(await session.do("INFO", "modules")), re.MULTILINE)
+        modules = tuple(sorted(clean(f"{name} {version}") for name, version in loaded))
+        reply = await session.do("ACL", "LIST")
+    except RedisRefused as error:
+        return RedisAccess(modules=modules, problem=clean(str(error)))
+    lines = sorted(map(str, reply)) if isinstance(reply, list) else []
+    return await in_thread(lambda: _access(lines, modules, key))  # there may be thousands of users
+
+
+def _access(lines: list[str], modules: tuple[str, ...], key: bytes | None) -> RedisAccess:
+    users = tuple(parse_user(line, key) for line in lines)
+    key_id = "" if key is None else _digest("key ID", key)
+    return RedisAccess(
+        digest=_digest([(user.name, user.rules_digest, user.login_digest) for user in users]),
+        users=users if len(users) <= MAX_USERS else None,
+        key_id=key_id if any(" #" in line for line in lines) else None,
+        modules=modules,
+    )
+
+
+def parse_user(line: str, key: bytes | None) -> AclUser:
+    """Parse a line of ACL LIST. The order of rules matters only between those that allow and those that deny, and for selectors."""
+    name, _, rest = line.removeprefix("user ").partition(" ")
+    words = [word for word in rest.replace(" (", " ( ").split(" ") if word not in IGNORED_RULES]
+    hashes = sorted(word for word in words if word.startswith("#"))
+    rules = [sorted(run) for prefix, run in groupby(words, key=lambda word: word[:1]) if prefix != "#"]
+    return AclUser(clean(name), _digest(rules), _digest((name, hashes), key) if key is not None and hashes else "")
+
+
+def _digest(value: object, key: bytes = b"") -> str:
+    return hmac.digest(key, f"quorate redis acl {value!a}".encode(), "sha256")[:8].hex()

@@ -1,0 +1,57 @@
+"""Finds ACL users and modules that differ between a Redis primary and its replicas. Redis replicates neither. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from agent.decision.view import RedisAccess
+
+MAX_NAMES = 5
+
+
+def access_warnings(leader: str, primary: RedisAccess, replicas: Mapping[str, RedisAccess]) -> Iterator[str]:
+    """One message for each replica's users and modules, and one for whatever cannot be compared."""
+    if not replicas:
+        return
+    members = {leader: primary, **replicas}
+    if unread := [name for name, access in members.items() if access.problem]:
+        first = members[unread[0]]
+        what = "ACL users and modules" if first.modules is None else "ACL users"
+        yield f"cannot compare the {what} of {', '.join(unread)} ({first.problem}). quorate's login on Redis needs +info and +acl|list"
+    keys = {access.key_id for access in members.values() if access.key_id is not None}
+    if "" in keys or len(keys) > 1:
+        yield "cannot compare the passwords of ACL users. Set api.peer_key_file to the same key on every member"
+    for name, replica in replicas.items():
+        if how := _different_users(leader, primary, name, replica):
+            yield f"ACL users differ between {leader} and {name} ({how}). Clients may be rejected if {name} is promoted"
+        if primary.modules is not None and replica.modules is not None and primary.modules != replica.modules:
+            how = _listed(_only_on_one(leader, set(primary.modules), name, set(replica.modules)))
+            yield f"modules differ between {leader} and {name} ({how}). Commands or replication may fail if {name} is promoted"
+
+
+def _different_users(leader: str, primary: RedisAccess, name: str, replica: RedisAccess) -> str:
+    if primary.problem or replica.problem or primary.digest == replica.digest:
+        return ""
+    is_comparable = primary.key_id == replica.key_id or None in (primary.key_id, replica.key_id)
+    if primary.users is None or replica.users is None:
+        return "compare ACL LIST on both" if is_comparable else ""
+    ours = {user.name: user for user in primary.users}
+    theirs = {user.name: user for user in replica.users}
+    common = ours.keys() & theirs.keys()
+    findings = _only_on_one(leader, set(ours), name, set(theirs))
+    findings["different passwords"] = {user for user in common if is_comparable and ours[user].login_digest != theirs[user].login_digest}
+    findings["different rules"] = {user for user in common if ours[user].rules_digest != theirs[user].rules_digest}
+    return _listed(findings)
+
+
+def _only_on_one(leader: str, ours: set[str], replica: str, theirs: set[str]) -> dict[str, set[str]]:
+    return {f"only on {leader}": ours - theirs, f"only on {replica}": theirs - ours}
+
+
+def _listed(findings: Mapping[str, set[str]]) -> str:
+    return "; ".join(f"{label}: {_names(names)}" for label, names in findings.items() if names)
+
+
+def _names(names: set[str]) -> str:
+    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+    return ", ".join(sorted(names)[:MAX_NAMES]) + more

@@ -619,6 +619,12 @@ groups:                                # failover groups, each with one lease an
       #password_file: /etc/quorate/sentinel.password
       #tls:                            # default: plain TCP
         #ca: /etc/quorate/tls/ca.pem   # and the other TLS keys, as for the http check
+      #redis:                          # login on the Redis servers; a switchover loses writes unless it works (docs/redis.md)
+        #user: quorate                 # default: the default user
+        #password: secret              # prefer password_file
+        #password_file: /etc/quorate/redis.password
+        #tls:                          # default: as for the Sentinels
+          #ca: /etc/quorate/tls/ca.pem
       #every: 1s                       # polling interval; events that the Sentinels publish are handled immediately
       #hold: 5s                        # how long a VIP stays after the Sentinels become unreachable; more than twice `every`
     #follows_leader:                   # as above

@@ -246,6 +246,15 @@ class Service(Instance):
         return self.preempt_after if self.preempt else None
 
 
+class RedisLogin(Login):
+    """The login on the Redis servers of a Sentinel group."""
+
+    user: Text = "default"
+    """ACL user. docs/redis.md lists its permissions."""
+    tls: TlsOptions | None = None
+    """TLS settings. Default: those for the Sentinels."""
+
+
 class Sentinel(Instance):
     """Settings of a Redis that Sentinel fails over. quorate queries the Sentinels for the primary and updates client routing."""
 
@@ -265,6 +274,8 @@ class Sentinel(Instance):
     """File that contains only the password."""
     tls: TlsOptions | None = None
     """TLS settings. Default: plain TCP."""
+    redis: RedisLogin = RedisLogin()
+    """Login on the Redis servers, with which a switchover pauses writes. Default: the default user, without a password."""
     every: Duration = 1.0
     """Polling interval for each Sentinel. Events that they publish are handled immediately."""
     hold: Duration = 5.0

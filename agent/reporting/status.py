@@ -475,6 +475,8 @@ class GroupStatus:
     """None if the group has no replication, or Sentinel chooses its master."""
     sites: tuple[SiteStatus, ...] = ()
     """The active site comes first. Empty unless the group has `sites`."""
+    switchover_loses_writes: bool | None = None
+    """Only for a Sentinel group; a warning gives the cause. None if an agent of an older version reports."""
 
     @property
     def lost_site(self) -> SiteStatus | None:

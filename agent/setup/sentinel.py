@@ -17,7 +17,7 @@ SENTINEL_PORT = 26379
 DECIDES = "remains in effect, because Sentinel keeps managing failover"
 INSTEAD: Mapping[str, str] = {
     **dict.fromkeys(("myid", "config-epoch", "leader-epoch", "current-epoch"), ""),
-    **dict.fromkeys(("auth-user", "auth-pass"), "also used by the checks of the Redis servers, which need PING and INFO"),
+    **dict.fromkeys(("auth-user", "auth-pass"), "also used to check the Redis servers, and to pause writes in a switchover"),
     "notification-script": "can stay; have it also call `quorate sentinel-event` (config/examples/redis-sentinel)",
     "client-reconfig-script": "Sentinel keeps running it; remove it if vip, dns or hook under follows_leader replaces it",
 }
@@ -104,6 +104,8 @@ def read(text: str, host: ThisHost) -> Reading:
         user, password = (file.logins.get((f"sentinel auth-{key}", name)) for key in ("user", "pass"))
         with contextlib.suppress(ConfigurationError):  # a placeholder costs only the checks
             reading.redis_access[group] = ({"user": user} if user else {}) | reading.password(f"{group}-redis", password or None)
+            if password:
+                reading.put(("groups", group, "sentinel", "redis"), dict(reading.redis_access[group]))
     for option in file.options:
         if sentence := INSTEAD.get(option, DECIDES):
             reading.remark(f"sentinel {option}", sentence)

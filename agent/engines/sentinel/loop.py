@@ -1,15 +1,18 @@
 """The loop of one Sentinel group on one node: poll the Sentinels, determine the master, update client routing, and report.
 
 There are no leases, votes or fences, and the coordinator stores only the history: Sentinel alone performs this group's failover. Status,
-metrics and the API see the same interface as for any other group. A switchover request is passed to a Sentinel, which may refuse it.
+metrics and the API see the same interface as for any other group.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+import structlog
+
+from actions.base import ActionError
 from agent.configuration.engine_section import sentinel_of
 from agent.configuration.instances import Sentinel
 from agent.configuration.model import Configuration
@@ -21,8 +24,9 @@ from agent.decision.view import EndpointView, IntentKind, VipView
 from agent.engines.sentinel.followers import Place, SentinelFollower
 from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.rules import Choice, SentinelView, Verdict, judge
+from agent.engines.sentinel.servers import RedisServers
 from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, status_of, writes_of
-from agent.engines.sentinel.switchover import ask_for_failover
+from agent.engines.sentinel.switchover import Switchover
 from agent.engines.sentinel.watch import SentinelWatch
 from agent.followers.hooks import HookMemory, HookSpec
 from agent.reporting.events import EventLog
@@ -32,24 +36,21 @@ from agent.reporting.status import GroupStatus
 from agent.reporting.writes import Writes, step
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
-from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
+from agent.toolkit.instant import Instant, holder_elapsed_s
+from agent.toolkit.restarting import start_loop
+from agent.toolkit.waiting import wait_for_event
 from checks.sentinel.facts import address_of
 
 RESTLESS = frozenset({SentinelSituation.SWITCHING, SentinelSituation.DISAGREED})
 RESTLESS_S = 0.1
 """How often each Sentinel is asked while a failover is under way."""
-SWITCHOVER_S = 60.0
-"""A switchover that has not come about by then has failed."""
-KEPT_ORDERS = 20
+BEGIN_S = 4.0
+"""How long a request waits for an early refusal. The API's own deadline is longer."""
+STOP_S = 5.0
+"""How long a stopping agent lets a switchover continue."""
+KEPT_REQUESTS = 20
 
-
-@dataclass(frozen=True, slots=True)
-class _Order:
-    """A switchover that a Sentinel has begun. `began`: from `leader`."""
-
-    intent: StoredIntent
-    leader: str
-    began: Instant
+log = structlog.get_logger()
 
 
 class SentinelLoop:
@@ -84,7 +85,9 @@ class SentinelLoop:
         """Its address. The same one after a silence is no change."""
         self._news: tuple[str, Instant] | None = None
         """Where the master went, and when the first Sentinel said so."""
-        self._orders: dict[str, _Order] = {}
+        self.servers = RedisServers({address: sentinel_of(of, name) for address, name in self._members.items()}, self.settings)
+        self._requests: dict[str, StoredIntent] = {}
+        self._switching: asyncio.Task[None] | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._writes: Writes | None = None
         self.judged: Callable[[Verdict], None] = lambda _: None
@@ -98,9 +101,13 @@ class SentinelLoop:
         """Begin to listen and to follow. Sentinels that are away hold nothing up."""
         loops = [*((watch.run, watch.view.name) for watch in self._watches), (self.follower.run, "follower")]
         self._tasks = [asyncio.create_task(run(), name=f"{self._group} {name}") for run, name in loops]
+        self._tasks.append(start_loop(self.servers.run, f"{self._group} survey"))
 
     async def stop(self) -> None:
         """End. What points here stays for what is left of its lifetime, so that a restart does not move it."""
+        if (switching := self._switching) is not None:
+            await asyncio.wait({switching}, timeout=STOP_S)
+            self._tasks.append(switching)
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -120,7 +127,7 @@ class SentinelLoop:
     # ------------------------------------------------------------------ judging
 
     @property
-    def _views(self) -> tuple[SentinelView, ...]:
+    def views(self) -> tuple[SentinelView, ...]:
         return tuple(watch.view for watch in self._watches)
 
     @property
@@ -133,7 +140,7 @@ class SentinelLoop:
         return node in self._members.values()
 
     def _judged(self, before: Choice | None) -> Verdict:
-        return judge(self._views, self._members, before, self._clock.now())
+        return judge(self.views, self._members, before, self._clock.now())
 
     def _judge(self) -> None:
         """A Sentinel has answered, or failed to."""
@@ -146,13 +153,12 @@ class SentinelLoop:
             self._told_master = after.choice.address
             who = after.leader or "not a member"
             self._note(EventKind.LEADER_CHANGED, f"Sentinel reports {after.choice.address} ({who}) as the master{self.drill_note()}")
-        self._settle_orders()
         self._writes = step(self._writes, writes_of(self._sight(), self._clock.now()))
         self.judged(after)
 
     def _pause_s(self) -> float:
         """How long to leave a Sentinel alone now."""
-        return min(RESTLESS_S, self.settings.every) if self.is_restless else self.settings.every
+        return min(RESTLESS_S, self.settings.every) if self.is_restless or self._switching is not None else self.settings.every
 
     def _switched(self, sentinel: str, address: str) -> None:
         """One says that the master has moved: the others are asked at once, too."""
@@ -192,8 +198,20 @@ class SentinelLoop:
 
     def _sight(self) -> SentinelSnapshot:
         left_s = self.follower.left_s() if self.follower.leads else None
+        choice = self.verdict.choice
+        loss = "" if choice is None else self.servers.switchover_loss.get(choice.address, "")
         return SentinelSnapshot(
-            self._group, self._node, self._members, self._witnesses, self._views, self.verdict, self._routes, left_s, self._signposts
+            self._group,
+            self._node,
+            self._members,
+            self._witnesses,
+            self.views,
+            self.verdict,
+            self._routes,
+            left_s,
+            self._signposts,
+            loss,
+            self.servers.access,
         )
 
     def status(self) -> GroupStatus:
@@ -218,7 +236,7 @@ class SentinelLoop:
     # ------------------------------------------------------------------ an operator's switchover
 
     async def submit(self, kind: IntentKind, node: str | None, who: str, why: str) -> str:
-        """Have a Sentinel begin a failover; the order's identity. Raises CoordinationRefused with a clear line, CoordinationError."""
+        """Start a switchover, and return the request's ID. Raises CoordinationRefused."""
         if kind is not IntentKind.SWITCHOVER:
             raise CoordinationRefused(f"{kind.value} is not available for {self._group}, because Sentinel manages its failover")
         if node is not None:
@@ -226,38 +244,44 @@ class SentinelLoop:
         choice, leader = self.verdict.choice, self.verdict.leader
         if choice is None or leader is None:
             raise CoordinationRefused(f"cannot switch over because the current master is unknown: {self.verdict.sentence}")
-        able = tuple(view.name for view in self._views if view.master == choice.address and not view.is_tilted and not view.problem)
-        asked = await ask_for_failover(self.settings, able)
+        if self._switching is not None or any(view.is_failing_over and not view.problem for view in self.views):
+            raise CoordinationRefused(f"a failover of {self._group} is already in progress")
         identity = self._clock.nonce()
         intent = StoredIntent(kind, None, choice.epoch, who, why, self._clock.wall_s())
-        self._orders = dict([*self._orders.items(), (identity, _Order(intent, leader, self._clock.now()))][-KEPT_ORDERS:])
-        self._note(EventKind.INTENT_SUBMITTED, f"{kind.value} requested by {who} ({why}); Sentinel {asked} has started it")
+        self._requests = dict([*self._requests.items(), (identity, intent)][-KEPT_REQUESTS:])
+        self._note(EventKind.INTENT_SUBMITTED, f"{kind.value} requested by {who}: {why}")
+        begun = asyncio.Event()
+        switchover = Switchover(self, choice.address, self._clock)
+        self._switching = asyncio.create_task(self._switch_over(identity, switchover, begun), name=f"{self._group} switchover")
         self.wake()
+        await wait_for_event(begun, BEGIN_S)
+        if self._requests[identity].outcome is IntentOutcome.REFUSED:
+            raise CoordinationRefused(self._requests[identity].sentence)
         return identity
 
     def intent(self, identity: str) -> StoredIntent | None:
-        """An order of this life of the agent; None: there is none."""
-        self._settle_orders()
-        found = self._orders.get(identity)
-        return None if found is None else found.intent
+        """A request that this agent has received since it started."""
+        return self._requests.get(identity)
 
-    def _settle_orders(self) -> None:
-        for identity, order in self._orders.items():
-            if order.intent.outcome is not None:
-                continue
-            if self.verdict.leader not in (None, order.leader):
-                self._finish(identity, order, IntentOutcome.DONE, f"{self.verdict.leader} is now the primary")
-            elif observer_elapsed_s(order.began, self._clock.now()) > SWITCHOVER_S:
-                self._finish(
-                    identity,
-                    order,
-                    IntentOutcome.EXPIRED,
-                    f"{order.leader} is still the primary after {SWITCHOVER_S:g} s. See the logs of the Sentinels",
-                )
+    async def _switch_over(self, identity: str, switchover: Switchover, begun: asyncio.Event) -> None:
+        try:
+            await switchover.begin()
+            begun.set()
+            self._finish(identity, IntentOutcome.DONE, await switchover.finish())
+        except CoordinationRefused as error:
+            self._finish(identity, IntentOutcome.REFUSED, str(error))
+        except ActionError as error:
+            self._finish(identity, IntentOutcome.EXPIRED, str(error))
+        except Exception:
+            log.exception("task.failed", task=f"{self._group} switchover")
+            self._finish(identity, IntentOutcome.EXPIRED, f"the switchover ended with an internal error. See the log on {self._node}")
+        finally:
+            self._switching = None
+            begun.set()
 
-    def _finish(self, identity: str, order: _Order, outcome: IntentOutcome, sentence: str) -> None:
-        self._orders[identity] = replace(order, intent=replace(order.intent, outcome=outcome, sentence=sentence))
-        self._note(EventKind.INTENT_FINISHED, f"{order.intent.kind.value} {outcome.value}: {sentence}")
+    def _finish(self, identity: str, outcome: IntentOutcome, sentence: str) -> None:
+        self._requests[identity] = replace(self._requests[identity], outcome=outcome, sentence=sentence)
+        self._note(EventKind.INTENT_FINISHED, f"switchover {outcome.value}: {sentence}")
 
 
 def members_of(configuration: Configuration, group: str) -> dict[str, str]:

@@ -69,6 +69,8 @@ class SentinelView:
     refusal: str = ""
     """Why it could not have a failover agreed upon, in its own words."""
     instances: tuple[RedisView, ...] = ()
+    announced_master: str = ""
+    """`master` as the Sentinel spells it, which may differ from the configuration."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,6 +200,12 @@ def heirs(views: tuple[SentinelView, ...], choice: Choice | None, members: Mappi
         else:
             eligible.append((replica.priority, -replica.offset_bytes, node))
     return tuple(node for *_, node in sorted(eligible)), rejected
+
+
+def candidates(views: tuple[SentinelView, ...], master: str) -> tuple[str, ...]:
+    """The addresses of the replicas that any Sentinel could promote, including those that are not members."""
+    replicas = (each for view in views if view.hearing is Hearing.ANSWERS and view.master == master for each in view.instances)
+    return tuple(sorted({each.address for each in replicas if each.address != master and not _unfit(each)}))
 
 
 def _unfit(replica: RedisView | None) -> str:

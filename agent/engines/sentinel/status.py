@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 
-from agent.decision.view import EndpointView, ServiceState, VipState, VipView
+from agent.decision.view import EndpointView, RedisAccess, ServiceState, VipState, VipView
 from agent.engines.sentinel.rules import Hearing, RedisView, SentinelView, Verdict, heirs, newest_of
+from agent.reporting.access_warnings import access_warnings
 from agent.reporting.explanation import Explanation, RuleHeld
 from agent.reporting.serving import ServesAs
 from agent.reporting.status import FenceStatus, GroupStatus, MemberStatus, Role, SentinelStatus, VipStatus, WritesStatus
@@ -28,6 +29,10 @@ class SentinelSnapshot:
     routes: tuple[VipView, ...]
     left_s: float | None
     signposts: tuple[EndpointView, ...] = ()
+    switchover_loss: str = ""
+    """Why a switchover from the current master would lose writes, and the remedy."""
+    access: Mapping[str, RedisAccess] = field(default_factory=dict)
+    """By address."""
 
 
 def status_of(sight: SentinelSnapshot, writes: Writes, now: Instant) -> GroupStatus:
@@ -56,8 +61,20 @@ def status_of(sight: SentinelSnapshot, writes: Writes, now: Instant) -> GroupSta
         sentinels=tuple(_sentinel(view, verdict, now) for view in sight.views),
         writes=WritesStatus(writes.taken, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence),
         heirs=heirs(sight.views, verdict.choice, sight.members)[0],
+        warnings=tuple(_warnings(sight)),
+        switchover_loses_writes=bool(sight.switchover_loss),
     )
     return judged(status, sight.node)
+
+
+def _warnings(sight: SentinelSnapshot) -> Iterator[str]:
+    if sight.switchover_loss:
+        yield f"a switchover loses about 10 s of acknowledged writes, because {sight.switchover_loss}"
+    leader = sight.verdict.leader
+    access = {sight.members[address]: each for address, each in sight.access.items()}
+    if leader is not None and leader in access:
+        eligible, _ = heirs(sight.views, sight.verdict.choice, sight.members)
+        yield from access_warnings(leader, access[leader], {name: access[name] for name in sorted(eligible) if name in access})
 
 
 def writes_of(sight: SentinelSnapshot, now: Instant) -> Sighting:
@@ -168,6 +185,7 @@ def explanation_of(sight: SentinelSnapshot) -> Explanation:
         heirs=order,
         rejected=tuple(sorted(rejected.items())),
         blocking=verdict.obstacles,
+        warnings=tuple(_warnings(sight)),
     )
 
 

@@ -1,53 +1,214 @@
-"""Pass an operator's switchover to a Sentinel: SENTINEL CKQUORUM first, then SENTINEL FAILOVER."""
+"""A planned switchover under Sentinel.
+
+SENTINEL FAILOVER alone leaves the old master writable for about 10 s, and those writes are lost. So the master's writes are paused until
+it is a replica and its clients are disconnected. Redis itself ends the pause after PAUSE_S, in case the agent dies.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Protocol
 
+from actions.base import ActionError
+from actions.redis.session import RedisRefused
 from agent.configuration.address import host_and_port
 from agent.configuration.instances import Sentinel
-from agent.engines.sentinel.watch import context_of, login_of
+from agent.engines.sentinel.failover_request import ask_for_failover
+from agent.engines.sentinel.rules import SentinelView, Verdict, candidates
+from agent.engines.sentinel.servers import RedisServers
+from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.words import clean
-from checks.base import RunLog
-from checks.network import ProbeFailed, Progress, explain_os_error
-from checks.redis.client import Refused, connected
-from checks.sentinel.client import target_at
+from agent.toolkit.instant import Instant, holder_elapsed_s
+from checks.redis.asking import PROBE_KEY
 
-WITHIN_S = 2.0
+PAUSE_S = 30.0
+CATCH_UP_S = 3.0
+SWITCHOVER_S = 60.0
+"""For the Sentinels to name a new master."""
+SETTLE_S = 10.0
+"""For each of the steps after that."""
+POLL_S = 0.02
+PING_BYTES = 14
+"""A paused master still adds a PING to the replication stream, at most once a second."""
 
 
-async def ask_for_failover(settings: Sentinel, sentinels: tuple[str, ...]) -> str:
-    """Have the first of these that answers begin a failover; its name.
+class SentinelGroup(Protocol):
+    """The group as its loop currently sees it."""
 
-    Raises CoordinationRefused with the Sentinel's own words when there cannot be one, CoordinationError when none of them answers.
-    """
-    silent: list[str] = []
-    for name in sentinels:
+    settings: Sentinel
+    verdict: Verdict
+    servers: RedisServers
+
+    @property
+    def views(self) -> tuple[SentinelView, ...]: ...
+
+    @property
+    def is_restless(self) -> bool: ...
+
+
+@dataclass(frozen=True, slots=True)
+class StreamPosition:
+    """A position in a master's replication stream."""
+
+    replication_id: str
+    offset_bytes: int
+
+    def is_reached_by(self, info: Mapping[str, str]) -> bool:
+        """Whether the server with this INFO has everything up to here. It may have been promoted since."""
+        if info.get("master_replid") == self.replication_id:
+            return int(info["master_repl_offset"]) >= self.offset_bytes
+        return info.get("master_replid2") == self.replication_id and int(info["second_repl_offset"]) > self.offset_bytes
+
+
+class Switchover:
+    """One switchover from the master at the address `old`."""
+
+    def __init__(self, group: SentinelGroup, old: str, clock: Clock) -> None:
+        self._group = group
+        self._servers = group.servers
+        self._old = old
+        self._old_name = group.verdict.leader
+        self._clock = clock
+        self._loss = ""
+        self._paused: Instant | None = None
+        self._position: StreamPosition | None = None
+        """Of the last write before the pause."""
+
+    async def begin(self) -> None:
+        """Pause writes, and have a Sentinel start the failover. Raises CoordinationRefused if the master stays as it is."""
+        was_announced = bool(self._servers.switchover_loss.get(self._old))
+        self._loss = await self._servers.check_switchover(self._old)
+        if self._loss and not was_announced:
+            raise CoordinationRefused(f"the switchover would lose writes, because {self._loss}. To accept the loss, request it again")
         try:
-            async with asyncio.timeout(WITHIN_S):
-                refused = await _ask_one(settings, name)
-        except ProbeFailed as failed:
-            silent.append(failed.failure.sentence)
-            continue
-        except OSError as error:  # a deadline is one, too
-            silent.append(explain_os_error(error, f"Sentinel {name}").sentence)
-            continue
-        if refused:
-            raise CoordinationRefused(f"Sentinel {name} refused the failover: {refused}")
-        return name
-    raise CoordinationError(
-        f"no Sentinel is available for the failover ({'; '.join(silent) or 'none reports the master that the majority reports'})"
-    )
+            if not self._loss:
+                await self._pause()
+            able = tuple(view.name for view in self._group.views if view.master == self._old and not view.is_tilted and not view.problem)
+            await ask_for_failover(self._group.settings, able)
+        except (ActionError, CoordinationError) as error:
+            if self._paused is not None and (self._group.is_restless or self._new_master()):
+                return  # Sentinel has started a failover of its own, so writes must stay paused
+            await self._unpause()
+            raise CoordinationRefused(str(error)) from None
 
+    async def _pause(self) -> None:
+        await self._await_replicas(await self._read_position())  # so that clients do not wait for a replica that lags
+        async with self._servers.session(self._old) as session:
+            self._paused = self._clock.now()
+            await session.do("CLIENT", "PAUSE", round(PAUSE_S * 1000), "WRITE")
+        self._position = await self._read_position()
+        await self._await_replicas(self._position)
 
-async def _ask_one(settings: Sentinel, name: str) -> str:
-    """Why it refuses; empty: the failover has begun. It is asked for one only when CKQUORUM says that it could be agreed upon."""
-    host, port = host_and_port(name)
-    target = target_at(host, port, tls=settings.tls is not None)
-    async with connected(target, login_of(settings), context_of(settings.tls), Progress(RunLog())) as session:
-        for command in ("CKQUORUM", "FAILOVER"):
-            (answer,) = await session.ask_together(("SENTINEL", command, settings.master))
-            if isinstance(answer, Refused):
-                return clean(answer.words)
-    return ""
+    async def _unpause(self) -> None:
+        if self._paused is not None:
+            with contextlib.suppress(ActionError):  # the pause also expires
+                async with self._servers.session(self._old) as session:
+                    await session.do("CLIENT", "UNPAUSE")
+
+    async def _read_position(self) -> StreamPosition:
+        info = await self._servers.info(self._old)
+        if info.get("role") != "master":
+            raise ActionError(f"{self._old_name} is no longer the master")
+        return StreamPosition(info["master_replid"], int(info["master_repl_offset"]))
+
+    async def _await_replicas(self, position: StreamPosition) -> None:
+        """Sentinel chooses among the replicas, so each candidate must have the writes."""
+
+        async def check() -> None:
+            for address in candidates(self._group.views, self._old):
+                if not position.is_reached_by(await self._servers.info(address)):
+                    raise ActionError(f"Redis at {address} did not catch up within {CATCH_UP_S:g} s")
+
+        try:
+            await self._retry(check, CATCH_UP_S)
+        except ActionError as error:
+            raise ActionError(
+                f"Sentinel could promote a replica that lacks writes ({error}). Repair it, or set its replica-priority to 0"
+            ) from None
+
+    async def finish(self) -> str:
+        """Complete and verify the switchover, and return its result. Raises ActionError if it has failed or may have lost writes."""
+        await self._wait_until(lambda: bool(self._new_master()), SWITCHOVER_S)
+        new = self._new_master()
+        if not new:
+            raise ActionError(f"{self._old_name} is still the primary after {SWITCHOVER_S:g} s. See the logs of the Sentinels")
+        result = f"{self._group.verdict.leader or new} is now the primary"
+        if self._loss:
+            return f"{result}. The writes that {self._old_name} accepts for about 10 s more are lost, because {self._loss}"
+        try:
+            await self._complete(new)
+        except ActionError as error:
+            raise ActionError(f"{result}, but {error}") from None
+        return f"{result}, and has every acknowledged write"
+
+    async def _complete(self, new: str) -> None:
+        announced = next((view.announced_master for view in self._group.views if view.master == new), "") or new
+        has_pause_held = await self._has_pause_held()
+        try:
+            await self._retry(partial(self._demote, announced), SETTLE_S)
+        except ActionError as error:
+            raise ActionError(f"{self._old_name} was not demoted, and writes that it still accepts are lost ({error})") from None
+        await self._wait_until(lambda: not self._group.is_restless, SETTLE_S)
+        if self._new_master() != new:
+            raise ActionError("Sentinel has failed over again, so acknowledged writes may be lost")
+        await self._retry(partial(self._check_writable, new), SETTLE_S)
+        if not has_pause_held:
+            raise ActionError(f"the pause on {self._old_name} ended too early, so acknowledged writes may be lost")
+        if self._position is None or not self._position.is_reached_by(await self._servers.info(new)):
+            raise ActionError(f"it lacks the last writes that {self._old_name} acknowledged")
+        if self._group.verdict.leader is None:
+            raise ActionError("it is not a member of the group, so clients are not routed to it")
+
+    async def _has_pause_held(self) -> bool:
+        """Any client may end a pause. If the old master cannot tell, only the time counts."""
+        assert self._paused is not None
+        paused_s = holder_elapsed_s(self._paused, self._clock.now())
+        with contextlib.suppress(ActionError):
+            if self._position is not None:
+                pings, rest = divmod((await self._read_position()).offset_bytes - self._position.offset_bytes, PING_BYTES)
+                if rest or pings > paused_s + 1:
+                    return False
+        return paused_s < PAUSE_S
+
+    async def _demote(self, master: str) -> None:
+        """Clients are disconnected before the pause ends, so that they send their waiting writes to the new master."""
+        async with self._servers.session(self._old) as session:
+            await session.do("REPLICAOF", *host_and_port(master))
+            await session.do("CLIENT", "KILL", "TYPE", "normal")
+            await session.do("CLIENT", "KILL", "TYPE", "pubsub")
+            await session.do("CLIENT", "UNPAUSE")
+            with contextlib.suppress(RedisRefused):  # as for Sentinel, a server need not have a writable file
+                await session.do("CONFIG", "REWRITE")
+
+    async def _check_writable(self, address: str) -> None:
+        async with self._servers.session(address) as session:
+            if (await session.info()).get("role") != "master":
+                raise ActionError("it reports that it is a replica")
+            try:
+                await session.do("SETRANGE", PROBE_KEY, 0, "")  # a write that changes nothing
+            except RedisRefused as error:
+                if error.code != "NOPERM":
+                    raise ActionError(f"it rejects writes ({error})") from None
+
+    def _new_master(self) -> str:
+        choice = self._group.verdict.choice
+        return "" if choice is None or choice.address == self._old else choice.address
+
+    async def _wait_until(self, condition: Callable[[], bool], limit_s: float) -> None:
+        began = self._clock.now()
+        while True:
+            if condition() or holder_elapsed_s(began, self._clock.now()) >= limit_s:
+                return
+            await asyncio.sleep(POLL_S)
+
+    async def _retry(self, attempt: Callable[[], Awaitable[None]], limit_s: float) -> None:
+        began = self._clock.now()
+        while holder_elapsed_s(began, self._clock.now()) < limit_s:
+            with contextlib.suppress(ActionError):
+                return await attempt()
+            await asyncio.sleep(POLL_S)
+        return await attempt()

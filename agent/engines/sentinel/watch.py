@@ -127,8 +127,9 @@ class SentinelWatch:
 
     async def _ask(self, talk: Session) -> None:
         self._asked = self._clock.now()
-        facts = await self._names.as_listed(await read_facts(talk, self._settings.master))
-        self.view = view_of(facts, self.view, self._asked)
+        facts = await read_facts(talk, self._settings.master)
+        listed = await self._names.as_listed(facts)
+        self.view = replace(view_of(listed, self.view, self._asked), announced_master=facts.master)
         self._changed()
 
     def _fail(self, failure: Failure) -> None:

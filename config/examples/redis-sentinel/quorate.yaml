@@ -34,3 +34,4 @@ groups:
       master: mymaster
       user: quorate
       password_file: /etc/quorate/sentinel.password
+      redis: {user: quorate, password_file: /etc/quorate/redis.password}   # for a switchover without loss; docs/redis.md has the ACL

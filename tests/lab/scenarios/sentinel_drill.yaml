@@ -9,7 +9,7 @@ steps:
     shell: |
       eventually prints "" failed_guards switchover
       drill succeeded switchover
-      reported switchover '(results["rpo_s"] > 0) == (results["lost"] > 0)'
+      reported switchover 'results["rpo_s"] == results["lost"] == 0'
       recorded sentinel "'switchover drill $(json identity < $LAB/switchover.drill.json)' in entry['sentence']"
 until: whole
 expect: {drill_off_s_max: 0.25, vip_overlap_s_max: 0, leader_changes: 1}

@@ -21,7 +21,13 @@ sentinel known-sentinel Cache 192.0.2.22 26379 d72f
 def test_a_complete_file(tmp_path: Path) -> None:
     result = imported(tmp_path, FILE)
     assert result.group["members"] == {"redis-192-0-2-31": {}, "redis-192-0-2-32": {}}
-    assert result.group["sentinel"] == {"sentinels": ["192.0.2.21:26380", "192.0.2.22:26379"], "master": "Cache", "port": 6380}
+    login = {"password_file": str(tmp_path / "cache-redis.password")}
+    assert result.group["sentinel"] == {
+        "sentinels": ["192.0.2.21:26380", "192.0.2.22:26379"],
+        "master": "Cache",
+        "port": 6380,
+        "redis": login,
+    }
     assert (result.remarks, result.problems) == ({"sentinel auth-pass", "checks"}, ())
     assert result.password(result.keys["checks"]["redis-192-0-2-32-cache-deep"]) == "{x,~"
 

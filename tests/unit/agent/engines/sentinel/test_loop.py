@@ -10,17 +10,15 @@ import pytest
 import structlog
 
 from agent.configuration.loader import parse
-from agent.decision.command import IntentOutcome
 from agent.decision.event_kind import EventKind
 from agent.decision.situation import SentinelSituation
 from agent.decision.view import IntentKind, VipView
-from agent.engines.sentinel.loop import RESTLESS_S, SWITCHOVER_S, SentinelLoop, members_of
+from agent.engines.sentinel.loop import RESTLESS_S, SentinelLoop, members_of
 from agent.engines.sentinel.rules import Hearing
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationRefused
-from tests.servers.misbehaving import answering
 from tests.unit.agent.stage import WRITER, ShiftedClock
 
 FILE = """
@@ -113,24 +111,6 @@ def test_each_change_of_a_route_is_an_event(played: Played) -> None:
 async def test_a_switchover_needs_somebody_to_relieve(played: Played) -> None:
     with pytest.raises(CoordinationRefused, match="master is unknown"):
         await played.loop.submit(IntentKind.SWITCHOVER, None, "me", "")
-
-
-@pytest.mark.parametrize(("then", "outcome"), [(R2, IntentOutcome.DONE), (R1, IntentOutcome.EXPIRED)])
-async def test_how_a_switchover_ends(played: Played, then: str, outcome: IntentOutcome) -> None:
-    played.say(R1, R1, R1)
-    async with answering(b"+OK\r\n+OK\r\n") as port:
-        for watch in played.loop._watches:
-            watch.view = replace(watch.view, name=f"127.0.0.1:{port}")
-        identity = await played.loop.submit(IntentKind.SWITCHOVER, None, "me", "why")
-    order = played.loop.intent(identity)
-    assert order is not None
-    assert (order.outcome, order.who, order.why) == (None, "me", "why")
-    played.clock.shift_s += 0 if outcome is IntentOutcome.DONE else SWITCHOVER_S + 1
-    played.say(then, then, then, epoch=2)
-    ended = played.loop.intent(identity)
-    assert ended is not None
-    assert ended.outcome is outcome
-    assert played.loop.intent("another") is None
 
 
 def test_a_sentinels_script_brings_the_next_question_forward(played: Played) -> None:

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from agent.configuration.instances import Sentinel
-from agent.engines.sentinel.switchover import ask_for_failover
+from agent.engines.sentinel.failover_request import ask_for_failover
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from tests.servers.misbehaving import answering, refused
 
@@ -23,3 +23,8 @@ async def test_nobody_answers() -> None:
         await ask_for_failover(SETTINGS, (f"127.0.0.1:{dead}",))
     with pytest.raises(CoordinationError, match="none reports the master"):
         await ask_for_failover(SETTINGS, ())
+
+
+async def test_a_request_whose_reply_is_lost_is_not_sent_to_another_sentinel() -> None:
+    async with answering(b"+OK\r\n") as port, answering(b"+OK\r\n+OK\r\n") as other:
+        assert await ask_for_failover(SETTINGS, (f"127.0.0.1:{port}", f"127.0.0.1:{other}")) == f"127.0.0.1:{port}"

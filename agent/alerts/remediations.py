@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from agent.alerts.intake import AlertIntake
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator, Refused
-from agent.coordination.remediation_runs import FOLDER, PAUSE_KEY, StoredPause, runs_in, writing
+from agent.coordination.remediation_runs import FOLDER, PAUSE_KEY, TURN_KEY, StoredPause, runs_in, writing
 from agent.coordination.values import encode
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
@@ -78,7 +78,8 @@ class Remediations:
             if entry is None:
                 raise CoordinationRefused("remediations are not paused")
             change = Operation(Verb.DELETE_CAS, PAUSE_KEY, index=entry.index)
-        if isinstance(await self._coordinator.transact((change,), ASK_S), Refused):
+        turn = Operation(Verb.SET, TURN_KEY, value=b'"%s"' % self._clock.nonce().encode())
+        if isinstance(await self._coordinator.transact((change, turn), ASK_S), Refused):
             raise CoordinationRefused("the pause was changed concurrently; check its state and try again")
         kind = EventKind.REMEDIATION_PAUSED if is_on else EventKind.REMEDIATION_RESUMED
         self._audit.note(kind, None, None, f"{who}: {why or 'no reason given'}")

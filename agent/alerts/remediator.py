@@ -13,11 +13,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 
+import structlog
+
 from actions.base import ActionError
 from agent.alerts.alertmanagers import ask_open_alerts
 from agent.alerts.intake import calls_in_turns
 from agent.alerts.steps import take_step
-from agent.configuration.model import Configuration
+from agent.configuration.model import Configuration, Group
 from agent.configuration.remediations import (
     AGENT,
     ALL,
@@ -32,7 +34,7 @@ from agent.configuration.remediations import (
 )
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.health_report import ReportedCheck
-from agent.coordination.remediation_runs import FOLDER, MAX_SENTENCE, KeptRun, StoredPast, StoredRun, pause_in, runs_in, writing
+from agent.coordination.remediation_runs import FOLDER, MAX_SENTENCE, TURN_KEY, KeptRun, StoredPast, StoredRun, pause_in, runs_in, writing
 from agent.decision.alert_calls import MatchedAlerts
 from agent.decision.event_kind import EventKind
 from agent.decision.remediation import Evidence, Limits, Mode, PastRun, RemediationInput, RemediationSpec, Run, Verdict, judge
@@ -47,6 +49,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
+from agent.toolkit.restarting import start_loop
 from checks.base import Status
 
 LOOK_S = 2.0
@@ -56,8 +59,8 @@ ASK_S = 5.0
 TRY_AGAIN_S = 1.0
 TRIES = 60
 """To write how a step ended; then the next look finds that nobody knows."""
-TURN_KEY = f"{FOLDER}turn"
-"""Whoever begins a step writes here as well."""
+
+log = structlog.get_logger()
 
 HELPED = {Verdict.HELPED: True, Verdict.GIVE_UP: False}
 """Of any other end nobody knows."""
@@ -78,8 +81,7 @@ class Remediator:
         self._groups = groups
         self._given: Mapping[str, Remediation] = {}
         self._specs: Mapping[str, RemediationSpec] = {}
-        self._able: Mapping[str, frozenset[str]] = {}
-        """Who can ask for another leader of a group."""
+        self._group_sections: Mapping[str, Group] = {}
         self.status = RemediationsStatus("", ())
         """What is under way, as of the last look."""
         self._limits = Limits()
@@ -102,10 +104,9 @@ class Remediator:
         self._specs = {spec.name: spec for spec in remediation_specs(configuration)}
         self._limits, self._places = limits_of(configuration), places_of(configuration)
         self._alerts = configuration.alerts
-        self._able = {name: frozenset({*group.members, *group.witnesses}) for name, group in configuration.groups.items()}
-        self._able = {ALL: frozenset.intersection(*self._able.values()) if self._able else frozenset(), **self._able}
+        self._group_sections = configuration.groups
         if self._specs and self._life is None:
-            self._life = asyncio.create_task(self._live(), name="remediations")
+            self._life = start_loop(self._live, "remediations")
 
     async def stop(self) -> None:
         """Begin nothing more. A step that is under way is ended; another node finds that nobody knows how."""
@@ -194,11 +195,16 @@ class Remediator:
                 sentence = f"alert {alert} is still firing after the dry run, and triggered remediation {name} for {node}"
                 self._tell(EventKind.REMEDIATION_CALLED, (name, node), sentence, run)
 
-    def _turn(self, where: Where, run: StoredRun, living: frozenset[str]) -> Turn:
+    def _next_step(self, where: Where, run: StoredRun) -> Step | None:
         steps = self._given[where[0]].steps
-        way = way_of(steps[run.next_step]) if run.next_step < len(steps) else None
-        group = None if way is None else steps[run.next_step].switchover
-        return turn_of(way, where[1], living if group is None else living & self._able.get(group, frozenset()))
+        return steps[run.next_step] if run.next_step in range(len(steps)) else None
+
+    def _turn(self, where: Where, run: StoredRun, living: frozenset[str]) -> Turn:
+        step = self._next_step(where, run)
+        wanted = None if step is None else step.switchover
+        groups = (group for name, group in self._group_sections.items() if name == wanted or (wanted == ALL and where[1] in group.members))
+        in_groups = living.intersection(*({*group.members, *group.witnesses} for group in groups))
+        return turn_of(None if step is None else way_of(step), where[1], living, in_groups)
 
     async def _open_calls(self) -> tuple[MatchedAlerts, MatchedAlerts] | None:
         """What open alerts call for, and what silenced ones do; None: no Alertmanager answers."""
@@ -231,18 +237,17 @@ class Remediator:
     ) -> None:
         name, node = where
         run, steps = kept.run, self._given[name].steps
-        step = steps[run.next_step] if run.next_step < len(steps) else None
+        step = self._next_step(where, run)
         turn = self._turn(where, run, living)
         if turn.node != self._node:
             return
         if turn.is_passed_over:
-            self._tell(
-                EventKind.REMEDIATION_STEP, where, f"did not {action_of(step)} because {node} is unreachable (alert {run.alert})", run
-            )
-            await self._write(where, _after_step(run, f"step skipped because {node} was unreachable"), kept.index)
+            await self._skip(where, kept, f"{node} is unreachable")
             return
         verdict, why = judge(self._situation(where, kept, runs, living, calls))
-        if verdict is Verdict.BEGIN:
+        if turn.is_unable and verdict in (Verdict.BEGIN, Verdict.ASK, Verdict.TELL):
+            await self._skip(where, kept, "no node that can take this step is reachable")
+        elif verdict is Verdict.BEGIN:
             await self._begin(where, kept, snapshot, f"{why}; approved by {run.approved_by}" if run.approved_by else why)
         elif verdict is Verdict.ASK:
             plan = ", then if necessary ".join(map(action_of, steps[run.next_step :]))
@@ -294,6 +299,12 @@ class Remediator:
 
     # ------------------------------------------------------------ acting
 
+    async def _skip(self, where: Where, kept: KeptRun, why: str) -> None:
+        run = kept.run
+        action = action_of(self._next_step(where, run))
+        if await self._write(where, _after_step(run, f"step skipped because {why}"), kept.index):
+            self._tell(EventKind.REMEDIATION_STEP, where, f"did not {action} because {why} (alert {run.alert})", run)
+
     async def _begin(self, where: Where, kept: KeptRun, snapshot: Snapshot, why: str) -> None:
         run, step = kept.run, self._given[where[0]].steps[kept.run.next_step]
         past = run.past
@@ -317,6 +328,9 @@ class Remediator:
             said = await take_step(step, where[1], self._groups.switch_over)
         except (ActionError, QuorateError) as error:
             said = f"the step failed: {error}"
+        except Exception:
+            log.exception("task.failed", task=f"remediation {where[0]}")
+            said = f"the step failed with an internal error. See the log on {self._node}"
         took_s = round(observer_elapsed_s(began, self._clock.now()), 1)
         self._tell(EventKind.REMEDIATION_STEP, where, f"{said} (alert {run.alert})", run, step=run.next_step + 1, why=why, took_s=took_s)
         for _ in range(TRIES):

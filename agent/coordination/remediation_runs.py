@@ -17,6 +17,8 @@ from agent.decision.transaction import Operation, Verb
 FOLDER = "_remediation/"
 """Beside the groups' folders; no group's name begins with `_`."""
 PAUSE_KEY = f"{FOLDER}pause"
+TURN_KEY = f"{FOLDER}turn"
+"""Written by each step and each pause. A step starts only if this key is unchanged since its conditions were evaluated."""
 MAX_SENTENCE = 300
 
 

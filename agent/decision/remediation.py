@@ -214,7 +214,7 @@ ROWS: tuple[Row, ...] = (
         lambda _: "waiting for the last step to take effect",
     ),
     Row(Verdict.HELPED, lambda c: not _is_first(c) and bool(c.mended), lambda c: f"{c.mended[0]} is healthy again"),
-    Row(Verdict.GIVE_UP, lambda c: c.run.next_step >= c.spec.steps, lambda _: "no step fixed the problem"),
+    Row(Verdict.GIVE_UP, lambda c: c.run.next_step not in range(c.spec.steps), lambda _: "no step fixed the problem"),
     Row(
         Verdict.GIVE_UP,
         lambda c: c.seen.nodes_in_question > c.limits.most_nodes,

@@ -1,7 +1,7 @@
 """Selects the node that takes a remediation's next step. Pure.
 
 A step on the target host is run only by that host's agent. If the agent is unreachable, the step is skipped rather than run remotely or
-late. Any other step is run by the first reachable node.
+late. Any other step is run by the first reachable node that can run it, and skipped if there is none.
 """
 
 from __future__ import annotations
@@ -25,18 +25,21 @@ LOCAL = frozenset({StepKind.RESTART, StepKind.COMMAND})
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """The node that takes the step; None if no reachable node can."""
+    """The node that advances the run; None if no node is reachable."""
 
     node: str | None
     is_passed_over: bool = False
     """This node only writes that the step was not taken."""
+    is_unable: bool = False
+    """No reachable node can take the step. This one evaluates the run, and skips the step when it is due."""
 
 
-def turn_of(way: StepKind | None, patient: str, living: AbstractSet[str]) -> Turn:
-    """`way`: of the next step; None: there is none, and the run only has to be ended. `living`: nodes whose agents are heard."""
-    first = min(living, default=None)
+def turn_of(way: StepKind | None, target: str, reachable: AbstractSet[str], in_groups: AbstractSet[str]) -> Turn:
+    """`way` is the kind of the next step, or None after the last one. `in_groups` are the nodes that can request its switchover."""
+    first = min(reachable, default=None)
+    if way is None:
+        return Turn(first)
     if way in LOCAL:
-        return Turn(patient) if patient in living else Turn(first, is_passed_over=True)
-    if way is StepKind.WEBHOOK:
-        return Turn(min(living - {patient}, default=None))
-    return Turn(first)
+        return Turn(target) if target in reachable else Turn(first, is_passed_over=True)
+    able = reachable - {target} if way is StepKind.WEBHOOK else reachable & in_groups
+    return Turn(min(able)) if able else Turn(first, is_unable=True)

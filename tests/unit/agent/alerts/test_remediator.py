@@ -10,7 +10,9 @@ from pathlib import Path
 
 import pytest
 import structlog
+from structlog.testing import capture_logs
 
+from agent.alerts.remediations import Remediations
 from agent.alerts.remediator import Remediator
 from agent.configuration.loader import parse
 from agent.coordination.local.coordinator import LocalCoordinator
@@ -169,3 +171,53 @@ async def test_leaving_dry_run_acts_on_an_alert_that_is_still_firing(tmp_path: P
         expected = (None, "waiting for approval to run /bin/sh") if firing == "Down" else (Verdict.TELL, "")
         assert (run.end, run.sentence) == expected
         assert not (tmp_path / "done").exists()
+
+
+SEPARATE_GROUPS = """\
+nodes: {n1: {api: "127.0.0.1:1"}, n2: {api: "127.0.0.1:2"}}
+groups:
+  here: {engine: sentinel, members: {n1: {}}, sentinel: {sentinels: ["127.0.0.1:3"]}}
+  there: {engine: sentinel, members: {n2: {port: 6380}}, sentinel: {sentinels: ["127.0.0.1:4"]}}
+"""
+
+
+@pytest.mark.parametrize(
+    ("step", "is_skipped"), [("{switchover: all}", False), ("{switchover: there}", True), ('{webhook: {url: "http://127.0.0.1:1"}}', True)]
+)
+async def test_a_run_reaches_its_end_whichever_nodes_can_take_a_step(tmp_path: Path, step: str, is_skipped: bool) -> None:
+    async with acting(tmp_path, f"touch {tmp_path}/done") as one:
+        one.text = one.text.replace("nodes: {n1: {}}\n", SEPARATE_GROUPS).replace("steps: [", f"steps: [{step}, ")
+        one.reload("act")
+        await one.write("one", RUN)
+        await one.clock.advance_until(lambda: one.has_ended("one"))
+        assert (tmp_path / "done").exists()
+        assert one.told(EventKind.REMEDIATION_STEP)[0].startswith("did not") is is_skipped
+
+
+async def test_an_unexpected_exception_is_logged_and_remediations_continue(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with acting(tmp_path, f"touch {tmp_path}/done") as one:
+        with capture_logs() as logs, monkeypatch.context() as broken:
+            broken.setattr(Groups, "busy", lambda *_: 1 / 0)
+            await one.write("one", RUN)
+            await one.clock.advance_until(lambda: any(entry.get("task") == "remediations" for entry in logs))
+        await one.clock.advance_until((tmp_path / "done").exists)
+
+
+@pytest.mark.parametrize(("node", "next_step"), [("../other?x=", 0), ("n1", -1), ("n1", -9)])
+async def test_a_stored_run_with_an_unknown_node_or_step_ends_without_acting(tmp_path: Path, node: str, next_step: int) -> None:
+    async with acting(tmp_path, "true") as one:
+        one.text = one.text.replace("steps: [", 'steps: [{webhook: {url: "http://127.0.0.1:1/{node}"}}, ')
+        one.reload("act")
+        await one.store.transact((writing("one", node, replace(RUN, next_step=next_step), 0),), 5)
+        await one.clock.advance_until(lambda: one.told(EventKind.REMEDIATION_ENDED))
+        assert one.told(EventKind.REMEDIATION_STEP) == []
+
+
+async def test_a_pause_stops_a_step_that_was_about_to_start(tmp_path: Path) -> None:
+    async with acting(tmp_path, "true") as one:
+        await one.remediator.stop()
+        await one.write("one", RUN)
+        before = await one.store.read(FOLDER, 5)
+        await Remediations("n1", one.clock, one.store, one.remediator._gates, one.audit, {}, {}).pause("anna", "", is_on=True)
+        await one.remediator._begin(("one", "n1"), runs_in(before)["one", "n1"], before, "")
+        assert await one.run("one") == RUN

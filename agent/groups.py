@@ -25,8 +25,12 @@ from agent.decision.order_plan import OrderPlan, for_order, plan
 from agent.decision.situation import Situation
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.loop import GroupLoop
+from agent.reporting.client_access import VERIFY_S, client_problem
 from agent.reporting.events import EventLog
+from agent.reporting.group_status import build_group_status
 from agent.reporting.orders import plan_status
+from agent.reporting.status import WritesStatus
+from agent.reporting.writes import sighting
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 
@@ -126,16 +130,47 @@ class Groups:
         yield from (name for name, loop in self._sentinel_groups.items() if loop.verdict.leader == node)
 
     async def switch_over(self, group: str, node: str) -> str:
-        """Ask for another leader, if `node` leads; a sentence. Raises CoordinationRefused and CoordinationError."""
+        """Switch over if `node` leads, and return the verified result. Raises CoordinationRefused if any group fails."""
         led = self.led_by(node)
         wanted = led if group == ALL else (group,)
         if not wanted:
             return f"{node} is not the leader of any group"
         if group != ALL and group not in led and self._is_seen(group):
             return f"{node} is not the leader of {group}"
-        for name in wanted:
-            await self.submit(IntentKind.SWITCHOVER, name, None, "a remediation", f"an alert about {node}")
-        return f"requested a switchover of {', '.join(wanted)}"
+        results = await asyncio.gather(*(self._switch_over(name, node) for name in wanted))
+        summary = "; ".join(sentence for _, sentence in results)
+        if not all(is_done for is_done, _ in results):
+            raise CoordinationRefused(summary)
+        return summary
+
+    async def _switch_over(self, group: str, node: str) -> tuple[bool, str]:
+        try:
+            identity = await self.submit(IntentKind.SWITCHOVER, group, None, "a remediation", f"an alert about {node}")
+            intent = await self.outcome_of(group, identity)
+        except CoordinationError as error:
+            return False, f"the switchover of {group} failed: {error}"
+        if intent.outcome is not IntentOutcome.DONE:
+            return False, f"the switchover of {group} failed: {intent.sentence}"
+        if problem := await self.verify_switchover(group, node):
+            return False, f"the switchover of {group} has ended, but {problem}"
+        return True, f"switched over {group}: {intent.sentence}"
+
+    async def verify_switchover(self, group: str, former_leader: str) -> str:
+        """Wait until clients can use another leader, and return the problem that remains. A Sentinel switchover verifies itself."""
+        if group in self._sentinel_groups:
+            return ""
+        for _ in range(round(VERIFY_S / POLL_S)):
+            if not (problem := self._client_problem(self._loops[group], former_leader)):
+                break
+            await asyncio.sleep(POLL_S)
+        return problem
+
+    def _client_problem(self, loop: GroupLoop, former_leader: str) -> str:
+        view = loop.fresh_view()
+        now = self._clock.now()
+        seen = sighting(view, None if loop.decision is None else loop.decision.sync_wait, now)
+        status = build_group_status(view, "", "", "", (), now)
+        return client_problem(replace(status, writes=WritesStatus(seen.taken, seen.node, 0.0, seen.sentence)), former_leader)
 
     def _is_seen(self, group: str) -> bool:
         loop = self._loops.get(group)

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from agent.cli.job_progress import JobCommand, client_for
-from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption, agrees
+from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption, agrees, group_status, warn_of_switchover
 from agent.cli.options import Asked, GroupOrAllArgument, Refused, asking, refuse_with_site
 from agent.cli.site_drill import SiteDrill
 from agent.toolkit.errors import UsageError
@@ -76,8 +76,11 @@ def drill(
     if dry_run:
         command.dry_run()
         return
+    if section.is_led_elsewhere:
+        may_lose = warn_of_switchover(group_status(command.client, group))
+    else:
+        may_lose = kind is Drill.KILL and section.engine != "service" and section.durability != "sync"
     if kind is not Drill.RESTORE and not yes:
-        may_lose = section.is_led_elsewhere or (kind is Drill.KILL and section.engine != "service" and section.durability != "sync")
         _confirm(command, kind, "unlogged tables are emptied" * (section.engine == "postgres"), "recent writes can be lost" * may_lose)
     command.run(reason, detach=detach)
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -21,10 +21,12 @@ from agent.cli.operator_requests import (
     ReasonOption,
     YesOption,
     agrees,
+    await_clients,
     follow_intent,
     group_status,
     refuse_stranger,
     submit_intent,
+    warn_of_switchover,
 )
 from agent.cli.options import (
     Asked,
@@ -46,6 +48,7 @@ from agent.toolkit.errors import UsageError
 from agent.toolkit.files import is_locked
 
 if TYPE_CHECKING:
+    from agent.cli.api_client import ApiClient
     from agent.configuration.model import Configuration
     from agent.coordination.intents import StoredIntent
 
@@ -84,8 +87,9 @@ def switchover(
 ) -> None:
     """Switch over to another member or site.
 
-    Shuts the primary down cleanly and promotes a standby. No committed write is lost. With --site, all groups that have `sites` move there
-    at the same time. Use that for a planned move and for failback.
+    Shuts the primary down cleanly and promotes a standby. No committed write is lost; a Sentinel group needs a login on Redis for that.
+    The command succeeds once the new primary accepts writes and client routing points to it. With --site, all groups that have `sites`
+    move there at the same time. Use that for a planned move and for failback.
 
     Example: quorate switchover pg-main --to pg2 --reason "kernel update of pg1"
     """
@@ -132,18 +136,43 @@ def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) 
     if order.node is not None:
         refuse_stranger(configuration, order.group, order.node, "--to ")
     client = asked.client(configuration)
+    question = order.question
+    status = None
     if order.kind == "switchover":
         with contextlib.suppress(NobodyAnswered):  # the request itself reports that
             status = group_status(client, order.group)
             for site in status.sites:
                 if order.node in site.nodes and site.coordinator_up is not None and not site.is_active:
                     raise Refused(f"{order.node} is in the standby site. Use `quorate switchover {order.group} --site {site.name}`")
-            for warning in status.warnings:
-                note(f"warning: {warning}")
-    if not order.yes and sys.stdin.isatty() and not agrees(order.question):
+            if warn_of_switchover(status):
+                question += " Acknowledged writes WILL BE LOST."
+    if not order.yes and sys.stdin.isatty() and not agrees(question):
         raise Refused("cancelled")
     identity = submit_intent(client, order.kind, order.group, order.node, order.reason)
-    _report(order, asked.output, identity, follow_intent(client, order.group, identity) if order.wait else None)
+    ended = follow_intent(client, order.group, identity) if order.wait else None
+    if ended is not None and ended.outcome == "done" and order.kind != "pause":
+        former_leader = status.leader if status is not None and status.epoch == ended.epoch else None
+        ended = _verified(ended, client, order, former_leader, configuration)
+    _report(order, asked.output, identity, ended)
+
+
+def _verified(
+    ended: StoredIntent, client: ApiClient, order: IntentRequest, former_leader: str | None, configuration: Configuration
+) -> StoredIntent:
+    """The leader's steps are done. The command has succeeded only once clients can use the group."""
+    from agent.decision.command import IntentOutcome  # noqa: PLC0415 - slow; only when a command runs
+
+    has_routing = bool(configuration.groups[order.group].follows_leader)
+    try:
+        status, problem = await_clients(client, order.group, former_leader, has_routing=has_routing)
+    except NobodyAnswered as error:
+        raise NobodyAnswered(f"{ended.sentence}. Whether clients can use {order.group} is unknown: {error}") from None
+    if problem:
+        sentence = f"{ended.sentence}. However, {problem}. See: quorate status {order.group}"
+        return replace(ended, outcome=IntentOutcome.EXPIRED, sentence=sentence)
+    if order.kind == "resume" and not status.paused and status.blocking:
+        note(f"warning: no failover is possible at the moment: {status.blocking[0]}")
+    return ended
 
 
 def _report(order: IntentRequest, output: Output, identity: str, ended: StoredIntent | None) -> None:
@@ -183,8 +212,7 @@ def restart(
     seen = group_status(client, group)
     is_leader = seen.leader == name and not seen.paused
     if is_leader:
-        for warning in seen.warnings:
-            note(f"warning: {warning}")
+        warn_of_switchover(seen)
         if not yes and sys.stdin.isatty() and not agrees(f"{name} is the leader of {group}. Switch over to another member first?"):
             raise Refused("cancelled")
     JobCommand(client, group, "restart", {"member": name, "switchover": is_leader}, asked.output).run(reason, detach=detach)

@@ -99,6 +99,43 @@ def follow_intent(
     raise NobodyAnswered(silence or f"the request did not finish within {WAIT_S:.0f} s. See: quorate status {group}")
 
 
+def await_clients(client: ApiClient, group: str, former_leader: str | None, *, has_routing: bool) -> tuple[GroupStatus, str]:
+    """Wait until clients can use the group. Returns its last status and the problem that remains. Raises NobodyAnswered."""
+    from agent.reporting.client_access import VERIFY_S, client_problem  # noqa: PLC0415 - slow; only when a command runs
+
+    clock = SystemClock()
+    end = clock.now().after(VERIFY_S)
+    shown = ""
+    while True:
+        is_late = has_passed(end, clock.now())
+        try:
+            status = group_status(client, group)
+            if status.sentinels and status.leader is not None and has_routing:  # these agents do not share the state of their routing
+                status = group_status(client.only(status.leader), group)
+        except NobodyAnswered as error:
+            if is_late:
+                raise
+            problem = str(error)
+        else:
+            problem = client_problem(status, former_leader)
+            if not problem or is_late:
+                return status, problem
+        if problem != shown:
+            note(f"  waiting: {problem}")
+            shown = problem
+        time.sleep(POLL_S)
+
+
+def warn_of_switchover(status: GroupStatus) -> bool:
+    """Print the group's warnings, and return whether a switchover would lose writes."""
+    for warning in status.warnings:
+        note(f"warning: {warning}")
+    if status.sentinels and status.switchover_loses_writes is None:
+        note("warning: a switchover loses about 10 s of acknowledged writes, because the agent is too old to pause them. Upgrade it")
+        return True
+    return bool(status.switchover_loses_writes)
+
+
 def group_status(client: ApiClient, group: str) -> GroupStatus:
     from agent.reporting.status import GroupStatus  # noqa: PLC0415 - slow; only when a command runs
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import sys
+from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from agent.cli.operator_requests import ReasonOption, who
-from agent.cli.options import DEFAULT_FILE, Asked, ConfigOption, Output, asking, load_configuration, say, say_json
+from agent.cli.options import DEFAULT_FILE, Asked, ConfigOption, NobodyAnswered, Output, Refused, asking, load_configuration, say, say_json
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 
@@ -116,7 +117,41 @@ def resume(reason: ReasonOption = "", *, asked: Asked) -> None:
 
 
 def _pause(word: str, reason: str, asked: Asked) -> None:
-    asked.client(asked.configuration()).post(f"/api/v1/remediations/{word}", {"who": who(), "why": reason})
+    """Each coordinator stores its own pause, so the request goes to all of them."""
+    configuration = asked.configuration()
+    client = asked.client(configuration)
+    answers = []
+    failures = []
+    for nodes in _nodes_by_coordinator(configuration):
+        try:
+            not_paused = (HTTPStatus.CONFLICT,) if word == "resume" else ()
+            answer = client.among(nodes).post(f"/api/v1/remediations/{word}", {"who": who(), "why": reason}, also=not_paused)
+            if answer.status in not_paused and _is_paused(client.only(answer.node)):
+                raise Refused(f"{answer.node} refused the request: {answer.sentence}")
+            answers.append(answer)
+        except NobodyAnswered as error:
+            failures.append(f"remediations may not be {word}d on {', '.join(nodes)}: {error}")
+    if failures:
+        raise NobodyAnswered("; ".join(failures) + (f". They are {word}d on the other nodes" if answers else ""))
+    if all(answer.status == HTTPStatus.CONFLICT for answer in answers):
+        raise Refused(f"{answers[0].node} refused the request: {answers[0].sentence}")
+
+
+def _is_paused(client: ApiClient) -> bool:
+    from agent.reporting.status import StatusDocument  # noqa: PLC0415 - slow; only when a command runs
+
+    remediations = client.read(StatusDocument, "/api/v1/status").remediations
+    return remediations is not None and bool(remediations.paused)
+
+
+def _nodes_by_coordinator(configuration: Configuration) -> list[tuple[str, ...]]:
+    """A local coordinator is a file on each host, and a site may have its own Consul."""
+    from agent.configuration.group_spec import nodes_sharing_coordinator  # noqa: PLC0415 - slow; only when a command runs
+
+    if configuration.coordination.local is None:
+        return sorted({nodes_sharing_coordinator(configuration, name) for name in configuration.nodes})
+    hosts = {name: node.api.rpartition(":")[0] for name, node in configuration.nodes.items()}
+    return sorted({tuple(name for name in hosts if hosts[name] == host) for host in hosts.values()})
 
 
 @app.command(name="try")

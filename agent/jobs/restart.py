@@ -71,6 +71,8 @@ class Restart(Kind[RestartParameters, RestartResults]):
         intent = await groups.outcome_of(self.subject, context.results.intent, lambda: context.progress(self._group().sentence))
         if intent.outcome is not IntentOutcome.DONE:
             raise JobFailed(f"the switchover failed, so nothing was restarted: {intent.sentence}")
+        if problem := await groups.verify_switchover(self.subject, self.host.node):
+            raise JobFailed(f"the switchover has ended, but {problem}. See: quorate status {self.subject}")
 
     async def await_streaming(self, context: JobContext[RestartResults]) -> None:
         await self._wait(context, lambda group: is_streaming(group, self.host.node))

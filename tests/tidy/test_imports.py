@@ -95,8 +95,11 @@ LAYERS = (
     Layer("actions.workload.ledger", PURE),
     Layer("agent.jobs.drills.verdict", PURE, ("agent.toolkit.words",)),
     Layer(
-        "agent.jobs.drills.guards", PURE, ("agent.coordination.history", "agent.decision", "agent.reporting.status", "agent.toolkit.words")
+        "agent.jobs.drills.guards",
+        PURE,
+        ("agent.coordination.history", "agent.reporting.client_access", "agent.reporting.status", "agent.toolkit.words"),
     ),
+    Layer("agent.reporting.client_access", PURE, ("agent.decision", "agent.reporting.status")),
     Layer("agent.watchdog", STDLIB),
     Layer("agent.simulation", STDLIB | {"structlog"}, SIMULATED),
 )

@@ -25,6 +25,7 @@ from agent.jobs.drills import guards, verdict
 from agent.jobs.drills.clients import servers_for
 from agent.jobs.drills.verdict import Observation, Results
 from agent.jobs.record import Step
+from agent.reporting.client_access import routing_problem, writes_problem
 from agent.reporting.job_status import JobOutcome
 from agent.reporting.status import GroupStatus, Role
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
@@ -103,6 +104,7 @@ class FailoverDrill(Kind[Parameters, Results]):
             guards=tuple(guard.name for guard in checked),
             notes=self._untested(),
         )
+        lines += _loss_warnings(group)
         lines += tuple(f"{number}. {step.title}" for number, step in enumerate(steps, start=1))
         return Plan(steps, results, lines=lines, turn="failover-drill", is_disruptive=True)
 
@@ -264,9 +266,11 @@ class FailoverDrill(Kind[Parameters, Results]):
         except ActionError as error:
             unread = f"the data loss is unknown, because the client could not read its writes back: {error}"
         context.record(results)
-        context.conclude(self._summary(results), verdict.report(results))
+        context.conclude(self._summary(results), (*verdict.report(results), *_loss_warnings(group)))
         if failures := verdict.failures(results):
             raise JobFailed("; ".join(failures))
+        if not self.is_kill and results.visit is None and results.new_leader == results.old_leader:
+            raise JobFailed(f"no other member took over, and {results.old_leader} is the leader again")
         if unread:
             raise JobUndecided(unread)
 
@@ -281,9 +285,9 @@ class FailoverDrill(Kind[Parameters, Results]):
                 elapsed_s=now_s - began_s,
                 silent_s=now_s - writer.ledger.last_s,
                 is_steady=writer.ledger.is_steady(now_s - verdict.STEADY_S, now_s, longest_gap_s),
-                writes_problem=guards.writes_problem(group),
+                writes_problem=writes_problem(group),
                 members_problem=guards.members_problem(group),
-                routing_problem=guards.routing_problem(group),
+                routing_problem=routing_problem(group),
             )
             if group.leader is not None and group.leader != leader:
                 leader = group.leader
@@ -300,7 +304,7 @@ class FailoverDrill(Kind[Parameters, Results]):
         except CoordinationRefused as error:
             raise JobFailed(f"the switchover was refused: {error}") from None
         context.progress(f"waiting for {leader} to step down")
-        while (group := self.host.group(self.subject)) is not None and group.leader == leader:
+        while (group := self.host.group(self.subject)) is not None and (group.leader == leader or self._section.is_led_elsewhere):
             try:
                 intent = await self.host.groups.intent(self.subject, request)
             except CoordinationError:
@@ -308,7 +312,9 @@ class FailoverDrill(Kind[Parameters, Results]):
             if intent is not None and intent.outcome is IntentOutcome.DONE:
                 return
             if intent is not None and intent.outcome is not None:
-                raise JobFailed(f"the switchover was {intent.outcome.value}: {intent.sentence}")
+                raise JobFailed(
+                    f"the switchover {'was refused' if intent.outcome is IntentOutcome.REFUSED else 'failed'}: {intent.sentence}"
+                )
             await asyncio.sleep(POLL_S)
 
 
@@ -363,6 +369,11 @@ class KillDrill(FailoverDrill):
         if service is None or service.data_dir is None:
             return None
         return Target(str(service.data_dir), service.owner_uid, 0.0, kind=service.guarded_as.value)
+
+
+def _loss_warnings(group: GroupStatus | None) -> tuple[str, ...]:
+    """The drill's own client may lose nothing while clients on other routes do."""
+    return tuple(f"warning: {each}" for each in group.warnings) if group is not None and group.switchover_loses_writes else ()
 
 
 async def stop_client(writing: asyncio.Task[None]) -> None:

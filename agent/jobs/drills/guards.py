@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from agent.coordination.history import LED_ANEW, HistoryEntry, HistoryReason
-from agent.decision.view import VipState
+from agent.reporting.client_access import routing_problem, writes_problem
 from agent.reporting.status import GroupStatus, Role, StatusDocument, lasting
 from agent.toolkit.words import size_text
 
@@ -72,29 +72,12 @@ def refusal(guards: Sequence[Guard]) -> str:
     return "; ".join(f'guard "{guard.name}" failed: {guard.problem}' for guard in guards if guard.problem)
 
 
-def writes_problem(group: GroupStatus) -> str:
-    writes = group.writes
-    if writes is not None and writes.taken and group.leader is not None and writes.node == group.leader:
-        return ""
-    return f"the leader is not known to accept writes{f' ({writes.sentence})' if writes and writes.sentence else ''}"
-
-
 def _failover_problem(group: GroupStatus) -> str:
     return "" if group.failover_possible else "; ".join(group.blocking) or "no failover is possible"
 
 
 def members_problem(group: GroupStatus) -> str:
     return "; ".join(f"{member.name}: {member.problem}" for member in group.members if not member.healthy)
-
-
-def routing_problem(group: GroupStatus) -> str:
-    """The VIPs, DNS records and proxies that are not known to point to the leader."""
-    leader = next((member for member in group.members if member.name == group.leader), None)
-    if leader is None:
-        return "the group has no leader"
-    astray = [route.name for route in leader.routes if route.state is not VipState.PRESENT]
-    astray += [endpoint.name for endpoint in leader.signposts if not endpoint.here]
-    return "; ".join(f"{name} does not point to {leader.name}" for name in astray)
 
 
 def _lagging(group: GroupStatus) -> Iterator[str]:

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+import asyncio
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -7,7 +9,7 @@ import pytest
 import structlog
 
 from agent.coordination import orders
-from agent.coordination.intents import StoredIntent
+from agent.coordination.intents import StoredIntent, finishing
 from agent.coordination.job_marker import JobMarker, marker_key
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode, encode
@@ -17,13 +19,14 @@ from agent.decision.memory import Memory
 from agent.decision.order import OrderKind, OrderRequest
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
-from agent.decision.view import IntentKind, View
+from agent.decision.view import EndpointView, IntentKind, ServiceState, View
 from agent.engines.rules import decide
 from agent.groups import Groups
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationRefused
+from tests.polling import eventually_async
 from tests.snapshots.outputs import diverged, lost_primary, with_member
-from tests.unit.agent.reporting.samples import NOW, leading_view
+from tests.unit.agent.reporting.samples import NOW, StillClock, leading_view, lease, record
 from tests.unit.agent.stage import ShiftedClock
 
 
@@ -34,6 +37,7 @@ class Followed:
 
     def __init__(self, *, is_restless: bool = False) -> None:
         self.is_restless = is_restless
+        self.outcome = IntentOutcome.DONE
         self.asked: list[tuple[object, ...]] = []
 
     def has(self, node: str) -> bool:
@@ -43,11 +47,14 @@ class Followed:
         self.asked.append(wish)
         return "i1"
 
+    def intent(self, _identity: str) -> StoredIntent:
+        return StoredIntent(IntentKind.SWITCHOVER, None, 1, "", "", 0.0, self.outcome, "its result")
+
 
 def groups(store: object, situation: Situation = Situation.LEADING, job: JobMarker | None = None, **followed: Followed) -> Groups:
     reading = SimpleNamespace(entries={} if job is None else {marker_key("pg-main"): Entry(encode(job), 1)})
     tools = SimpleNamespace(knowledge=SimpleNamespace(reading=reading, standby_site=None), coordinator=store)
-    loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation), tools=tools)
+    loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation, sync_wait=None), tools=tools)
     audit = EventLog(ShiftedClock(), structlog.get_logger())
     return Groups(ShiftedClock(), store, audit, {"pg-main": loop}, followed)  # type: ignore[arg-type, dict-item]
 
@@ -70,32 +77,49 @@ async def test_a_group_of_sentinels_is_asked_in_the_same_way() -> None:
     assert groups(None, cache=cache).led_by("pg1") == ("cache", "pg-main")
     assert await groups(None, cache=cache).switch_over("cache", "pg2") == "pg2 is not the leader of cache"
     assert not cache.asked
-    assert await groups(None, cache=cache).switch_over("cache", "pg1") == "requested a switchover of cache"
+    assert await groups(None, cache=cache).switch_over("cache", "pg1") == "switched over cache: its result"
     assert cache.asked == [(IntentKind.SWITCHOVER, None, "a remediation", "an alert about pg1")]
 
 
-async def test_all_that_a_node_leads_may_go_elsewhere(tmp_path: Path) -> None:
-    store, cache = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock()), Followed()
-    try:
-        assert await groups(store, cache=cache).switch_over("all", "pg2") == "pg2 is not the leader of any group"
-        assert await groups(store, cache=cache).switch_over("all", "pg1") == "requested a switchover of cache, pg-main"
-        assert (len(cache.asked), len((await store.read(intent_key("pg-main", ""), 5)).entries)) == (1, 1)
-    finally:
-        await store.close()
+async def test_a_refused_switchover_fails_the_step_and_the_other_groups_still_move() -> None:
+    first = Followed()
+    second = Followed()
+    first.outcome = IntentOutcome.REFUSED
+    node = groups(None, first=first, second=second)
+    node._loops = {}
+    assert await node.switch_over("all", "pg2") == "pg2 is not the leader of any group"
+    with pytest.raises(CoordinationRefused, match=r"first failed: its result; switched over second"):
+        await node.switch_over("all", "pg1")
+    with pytest.raises(CoordinationRefused, match="lease of group other"):
+        await node.switch_over("other", "pg1")
 
 
-async def test_only_the_leader_is_asked_to_leave_and_the_groups_rules_decide(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_routed", [True, False])
+async def test_a_remediation_waits_until_clients_reach_the_new_leader(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_routed: bool
+) -> None:
+    monkeypatch.setattr("agent.groups.VERIFY_S", 0.4, raising=False)
     store = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
+    node = groups(store)
+    node._clock = StillClock()
+    after = replace(leading_view(), node="edge1", tenure=None, lease=lease(replace(record(), holder="pg2", sync_set=())))
+    after = with_member(after, "pg1", state=ServiceState.STANDBY)
+    after = with_member(after, "pg2", state=ServiceState.PRIMARY, signposts=(EndpointView("dns db", 4, here=is_routed),))
+    monkeypatch.setattr(node._loops["pg-main"], "fresh_view", lambda: after, raising=False)
+
+    async def requests() -> list[tuple[str, Entry]]:
+        return list((await store.read(intent_key("pg-main", ""), 5)).entries.items())
+
     try:
-        assert await groups(store).switch_over("pg-main", "pg2") == "pg2 is not the leader of pg-main"
-        assert not (await store.read(intent_key("pg-main", ""), 5)).entries
-        assert await groups(store).switch_over("pg-main", "pg1") == "requested a switchover of pg-main"
-        (entry,) = (await store.read(intent_key("pg-main", ""), 5)).entries.values()
+        assert await node.switch_over("pg-main", "pg2") == "pg2 is not the leader of pg-main"
+        step = asyncio.create_task(node.switch_over("pg-main", "pg1"))
+        ((key, entry),) = await eventually_async(requests)
         intent = decode(StoredIntent, entry.value)
         assert intent is not None
         assert (intent.kind.value, intent.why) == ("switchover", "an alert about pg1")
-        with pytest.raises(CoordinationRefused, match="lease of group other"):
-            await groups(store).switch_over("other", "pg1")
+        await store.transact(finishing("pg-main", key.rpartition("/")[2], entry.index, intent, IntentOutcome.DONE, ""), 5)
+        await asyncio.wait({step})
+        assert type(step.exception()) is (type(None) if is_routed else CoordinationRefused)
     finally:
         await store.close()
 

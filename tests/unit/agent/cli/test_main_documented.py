@@ -71,6 +71,7 @@ def here(config: Path, face: Face, tmp_path: Path, monkeypatch: pytest.MonkeyPat
     """The pages' files, as they are here: an agent's, with all that they speak of."""
     config.write_text(config.read_text(encoding="utf-8") + SECTIONS, encoding="utf-8")
     face.document = replace(document(), gates=tuple(replace(gate_closed(), name=name, state="open") for name in ("ha", "answers")))
+    face.on_submit = lambda: face.swap_leader() if face.intents else None
     (tmp_path / "records").mkdir()
     view = leading_view()
     record = record_of(Memory(), view, NOW, decide(Memory(), view, NOW), 1_700_000_000.0)

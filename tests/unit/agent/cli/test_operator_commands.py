@@ -10,7 +10,9 @@ import pytest
 
 from agent.cli import operator_requests
 from agent.decision.command import IntentOutcome
-from agent.decision.view import IntentKind
+from agent.decision.view import EndpointView, IntentKind
+from agent.reporting import client_access
+from agent.reporting.status import SentinelStatus, WritesStatus
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.stage import ShiftedClock
 from tests.unit.agent.web.face import Face
@@ -21,6 +23,13 @@ class Terminal(io.StringIO):
 
     def isatty(self) -> bool:
         return True
+
+
+@pytest.fixture
+def face() -> Face:
+    face = Face()
+    face.on_submit = face.swap_leader
+    return face
 
 
 def at_a_terminal(monkeypatch: pytest.MonkeyPatch, typed: str) -> None:
@@ -71,7 +80,7 @@ def test_progress_is_shown_while_it_waits(quorate: Run, config: Path, face: Face
     monkeypatch.setattr(operator_requests.time, "sleep", poll)
     ran = quorate("switchover", "pg-main", "--config", config)
     assert (ran.code, ran.out, len(polls)) == (0, "done: pg2 leads\n", 2)
-    assert ran.err.count("leader: pg1, epoch 3") == 1, "each change once"
+    assert ran.err.count("leader: pg2, epoch 3") == 1, "each change once"
 
 
 def test_waiting_has_an_end(quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -134,3 +143,47 @@ def test_who_is_the_person_behind_sudo(quorate: Run, config: Path, face: Face, m
     monkeypatch.setenv("SUDO_USER", "anna")
     quorate("pause", "pg-main", "--config", config)
     assert next(iter(face.intents.values())).who.startswith("anna@")
+
+
+@pytest.mark.parametrize(
+    ("command", "problem"),
+    [
+        ("switchover", "still the leader"),
+        ("switchover", "disk full"),
+        ("switchover", "dns db"),
+        ("switchover", "commits wait"),
+        ("resume", "disk full"),
+    ],
+)
+def test_it_is_not_done_unless_clients_can_use_the_group(
+    command: str, problem: str, quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def go_wrong() -> None:
+        (before,) = face.document.groups
+        face.swap_leader()
+        (group,) = face.document.groups
+        unrouted = tuple(replace(member, signposts=(EndpointView("dns db", 4, here=False),)) for member in group.members)
+        after = {
+            "still the leader": before,
+            "disk full": replace(group, writes=WritesStatus(taken=False, node="pg2", for_s=1.0, sentence="disk full")),
+            "dns db": replace(group, members=unrouted),
+            "commits wait": replace(group, sync_set=("pg1",)),
+        }
+        face.document = replace(face.document, groups=(after[problem],))
+
+    monkeypatch.setattr(client_access, "VERIFY_S", 0.1)
+    face.on_submit = go_wrong
+    ran = quorate(command, "pg-main", "--config", config, "--output", "json")
+    result = json.loads(ran.out)
+    assert (ran.code, result["outcome"], problem in result["sentence"]) == (1, "expired", True)
+
+
+@pytest.mark.parametrize(("loses_writes", "is_stated"), [(False, False), (True, True), (None, True)])
+def test_the_confirmation_states_the_loss_of_a_sentinel_switchover(
+    loses_writes: bool | None, is_stated: bool, quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sentinel = SentinelStatus("s", answers=True, agrees=True, master="m", epoch=1, tilted=False, problem="", age_s=0.0)
+    group = replace(face.document.groups[0], sentinels=(sentinel,), switchover_loses_writes=loses_writes)
+    face.document = replace(face.document, groups=(group,))
+    at_a_terminal(monkeypatch, "no\n")
+    assert ("LOST" in quorate("switchover", "pg-main", "--config", config).err) is is_stated

@@ -7,7 +7,8 @@ import pytest
 
 from agent.cli.remediation_commands import line_of
 from agent.reporting.status import RemediationStatus
-from tests.unit.agent.cli.conftest import Run
+from tests.unit.agent.cli.conftest import Run, running
+from tests.unit.agent.web.face import Face
 
 SECTIONS = """
 alerts: {alertmanagers: ["http://192.0.2.41:9093"]}
@@ -67,3 +68,13 @@ def test_the_operator_sees_every_command_that_an_approval_covers(words: list[str
     config.write_text(config.read_text() + SECTIONS.replace("{restart: {container: shop}}", steps))
     lines = quorate("remediation", *words, "--config", config).out.splitlines()
     assert [line.partition(": ")[2] for line in lines[1:]] == ["run /bin/fix 'two words' --password=********", "restart container shop"]
+
+
+def test_a_pause_reaches_each_coordinator_or_fails(quorate: Run, config: Path, face: Face) -> None:
+    other = Face()
+    with running(other) as port:
+        config.write_text(config.read_text().replace('api: "127.0.0.1:1"', f'api: "localhost:{port}"'))
+        assert quorate("remediation", "pause", "--config", config).code == 0
+        assert (len(face.heard), len(other.heard)) == (1, 1)
+    ran = quorate("remediation", "pause", "--config", config)
+    assert (ran.code, ran.out) == (3, "")

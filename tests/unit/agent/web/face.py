@@ -118,7 +118,17 @@ class Face:
         identity = f"a{len(self.intents) + 1}"
         outcome, sentence = self.ends_as or (None, "")
         self.intents[f"{group}/{identity}"] = StoredIntent(kind, node, 3, who, why, 0.0, outcome, sentence)
+        if self.on_submit is not None:
+            self.on_submit()
         return identity
+
+    def swap_leader(self) -> None:
+        """Show the first group as it is after a switchover between pg1 and pg2."""
+        group, *others = self.document.groups
+        assert group.writes is not None
+        leader = "pg2" if group.leader == "pg1" else "pg1"
+        group = replace(group, leader=leader, sync_set=(), writes=replace(group.writes, node=leader))
+        self.document = replace(self.document, groups=(group, *others))
 
     def has_group(self, name: str) -> bool:
         return self.group(name) is not None

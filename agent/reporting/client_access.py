@@ -1,0 +1,41 @@
+"""Whether clients can use a group: its primary accepts writes, and client routing points to it. Pure. Empty means no problem."""
+
+from __future__ import annotations
+
+from agent.decision.view import VipState
+from agent.reporting.status import GroupStatus
+
+VERIFY_S = 60.0
+"""How long a command waits for this after its own steps."""
+
+
+def client_problem(group: GroupStatus, former_leader: str | None = None) -> str:
+    """With `former_leader`, another member must lead. A switchover returns to it if no other can be promoted."""
+    if former_leader is not None and group.leader == former_leader:
+        return f"{former_leader} is still the leader"
+    return writes_problem(group) or _sync_problem(group) or routing_problem(group)
+
+
+def _sync_problem(group: GroupStatus) -> str:
+    """Just after a promotion, commits wait for a standby before the leader reports that."""
+    streaming = {member.name for member in group.members if member.receiving and member.upstream == group.leader}
+    if not group.sync_set or streaming.intersection(group.sync_set):
+        return ""
+    return f"commits wait for a synchronous standby ({', '.join(group.sync_set)})"
+
+
+def writes_problem(group: GroupStatus) -> str:
+    writes = group.writes
+    if writes is not None and writes.taken and group.leader is not None and writes.node == group.leader:
+        return ""
+    return f"the leader is not known to accept writes{f' ({writes.sentence})' if writes and writes.sentence else ''}"
+
+
+def routing_problem(group: GroupStatus) -> str:
+    """The VIPs, DNS records and proxies that are not known to point to the leader."""
+    leader = next((member for member in group.members if member.name == group.leader), None)
+    if leader is None:
+        return "the group has no leader"
+    astray = [route.name for route in leader.routes if route.state is not VipState.PRESENT]
+    astray += [endpoint.name for endpoint in leader.signposts if not endpoint.here]
+    return "; ".join(f"{name} does not point to {leader.name}" for name in astray)

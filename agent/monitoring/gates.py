@@ -36,6 +36,7 @@ from agent.reporting.other_nodes import with_report
 from agent.reporting.status import GateStatus, HaStatus, OtherNode
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import wait_for_event
 from checks.base import Status
 
@@ -98,7 +99,7 @@ class GateKeeper:
         if not self._gates:
             await self._rest()
         elif self._looking is None:
-            self._looking = asyncio.create_task(self._look(), name="gates")
+            self._looking = start_loop(self._look, "gates")
         self._look_soon()
 
     async def stop(self) -> None:

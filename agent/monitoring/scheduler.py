@@ -23,6 +23,7 @@ from agent.monitoring.timetable import Timetable
 from agent.monitoring.worker.handle import PARALLEL, WorkerCheck
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant
+from agent.toolkit.restarting import start_loop
 from checks.base import AnyCheck, Facts, Result, Status
 from checks.measuring import NOTHING_MEASURED, Measured
 
@@ -165,7 +166,7 @@ class Scheduler:
     def start(self) -> None:
         """Begin to run what `reload` handed over."""
         if self._loop_task is None:
-            self._loop_task = asyncio.create_task(self._loop(), name="check scheduler")
+            self._loop_task = start_loop(self._loop, "check scheduler")
 
     async def reload(self, catalogue: Iterable[ScheduledCheck]) -> None:
         """Take another catalogue. What stays the same keeps its state, its schedule and its open connections."""

@@ -191,6 +191,9 @@ def test_a_single_postgres_is_adopted_and_never_left_without_its_watchdog(packag
         hosts.on("pg1", "systemctl daemon-reload; systemctl enable --now quorate-watchdog quorate-agent")
         hosts.until("pg1", "quorate status --details | grep 'leader pg1'")
         assert hosts.on("pg1", POSTMASTER) == life
+        hosts.on("pg1", "systemctl reload quorate-agent")
+        hosts.on("pg1", "sed -i s/coordination.sqlite/other.sqlite/ /etc/quorate/quorate.yaml; ! systemctl reload quorate-agent")
+        assert hosts.on("pg1", "systemctl show -P ActiveState -P NRestarts quorate-agent | sort").split() == ["0", "active"]
         hosts.on("pg1", "systemctl stop quorate-agent; systemctl stop quorate.target")
         assert hosts.on("pg1", "systemctl show -P Result quorate-watchdog; pgrep -f bin/postgre[s] || true") == "success"
 

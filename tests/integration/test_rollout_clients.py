@@ -7,6 +7,7 @@ import contextlib
 import aiohttp
 import pytest
 
+from agent.demo import client
 from tests.polling import eventually_async
 from tests.servers.traffic import BLUE, GREEN, ROLLOUT, shop_behind
 from tests.servers.weighted_proxies import GRPC, browser, fetch
@@ -56,6 +57,7 @@ async def test_a_side_that_fails_the_proxys_own_check_is_rolled_back(kind, tmp_p
         await eventually_async(lambda: shop.sides["blue"].open)
         shop.send_traffic()
         rollout = shop.spawn(shop.rollout())
+        await shop.until(lambda split: split.job)
         await shop.until_step("drain blue")
         shop.sides["green"].is_ready = False
         assert (await rollout)[0] == 1
@@ -105,11 +107,17 @@ async def test_open_websockets_are_not_called_drained_and_only_a_dead_active_sid
 
 @pytest.mark.parametrize("kind", ["traefik", "haproxy"])
 async def test_sticky_clients_are_named_as_the_obstacle_and_the_advice_works(kind, tmp_path):
-    async with shop_behind(kind, tmp_path, is_sticky=True, rollout=HALF | {"patience": "25s"}) as shop:
+    async with shop_behind(kind, tmp_path, is_sticky=True, rollout=HALF) as shop:
         shop.send_traffic(sticky_every=1)
         await eventually_async(lambda: len(shop.seen) > 100)
-        code, job = await shop.rollout()
-        assert (code, shop.sides["green"].requests, "--steps 100" in job["sentence"]) == (3, 0, True)
+        _, job = await shop.rollout("--detach")
+
+        async def gives_advice():
+            document = await client.ask_status(shop.api["ops"])
+            return document is not None and any("--steps 100" in each.sentence for each in document.jobs.open)
+
+        await eventually_async(gives_advice)
+        assert ((await shop.run("job", "abort", job["identity"]))[0], shop.sides["green"].requests) == (0, 0)
         assert ((await shop.rollout("--steps", "100"))[0], shop.failures) == (0, {})
 
 

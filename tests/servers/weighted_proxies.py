@@ -141,6 +141,7 @@ class WeightedNginx(NginxServer):
         super().__init__(require_part("nginx"), "http")
         self.access_log = self.directory / "app.log"
         upgrade = "proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;"
+        upgrade += " proxy_read_timeout 1h;"
         locations = f"access_log {self.access_log} quorate_app; location /ws {{ proxy_pass http://app; {upgrade} }} location / "
         self.config.write_text(self.config.read_text(encoding="utf-8").replace("location / ", locations), encoding="utf-8")
         self.file.write_text(f"{HEADER}upstream app {{ server 127.0.0.1:1 down; }}\nlog_format quorate_app -;\n", encoding="utf-8")

@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from agent.cli.api_client import ApiClient
     from agent.configuration.model import Configuration
     from agent.coordination.intents import StoredIntent
+    from agent.reporting.status import GroupStatus
 
 
 app = typer.Typer()
@@ -151,20 +152,20 @@ def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) 
     identity = submit_intent(client, order.kind, order.group, order.node, order.reason)
     ended = follow_intent(client, order.group, identity) if order.wait else None
     if ended is not None and ended.outcome == "done" and order.kind != "pause":
-        former_leader = status.leader if status is not None and status.epoch == ended.epoch else None
-        ended = _verified(ended, client, order, former_leader, configuration)
+        before = status if status is not None and status.leader is not None and status.epoch == ended.epoch else None
+        ended = _verified(ended, client, order, before, configuration)
     _report(order, asked.output, identity, ended)
 
 
 def _verified(
-    ended: StoredIntent, client: ApiClient, order: IntentRequest, former_leader: str | None, configuration: Configuration
+    ended: StoredIntent, client: ApiClient, order: IntentRequest, before: GroupStatus | None, configuration: Configuration
 ) -> StoredIntent:
     """The leader's steps are done. The command has succeeded only once clients can use the group."""
     from agent.decision.command import IntentOutcome  # noqa: PLC0415 - slow; only when a command runs
 
     has_routing = bool(configuration.groups[order.group].follows_leader)
     try:
-        status, problem = await_clients(client, order.group, former_leader, has_routing=has_routing)
+        status, problem = await_clients(client, order.group, before, has_routing=has_routing)
     except NobodyAnswered as error:
         raise NobodyAnswered(f"{ended.sentence}. Whether clients can use {order.group} is unknown: {error}") from None
     if problem:

@@ -99,8 +99,11 @@ def follow_intent(
     raise NobodyAnswered(silence or f"the request did not finish within {WAIT_S:.0f} s. See: quorate status {group}")
 
 
-def await_clients(client: ApiClient, group: str, former_leader: str | None, *, has_routing: bool) -> tuple[GroupStatus, str]:
-    """Wait until clients can use the group. Returns its last status and the problem that remains. Raises NobodyAnswered."""
+def await_clients(client: ApiClient, group: str, before: GroupStatus | None, *, has_routing: bool) -> tuple[GroupStatus, str]:
+    """Wait until clients can use the group. Returns its last status and the problem that remains. Raises NobodyAnswered.
+
+    `before` is the status before a switchover, after which another member must lead.
+    """
     from agent.reporting.client_access import VERIFY_S, client_problem  # noqa: PLC0415 - slow; only when a command runs
 
     clock = SystemClock()
@@ -117,8 +120,9 @@ def await_clients(client: ApiClient, group: str, former_leader: str | None, *, h
                 raise
             problem = str(error)
         else:
-            problem = client_problem(status, former_leader)
-            if not problem or is_late:
+            problem = client_problem(status, None if before is None else before.leader)
+            is_reelected = before is not None and status.leader == before.leader and (status.epoch or 0) > (before.epoch or 0)
+            if not problem or is_late or is_reelected:
                 return status, problem
         if problem != shown:
             note(f"  waiting: {problem}")

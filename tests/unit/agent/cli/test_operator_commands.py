@@ -187,3 +187,12 @@ def test_the_confirmation_states_the_loss_of_a_sentinel_switchover(
     face.document = replace(face.document, groups=(group,))
     at_a_terminal(monkeypatch, "no\n")
     assert ("LOST" in quorate("switchover", "pg-main", "--config", config).err) is is_stated
+
+
+def test_a_switchover_fails_at_once_if_the_same_member_is_reelected(quorate: Run, config: Path, face: Face) -> None:
+    def reelect() -> None:
+        face.document = replace(face.document, groups=(replace(face.document.groups[0], epoch=4),))
+
+    face.on_submit = reelect
+    ran = quorate("switchover", "pg-main", "--config", config)
+    assert (ran.code, "waiting" in ran.err) == (1, False)

@@ -45,7 +45,10 @@ def note_date(config_file: Path, data_dir: Path, timeline: int, offset: int, unw
         return
     now = file.stat()
     date = AofPosition(now.st_ino, now.st_size + unwritten_bytes, timeline, offset, is_final)
-    still_true = [each for each in _read(data_dir) if each.inode == date.inode and each.bytes <= date.bytes and each[1:] != date[1:]]
+    dates = _read(data_dir)
+    if dates[-1:] == (date,):
+        return
+    still_true = [each for each in dates if each.inode == date.inode and each.bytes <= date.bytes and each[1:] != date[1:]]
     rows = [each if each.is_final else each[:-1] for each in [*still_true, date][-KEPT_DATES:]]  # as earlier versions read them
     files.replace(data_dir / DATES_FILE, json.dumps(rows), durable=True)
 

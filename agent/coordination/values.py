@@ -64,6 +64,7 @@ class MemberValue:
     strangers: tuple[str, ...] = ()
     streams_as: str = ""
     is_reloaded: bool = False
+    is_append_only: bool = False
     replays_late: bool = False
     pending_restore: str = ""
     archive_gap: str = ""

@@ -290,21 +290,37 @@ def last_known(group: GroupSpec, record: LeaseRecord, members: Mapping[str, Memb
     """How far the last leader wrote, as far as anybody knows: at least so much is there to be lost.
 
     Of a service that is down, or does not answer, its host may know less than the record does, or than the voters were told. One that led,
-    stands by and has said its final position has replayed all that it has: before that a rebooted one may still be at it. And where a crash
-    takes what was not saved, nobody can wait for that. A restored disk does not lower the acknowledged position.
+    stands by and has said its final position has replayed all that it has: before that a rebooted one may still be at it. A restored disk
+    does not lower the acknowledged position. If a crash loses unsaved data, only what may still exist counts.
     """
+    told = (member.leader_wrote_to or EMPTY for member in members.values() if is_fresh(member, group.renew_s, now))
+    recorded = max([record.wrote_to or EMPTY, *told])
+    promoted = [promotion for promotion in record.promotions if not promotion.is_reserved]
+    if not engine.survives_a_crash:
+        leaders = {record.holder, *(promotion.node for promotion in promoted[-1:])}
+        return max(surviving_position(members.get(name), recorded, group.renew_s, now) for name in leaders)
     holder = members.get(record.holder)
     said = EMPTY if holder is None else _position(holder)
-    if not engine.survives_a_crash and not is_fresh(holder, group.renew_s, now):
-        return EMPTY
-    if holder is not None and not engine.survives_a_crash and holder.state in ENDED:
-        return said
-    is_at_the_end = holder is not None and (holder.stopped_for_epoch == record.epoch or not engine.survives_a_crash)
-    has_led = any(p.epoch == record.epoch and p.node == record.holder and not p.is_reserved for p in record.promotions)
-    if holder is not None and holder.state is ServiceState.STANDBY and is_at_the_end and has_led:
+    has_led = any(promotion.epoch == record.epoch and promotion.node == record.holder for promotion in promoted)
+    if holder is not None and holder.state is ServiceState.STANDBY and holder.stopped_for_epoch == record.epoch and has_led:
         return replace(said, lsn=said.lsn + acknowledged.missing_bytes(holder, record))
-    told = (member.leader_wrote_to or EMPTY for member in members.values() if is_fresh(member, group.renew_s, now))
-    return max([said, record.wrote_to or EMPTY, *told])
+    return max(said, recorded)
+
+
+def surviving_position(leader: MemberView | None, recorded: Position, renew_s: float, now: Instant) -> Position:
+    """How much of its data a present or former Redis leader may still have.
+
+    A stopped server's position is unknown until it has loaded its files, so it counts as having everything. A lost host is waited for only
+    if it has an append-only file.
+    """
+    if leader is None:
+        return EMPTY
+    if not is_fresh(leader, renew_s, now):
+        return recorded if leader.is_append_only else EMPTY
+    position = leader.position
+    if position is None or (position.timeline == 0 and position != EMPTY):
+        return recorded
+    return max(position, recorded) if leader.state is ServiceState.PRIMARY else position
 
 
 def _position(member: MemberView) -> Position:

@@ -149,6 +149,8 @@ class FenceService(Command, resource=Resource.SERVICE):
     cause: str
     hands_over: bool = False
     """The holder then releases the lease for this cause, if another member can lead, instead of restarting the service."""
+    position: Position | None = None
+    """Of a standby that hands over. A killed Redis reports none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,6 +201,8 @@ class RejoinService(Command, resource=Resource.SERVICE):
     leader: str
     mode: RejoinMode
     order: str = ""
+    keeps_files: bool = False
+    """The files may have the only copy of some writes, and are set aside first."""
 
 
 @dataclass(frozen=True, slots=True)

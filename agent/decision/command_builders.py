@@ -30,9 +30,10 @@ from agent.decision.command import (
     WriteReceipt,
 )
 from agent.decision.context import Context
+from agent.decision.divergence import may_have_extra_writes
 from agent.decision.engine_contract import Rejoin
 from agent.decision.intents import finished
-from agent.decision.lease import RESERVED, CountedVote, Promotion
+from agent.decision.lease import RESERVED, CountedVote, Position, Promotion
 from agent.decision.succession import first_sync_names
 from agent.decision.view import ServiceState
 from agent.decision.vips import occasion
@@ -111,8 +112,8 @@ def fence_remotely(ctx: Context) -> tuple[Command, ...]:
     return (FenceRemotely(conditions.epoch(ctx), veto.node, veto.epoch),)
 
 
-def fence(cause: str, *, hands_over: bool = False) -> Callable[[Context], tuple[Command, ...]]:
-    return lambda ctx: () if ctx.in_flight(FenceService) else (FenceService(conditions.epoch(ctx), cause, hands_over),)
+def fence(cause: str, *, hands_over: bool = False, position: Position | None = None) -> Callable[[Context], tuple[Command, ...]]:
+    return lambda ctx: () if ctx.in_flight(FenceService) else (FenceService(conditions.epoch(ctx), cause, hands_over, position),)
 
 
 def fence_hung(ctx: Context) -> tuple[Command, ...]:
@@ -122,7 +123,9 @@ def fence_hung(ctx: Context) -> tuple[Command, ...]:
 
 
 def fence_for_another(ctx: Context) -> tuple[Command, ...]:
-    return fence(safeguards.cannot_lead(ctx) or safeguards.defers(ctx), hands_over=is_outdated(ctx))(ctx)
+    cause = safeguards.cannot_lead(ctx) or safeguards.defers(ctx)
+    hands_over = is_outdated(ctx)
+    return fence(cause, hands_over=hands_over, position=ctx.view.service.position if hands_over else None)(ctx)
 
 
 def is_outdated(ctx: Context) -> bool:
@@ -180,7 +183,8 @@ def rejoin(ctx: Context) -> tuple[Command, ...]:
     last = ctx.view.outcomes.get(RejoinService.stored_as)
     rewound_in_vain = last is not None and not last.ok and cast("RejoinService", last.command).mode is RejoinMode.REWIND
     mode = RejoinMode.COPY if ctx.rejoin is Rejoin.COPY or rewound_in_vain else RejoinMode.REWIND
-    return (RejoinService(conditions.epoch(ctx), ctx.record.holder, mode),)
+    keeps_files = not ctx.engine.survives_a_crash and ctx.leader is not None and may_have_extra_writes(ctx.view, ctx.leader)
+    return (RejoinService(conditions.epoch(ctx), ctx.record.holder, mode, keeps_files=keeps_files),)
 
 
 def set_sync_names(ctx: Context) -> tuple[Command, ...]:

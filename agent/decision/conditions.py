@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 
 from agent.decision import records, safeguards, sites
+from agent.decision.candidate import Kind
 from agent.decision.command import (
     AgreeToForm,
     Command,
@@ -41,6 +42,8 @@ FAILSAFE_AFTER_PERIODS = 2.0
 """Renew periods by which promises carry the lease beyond the last commit before it is called failsafe: more than the first round does."""
 DEAF_S = 0.5
 """How long it may receive nothing before it is told at all: mostly the leader has just died, and a member that is busy cannot take over."""
+POSITIONS_PERIODS = 1.5
+"""Renew periods for which a leader waits for the replicas' next heartbeats before it restarts a crashed Redis."""
 RECEIVER_PATIENCE_S = 2.0
 """How long a standby may follow without receiving before it is told again."""
 
@@ -309,7 +312,17 @@ def steps_aside(ctx: Context) -> bool:
 
 def restarts_in_place(ctx: Context) -> bool:
     down = ctx.is_live and ctx.state is ServiceState.DOWN and ctx.fenced_since_crash and not paused(ctx)
-    return down and not safeguards.gives_up(ctx) and not vacate_may_commit(ctx) and ctx.may_try(StartService)
+    return down and not safeguards.gives_up(ctx) and not awaits_positions(ctx) and not vacate_may_commit(ctx) and ctx.may_try(StartService)
+
+
+def awaits_positions(ctx: Context) -> bool:
+    """A replica seems to exceed max_lag by a heartbeat from before the crash. Its next one may spare clients the wait for a reload."""
+    since = ctx.view.service.since
+    if ctx.engine.survives_a_crash or ctx.record is None or since is None or not safeguards.fails_over_on_crash(ctx):
+        return False
+    lagging = (name for name, objection in ctx.prospects.objections.items() if objection.kind is Kind.LAG)
+    is_early = observer_elapsed_s(since, ctx.now) < POSITIONS_PERIODS * ctx.group.renew_s
+    return is_early and any(ctx.view.members[name].receiving for name in lagging)
 
 
 def steps_down_at_a_call(ctx: Context) -> bool:

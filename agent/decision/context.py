@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final, cast
 
 from agent.decision import acknowledged, candidate, cooldown, divergence, durability, failsafe, quorum, sites, veto
 from agent.decision.candidate import Ranking
@@ -205,6 +207,8 @@ class Context:
             return None
         record, candidates = self.tenure.record, () if self.record is None else self.prospects.order
         override, position = self.own_override(record), self.view.service.position
+        if position is None and not candidates:
+            return None  # it is restarted, and compared then
         if override is not None and position is not None and self.state is ServiceState.STANDBY:
             if position < override.position:
                 return Loss("it has less data than when the operator chose it", may_pass=True)
@@ -464,7 +468,16 @@ class Context:
         assert self.record is not None
         replicas = self.view.service.replicas if self.tenure is not None else ()
         record = candidate.as_given_up(self.record, self.view.node, self.view.service)
-        return candidate.prospects(self.group, record, self.view.members, replicas, self.engine, self.now)
+        return candidate.prospects(self.group, record, self.members_before_fence, replicas, self.engine, self.now)
+
+    @property
+    def members_before_fence(self) -> Mapping[str, MemberView]:
+        """The members, with the position that this node's service had when it was fenced for having too little data."""
+        members = self.view.members
+        if self.state is not ServiceState.DOWN or self.view.service.position is not None or not self.fenced_since_crash:
+            return members
+        fence = cast("FenceService", self.view.outcomes[FenceService.stored_as].command)
+        return {**members, self.view.node: replace(members[self.view.node], position=fence.position)}
 
     @property
     def is_outranked(self) -> bool:

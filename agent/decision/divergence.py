@@ -102,6 +102,17 @@ def _compared(view: View, leader: MemberView) -> Divergence | None:
     return None
 
 
+def may_have_extra_writes(view: View, leader: MemberView) -> bool:
+    """False only if the leader is known to have all of the local data."""
+    own = view.members[view.node]
+    if own.position is None:
+        return True
+    if is_on_the_timeline_of(own, leader):
+        return False
+    is_lower_bound = own.is_reloaded and not view.service.is_position_final
+    return is_lower_bound or extra_bytes(own, leader) > 0
+
+
 def was_primary(service: ServiceView) -> bool:
     """Whether the local data is on a timeline that this node's own promotion began."""
     return service.position is not None and any(timeline == service.position.timeline for _, timeline in service.own_timelines)

@@ -41,6 +41,7 @@ def first_record(ctx: Context) -> LeaseRecord:
         sync_set=() if ctx.group.durability is Durability.SYNC else None,
         promotions=_first_promotions(ctx, epoch),
         system_identifier=ctx.view.service.system_identifier,
+        wrote_to=ctx.view.service.position if ctx.state is ServiceState.PRIMARY else None,
         shared=ctx.group.shared,
         cause="the group was bootstrapped",
     )
@@ -110,8 +111,11 @@ def vacated_record(ctx: Context, cause: str) -> LeaseRecord:
     """The last record of an epoch. A switchover names its heir and where the service ended."""
     assert ctx.tenure is not None
     target = switchover_target(ctx)
+    record = candidate.as_given_up(ctx.tenure.record, ctx.view.node, ctx.view.service)
+    if ctx.engine.has_data and not ctx.engine.survives_a_crash:  # the others must not wait for data that is known to be lost
+        record = replace(record, wrote_to=candidate.last_known(ctx.group, record, ctx.members_before_fence, ctx.engine, ctx.now))
     return replace(
-        candidate.as_given_up(ctx.tenure.record, ctx.view.node, ctx.view.service),
+        record,
         incarnation=ctx.view.incarnation,
         sequence=ctx.tenure.last_sequence + 1,
         nonce="",

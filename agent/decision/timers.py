@@ -11,7 +11,14 @@ from math import ceil
 
 from agent.decision.candidate import GATHERING_S
 from agent.decision.command import FenceRemotely, FenceService
-from agent.decision.conditions import ASK_AFTER_PERIODS, DEAF_S, RECEIVER_PATIENCE_S, REMOTE_AFTER_PERIODS, REMOTE_AGAIN_S
+from agent.decision.conditions import (
+    ASK_AFTER_PERIODS,
+    DEAF_S,
+    POSITIONS_PERIODS,
+    RECEIVER_PATIENCE_S,
+    REMOTE_AFTER_PERIODS,
+    REMOTE_AGAIN_S,
+)
 from agent.decision.context import BACKOFF_S, BLIND_PERIODS, INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
 from agent.decision.cooldown import WINDOW_S, hold_ends
 from agent.decision.failsafe import wait_s
@@ -123,6 +130,7 @@ def _service_bounds(ctx: Context) -> list[Bound]:
         (ctx.view.shutdown_since, SYNC_SET_WAIT_S),
         (memory.rerouted_since, converged_after_s(ctx)),
         (memory.outranked_since, ctx.group.preempt_after_s or 0),
+        (since, POSITIONS_PERIODS * ctx.group.renew_s),
         (since, ctx.group.terms.ttl_s),
         (since, ctx.group.patience_s),
         (since, ctx.group.terms.ttl_s + ctx.group.patience_s),

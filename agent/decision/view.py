@@ -189,6 +189,8 @@ class ServiceView:
     """The stream within which alone `position` can be compared while its timeline is 0; empty: there is no such stream, or no data."""
     is_reloaded: bool = False
     """It started from its own file of all writes: it has all but the last moment, and at least what `position` says."""
+    is_append_only: bool = False
+    """It has a file of all writes, so a crash loses at most the last moment."""
     is_position_final: bool = False
     """It is reloaded, but was a primary that stopped cleanly, so it has no more than `position` says."""
     took_writes: bool = False
@@ -415,6 +417,8 @@ class MemberView:
     """The name under which its service receives; empty: that of the node, as with every agent too old to say."""
     is_reloaded: bool = False
     """Its service started from its own file of all writes."""
+    is_append_only: bool = False
+    """Its service keeps such a file."""
     replays_late: bool = False
     """Its service does so on purpose."""
     pending_restore: str = ""

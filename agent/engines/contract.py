@@ -88,6 +88,15 @@ class SupportsSavingStop(Protocol):
 
 
 @runtime_checkable
+class SupportsKeepingFiles(Protocol):
+    """Optional: a service that can set its files aside before a rejoin replaces them."""
+
+    async def keep_files(self) -> Path | None:
+        """Return the directory in which they are kept; None if it has no files."""
+        ...
+
+
+@runtime_checkable
 class HasOwnTarget(Protocol):
     """Optional: a service whose processes may be known although fencing does not kill them."""
 

@@ -4,14 +4,20 @@ from __future__ import annotations
 
 from contextlib import AbstractContextManager
 
-from agent.decision.view import ServiceState
+from agent.decision import candidate, conditions, divergence
+from agent.decision.context import Context
+from agent.decision.lease import Position
+from agent.decision.quorum import is_fresh
+from agent.decision.view import MemberView, ServiceState
 from agent.engines.redis import rules as redis
 from agent.engines.redis.rules import RedisEngine
 from agent.simulation.engines import EngineName
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_lease import takeover_wait
-from agent.simulation.patching import everywhere, member
+from agent.simulation.mutants_orders import returns
+from agent.simulation.patching import Bend, everywhere, member
 from agent.simulation.redis import Server
+from agent.toolkit.instant import Instant
 
 
 def file_says_master() -> AbstractContextManager[None]:
@@ -28,6 +34,15 @@ def notes_are_not_read() -> AbstractContextManager[None]:
 
 def who_came_back_has_more() -> AbstractContextManager[None]:
     return everywhere(redis._may_lead_instead, lambda _own, other: other.state is ServiceState.STANDBY)
+
+
+def unknown_is_empty(*, is_reachable: bool) -> Bend:
+    real = candidate.surviving_position
+
+    def position(leader: MemberView | None, recorded: Position, renew_s: float, now: Instant) -> Position:
+        return real(leader, redis.NOTHING if is_fresh(leader, renew_s, now) is is_reachable else recorded, renew_s, now)
+
+    return lambda: everywhere(real, position)
 
 
 def half_the_wait() -> AbstractContextManager[None]:
@@ -74,6 +89,46 @@ MUTANTS = (
         "no-acknowledged-loss",
         who_came_back_has_more,
         "all-files-whole",
+    ),
+    Mutant(
+        "redis-stopped-is-empty",
+        "A stopped Redis counts as empty, so any replica is within max_lag.",
+        "loss",
+        "no-acknowledged-loss",
+        unknown_is_empty(is_reachable=True),
+        "redis-file-ahead",
+    ),
+    Mutant(
+        "redis-unreachable-is-empty",
+        "The append-only file of an unreachable leader counts as empty.",
+        "loss",
+        "no-acknowledged-loss",
+        unknown_is_empty(is_reachable=False),
+        "redis-reboots-ahead",
+    ),
+    Mutant(
+        "redis-files-overwritten",
+        "A former primary is resynchronised without keeping its files.",
+        "loss",
+        "no-silent-loss",
+        returns(divergence.may_have_extra_writes, value=False),
+        "redis-file-replaced",
+    ),
+    Mutant(
+        "redis-lag-by-old-heartbeats",
+        "A crashed leader restarts its service before the replicas have reported their positions.",
+        "loss",
+        "progress-after-heal",
+        returns(conditions.awaits_positions, value=False),
+        "redis-late-heartbeats",
+    ),
+    Mutant(
+        "redis-fence-forgets-position",
+        "A leader that came back with too little data forgets that when it fences its Redis.",
+        "loss",
+        "progress-after-heal",
+        lambda: member(Context, "members_before_fence", property(lambda ctx: ctx.view.members)),
+        "master-ahead-of-all",
     ),
     Mutant(
         "singleton-started-too-early",

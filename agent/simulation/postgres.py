@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, ClassVar
 
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState
+from agent.simulation.clocks import UNIX_TIME_S
 
 if TYPE_CHECKING:
     from agent.group.disk.state_folder import GroupState
@@ -237,6 +238,8 @@ class Replication:
     def __init__(self, world: World) -> None:
         self._world = world
         self._writes = 0
+        self.written_wall_s: dict[int, float] = {}
+        """The true time of each write."""
         self._senders = 0
 
     def step(self) -> None:
@@ -246,6 +249,7 @@ class Replication:
             if database.is_writable and not database.is_frozen and not database.is_full:
                 self._writes += 1
                 database.log.append(self._writes)
+                self.written_wall_s[self._writes] = UNIX_TIME_S + self._world.now_s
         for database in databases:
             self._receive(database)
         for database in databases:

@@ -10,13 +10,15 @@ has noted beside that file, a little late.
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import NamedTuple
 
 from actions.base import ActionError, Guard
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position
 from agent.decision.view import Branch, ServiceState, ServiceView
+from agent.simulation.clocks import UNIX_TIME_S
 from agent.simulation.postgres import Database, Replication
 from agent.simulation.service import POLL_S, SimulatedService
 from agent.watchdog.deadline import Kind
@@ -63,6 +65,10 @@ class Server(Database):
     """Its data is from that file, so that its replication id is new."""
     is_unloadable: bool = False
     """That file is damaged: it does not start with it."""
+    kept: set[int] = field(default_factory=set)
+    """The writes in the files that were set aside before a full synchronisation."""
+    received_s: float | None = None
+    """When this process last had a link to its primary, in world time."""
 
     @property
     def seems_active(self) -> bool | None:
@@ -86,6 +92,12 @@ class Server(Database):
         return self.host.world.plan.appends
 
     @property
+    def writes_in_files(self) -> set[int]:
+        if self._appends:
+            return set(self.log)
+        return set() if self.saved is None else set(self.saved.log)
+
+    @property
     def role_in_file(self) -> ServiceState:
         """As what it starts, whoever starts it."""
         return ServiceState.STANDBY
@@ -106,6 +118,7 @@ class Server(Database):
         if self.is_running:
             super(Server, self).kill()
             self.noted = None
+            self.received_s = None
             if self._appends:
                 self._load(Data(tuple(self.log), self._new_id(), (0, 0), 0, (), self.origin))
                 self.is_reloaded = True
@@ -200,12 +213,12 @@ class RedisReplication(Replication):
     def _joins(self, database: Database, source: Database) -> bool:
         assert isinstance(database, Server)
         assert isinstance(source, Server)
-        if source.lets_in(database):
-            return True
-        if self._world.rng.random() >= COPY_SHARE:
-            return False
-        self._world.invariants.replaced(database.host, source.host, is_by_nothing=database.lsn > 1 and source.origin > database.origin)
-        database.copy_of(source)
+        if not source.lets_in(database):
+            if self._world.rng.random() >= COPY_SHARE:
+                return False
+            self._world.invariants.replaced(database.host, source.host, is_by_nothing=database.lsn > 1 and source.origin > database.origin)
+            database.copy_of(source)
+        database.received_s = self._world.now_s
         return True
 
 
@@ -217,6 +230,7 @@ class SimulatedRedisAdapter(SimulatedService):
     """Where it was stopped in order, until it runs again."""
     _is_promoting = False
     _dated_s = -NOTED_EVERY_S
+    _primary_at: Position | None = None
     _fault = ""
     """Why it did not start, until it answers."""
 
@@ -225,7 +239,7 @@ class SimulatedRedisAdapter(SimulatedService):
         if view.state is ServiceState.STANDBY and not self._is_promoting:
             self._note(ServiceState.STANDBY)
         self._note_date()
-        return view
+        return replace(view, is_append_only=self._world.plan.appends)
 
     def _note_date(self) -> None:
         """Of one whose replication id the group knows."""
@@ -235,6 +249,10 @@ class SimulatedRedisAdapter(SimulatedService):
         if is_due and server.is_running and not server.is_frozen and server.timeline:
             self._dated_s = now_s
             server.dates = [*server.dates[1 - KEPT_DATES :], server.position]
+        if self._primary_at is not None and not server.is_running:
+            server.dates = [*server.dates[1 - KEPT_DATES :], self._primary_at]
+        if not server.is_frozen:
+            self._primary_at = server.position if self._world.plan.appends and server.is_writable else None
 
     def _note(self, role: ServiceState) -> None:
         server = self._database
@@ -259,7 +277,11 @@ class SimulatedRedisAdapter(SimulatedService):
             receiving=database.receiving,
             sealed=True,
             replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
+            last_write_wall_s=self._received_wall_s(database) if state is ServiceState.STANDBY else None,
         )
+
+    def _received_wall_s(self, server: Server) -> float | None:
+        return None if server.received_s is None else UNIX_TIME_S + server.received_s + self._host.clocks.wall_offset_s
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
         await super().start_isolated(guard, finish_recovery=finish_recovery)
@@ -270,6 +292,12 @@ class SimulatedRedisAdapter(SimulatedService):
     async def stop(self, guard: Guard) -> Position | None:
         self._ended_at = await super().stop(guard)
         return self._ended_at
+
+    async def keep_files(self) -> Path | None:
+        server = self._database
+        assert isinstance(server, Server)
+        server.kept.update(server.writes_in_files)
+        return self.data_dir
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         """Follow it until its copy is loaded."""

@@ -95,6 +95,8 @@ class RedisFacts(Facts):
     """Whether there is any data."""
     unappended_bytes: int | None = None
     """What its append-only file still lacks of that data; None: there is no such file, or it is being written anew."""
+    aof_buffer_bytes: int | None = None
+    """Writes that are not in the append-only file yet, also during a rewrite; None: appendonly is off."""
     needs_replicas: bool = False
     """Whether min-replicas-to-write is in force."""
 
@@ -119,6 +121,7 @@ def parse_info(text: str) -> RedisFacts:
         earlier_id=info.get("master_replid2", "").strip("0"),
         has_keys=any(re.fullmatch(r"db\d+", name) for name in info),
         unappended_bytes=_unappended_bytes(info),
+        aof_buffer_bytes=int(info.get("aof_buffer_length", 0)) if info.get("aof_enabled") == "1" else None,
         needs_replicas="min_slaves_good_slaves" in info,
     )
 

@@ -274,6 +274,7 @@ class Builder:
             must_restart=words.take("must_restart", ""),
             replication_id=words.take("replication_id", ""),
             is_reloaded=words.take("is_reloaded", default=False),
+            is_append_only=words.take("is_append_only", default=False),
             is_position_final=words.take("is_position_final", default=False),
             took_writes=words.take("took_writes", default=False),
             archived_timeline=words.take("archived_timeline", 0),
@@ -362,6 +363,8 @@ class Builder:
             leader_wrote_to=None if told is None else Position(*told),
             highest_epoch=words.take("highest_epoch", 0),
             is_reloaded=words.take("is_reloaded", default=False),
+            is_append_only=words.take("is_append_only", default=False),
+            replays_late=words.take("replays_late", default=False),
             pending_restore=words.take("pending_restore", ""),
             signposts=tuple(EndpointView("dns db", self.record.epoch, here) for here in words.take("points_here", [])),
             is_double=words.take("is_double", default=False),
@@ -457,6 +460,8 @@ class Builder:
             "site": "west",
             "order": said.get("order", ""),
             **{flag: said.get(flag, False) for flag in ("hands_over", "saves", "isolated", "finish_recovery", "keeps_lease")},
+            "keeps_files": False,
+            "position": Position(*said["position"]) if "position" in said else None,
         }
         chosen = {f.name: plain[f.name] for f in fields(kind)}
         if "record" in said and "record" in chosen:

@@ -111,7 +111,7 @@ def signposts(epochs: list[int | str]) -> tuple[EndpointView, ...]:
 def own_member(node: str, service: ServiceView, at_s: float, said: MemberView | None) -> MemberView:
     """The own member is shown as the service is, not as it was published."""
     same = ("state", "position", "history", "stopped_for_epoch", "upstream", "receiving", "system_identifier", "pending_restore")
-    alike = {name: getattr(service, name) for name in (*same, "is_reloaded")}
+    alike = {name: getattr(service, name) for name in (*same, "is_reloaded", "is_append_only")}
     own = MemberView(node, moved=instant(at_s), incarnation=f"boot-{node}", **alike)
     if said is None:
         return own

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from actions.base import ActionAbandoned, ActionError, CancellableWait, Guard
 from actions.redis import files
+from actions.redis.diverged_files import keep_files
 from actions.redis.files import Line
 from actions.redis.instance import LOOPBACK, NOBODY, Address, RedisInstance, Upstream
 from actions.redis.lifecycle import DoesNotStart, Fence, Seal, Start, StartAnew, Stop
@@ -172,6 +173,9 @@ class RedisAdapter:
 
     async def follow(self, leader: str, guard: Guard) -> None:
         await self._receive(Follow(self._instance, upstream_of(self._upstreams, leader)), guard)
+
+    async def keep_files(self) -> Path | None:
+        return await asyncio.to_thread(keep_files, self._instance)
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         del mode  # each is a full synchronisation

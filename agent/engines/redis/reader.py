@@ -21,6 +21,7 @@ from actions.instance_process import Process, any_is_runnable, oldest_s
 from actions.redis.aof_position import last_date, note_date
 from actions.redis.files import Line, is_sealed
 from actions.redis.instance import Address, RedisInstance
+from actions.redis.persistence import persistence_of
 from actions.redis.process import find_server
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
@@ -70,6 +71,7 @@ class RedisReader:
         self.fault = ""
         """Why it does not start, until it answers."""
         self._copies = FullSyncTracker()
+        self._is_append_only: bool | None = None
         self._received: tuple[Process, float] | None = None
 
     async def note_end(self, position: Position) -> None:
@@ -79,6 +81,18 @@ class RedisReader:
 
     async def read(self, timeout_s: float) -> ServiceView:
         """The facts of this moment."""
+        seen = await self._read(timeout_s)
+        if self._is_append_only is None or seen.state is ServiceState.DOWN:
+            self._is_append_only = await asyncio.to_thread(self._is_configured_append_only)
+        return replace(seen, is_append_only=self._is_append_only)
+
+    def _is_configured_append_only(self) -> bool:
+        try:
+            return persistence_of(self._instance).is_append_only
+        except ActionError:
+            return bool(self._is_append_only)
+
+    async def _read(self, timeout_s: float) -> ServiceView:
         life = await asyncio.to_thread(self._life)
         if life is None:
             return await self._read_stopped()
@@ -90,6 +104,7 @@ class RedisReader:
         except (ValueError, KeyError):
             return ServiceView(ServiceState.UNKNOWN, sentence="the server did not send a valid Redis response to INFO")
         self._answered, self.fault = life, ""
+        self._is_append_only = facts.aof_buffer_bytes is not None
         in_vain = self._copies.hear(facts.link if _follows(facts) else None, self._clock.now())
         if facts.is_loading and facts.role is Role.REPLICA:
             left = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
@@ -123,6 +138,7 @@ class RedisReader:
 
     async def _read_stopped(self) -> ServiceView:
         """Nothing runs, or only what a dead server forked."""
+        self._dates.note_exit()
         oldest_s = await asyncio.to_thread(self._oldest_s)
         if oldest_s is None:
             sentence, sealed = "Redis is not running", self._is_sealed()

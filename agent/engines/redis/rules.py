@@ -85,6 +85,8 @@ class RedisEngine:
         more = next((name for name, member in alive.items() if (member.position or NOTHING) > mine), None)
         if more is not None and own.state is ServiceState.DOWN:
             return Loss(f"Redis stopped, and {more} has data that it may not have saved")
+        if more is not None and mine.timeline == 0 and mine != NOTHING:
+            return Loss(f"Redis restarted with data of unknown age, and {more} may have newer data")
         if more is not None:
             return Loss(f"Redis restarted without data that {more} still has")
         if own.since is not None and own.seen is not None and observer_elapsed_s(own.since, own.seen) < record.terms.ttl_s / 2:

@@ -25,7 +25,7 @@ from agent.decision.command import (
     StopService,
 )
 from agent.decision.lease import Position
-from agent.engines.contract import ServesReads, SupportsCheckpoint, SupportsIsolatedStart, SupportsSavingStop
+from agent.engines.contract import ServesReads, SupportsCheckpoint, SupportsIsolatedStart, SupportsKeepingFiles, SupportsSavingStop
 from agent.group.disk.journal import JournalOutcome
 from agent.group.tools import ExecutorContext, disk_errors
 from agent.toolkit.errors import QuorateError
@@ -144,14 +144,17 @@ async def rejoin(tools: ExecutorContext, command: RejoinService) -> str:
         tools.knowledge.stopped_for_epoch = None
         if not command.order:
             await _join(tools, command.epoch)
-        await tools.the_service().rejoin(command.leader, command.mode, tools.open_guard(command, entry))
+        service = tools.the_service()
+        kept = await service.keep_files() if command.keeps_files and isinstance(service, SupportsKeepingFiles) else None
+        await service.rejoin(command.leader, command.mode, tools.open_guard(command, entry))
         await _join(tools, command.epoch)  # data that was held stays so if its rebuild fails
         tools.knowledge.is_stranded = False
         if command.mode is not RejoinMode.REWIND and tools.knowledge.own_timelines:
             await tools.remembered.forget_promotions()
             tools.knowledge.own_timelines = tools.remembered.own_timelines
     how = "a rewind" if command.mode is RejoinMode.REWIND else "reinitialising the data"
-    return f"rejoined {command.leader} after {how}"
+    note = "" if kept is None else f". The previous files may have writes that {command.leader} lacks, and are kept in {kept}"
+    return f"rejoined {command.leader} after {how}{note}"
 
 
 async def promote(tools: ExecutorContext, command: PromoteService) -> str:

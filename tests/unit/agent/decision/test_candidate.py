@@ -89,11 +89,18 @@ def test_who_took_over_and_never_led_does_not_hide_how_far_its_predecessor_wrote
     assert ranked({"lease": reserved, "members": {"pg1": idle}}).order == ()
 
 
-@pytest.mark.parametrize(("state", "order"), [("down", ("pg2", "pg3")), ("starting", ("pg2", "pg3")), ("hung", ()), ("primary", ())])
-def test_nobody_waits_for_what_a_crash_took_from_a_redis(state: str, order: tuple[str, ...]) -> None:
-    """(Its replicas lagged, and it was started, found to have lost all, and fenced again, without an end.)"""
-    gone = {"state": state, "position": "none"}
-    assert ranked({"group": {"engine": "redis"}, "lease": {"wrote_to": [3, 6001]}, "members": {"pg1": gone}}).order == order
+@pytest.mark.parametrize(
+    ("leader", "order"),
+    [
+        *(({"state": state, "position": "none"}, ()) for state in ("down", "starting", "hung", "primary")),
+        ({"state": "standby", "position": [0, 1]}, ()),
+        ({"state": "primary", "heard": "9s ago", "is_append_only": True}, ()),
+        ({"state": "standby", "position": [0, 0]}, ("pg2", "pg3")),
+        ({"state": "standby", "position": [3, 4000]}, ("pg2", "pg3")),
+    ],
+)
+def test_max_lag_applies_until_a_redis_leader_is_known_to_have_lost_its_data(leader: dict[str, Any], order: tuple[str, ...]) -> None:
+    assert ranked({"group": {"engine": "redis"}, "lease": {"wrote_to": [3, 6001]}, "members": {"pg1": leader}}).order == order
 
 
 def test_a_name_that_two_agents_have_is_chosen_by_nobody() -> None:

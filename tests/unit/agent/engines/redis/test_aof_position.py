@@ -10,7 +10,7 @@ from actions.redis.aof_position import AofPosition
 from agent.decision.lease import Position
 from agent.engines.redis.aof_position import NOTED_EVERY_S, AofTracker
 from agent.toolkit.instant import Instant
-from checks.redis.facts import parse_info
+from checks.redis.facts import Role, parse_info
 from tests.polling import eventually_async
 
 INFO = "role:master\r\nconnected_slaves:0\r\nused_memory:1\r\nmaster_replid:ab\r\nmaster_repl_offset:500\r\ndb0:keys=1\r\n"
@@ -41,7 +41,7 @@ class Hand:
         return self.date
 
 
-async def test_one_note_at_a_time_and_only_of_what_moved() -> None:
+async def test_one_note_at_a_time_and_once_a_second() -> None:
     hand = Hand()
     dates = AofTracker(hand.note, hand.last, hand)  # type: ignore[arg-type]
     dates.keep(FACTS, 3)
@@ -50,12 +50,25 @@ async def test_one_note_at_a_time_and_only_of_what_moved() -> None:
     await asyncio.sleep(0)
     hand.hangs.set()
     await eventually_async(lambda: hand.noted == [(3, 500, 7)], 5, "the first is noted; for the second the disk was busy")
-    dates.keep(FACTS, 3)
-    dates.keep(replace(FACTS, unappended_bytes=None, history_bytes=700), 3)
+    dates.keep(replace(FACTS, role=Role.REPLICA, unappended_bytes=None, history_bytes=700), 3)
     dates.keep(replace(FACTS, history_bytes=800), 3)
     dates.keep(replace(FACTS, history_bytes=900), 3)
-    await eventually_async(lambda: len(hand.noted) == 2, 5, "what moved is noted, once a second")
+    await eventually_async(lambda: len(hand.noted) == 2, 5, "the next is noted, unless a replica rewrites its file")
     assert hand.noted[1] == (3, 800, 7)
+
+
+async def test_a_primary_is_noted_during_a_rewrite_and_when_it_has_exited() -> None:
+    hand = Hand()
+    hand.hangs.set()
+    dates = AofTracker(hand.note, hand.last, hand)  # type: ignore[arg-type]
+    dates.keep(FACTS, 3)
+    await eventually_async(lambda: len(asyncio.all_tasks()) == 1, 5, "the first is noted")
+    hand.at = hand.at.after(2 * NOTED_EVERY_S)
+    dates.keep(replace(FACTS, unappended_bytes=None, history_bytes=700), 3)
+    dates.keep(replace(FACTS, unappended_bytes=None, history_bytes=800), 3)
+    dates.note_exit()
+    dates.note_exit()
+    await eventually_async(lambda: hand.noted == [(3, 500, 7), (3, 700, 7), (3, 793, 0)], 5, "the last position is noted once")
 
 
 async def test_what_was_loaded_is_found_once() -> None:

@@ -1,0 +1,94 @@
+"""A Redis primary crashes with saved writes that its replicas lack. They are served again, or kept in files that Redis can load."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from pathlib import Path
+
+import pytest
+
+from actions.redis.diverged_files import KEPT_SETS, PREFIX, keep_files
+from tests.integration.test_redis_group import command, on_disk, replicated, says
+from tests.plugins.left_out import require_part
+from tests.polling import eventually_async
+from tests.servers.redis_group import RedisGroup, running_redis_group
+from tests.servers.redis_member import RedisMember
+
+pytestmark = pytest.mark.slow
+
+APPEND_ONLY = {"appendonly": "yes"}
+FILL = "for i = 1, ARGV[1] do redis.call('SET', 'lagging:' .. i, string.rep('x', 1000)) end"
+
+
+async def write_unreplicated(group: RedisGroup, leader: str, keys: int) -> None:
+    """The replicas are disconnected and cannot log in again, until the primary restarts."""
+    await group.ask(leader, "ACL", "SETUSER", "quorate-replica", "off")
+    await group.ask(leader, "CLIENT", "KILL", "TYPE", "replica")
+    await group.ask(leader, "EVAL", FILL, 0, keys)
+
+
+@pytest.mark.parametrize(
+    ("settings", "last_command"),
+    [(APPEND_ONLY, "PING"), (APPEND_ONLY, "BGREWRITEAOF"), ({"save": "3600 1"}, "SAVE")],
+    ids=["appendonly", "rewrite", "dump"],
+)
+async def test_a_primary_without_a_candidate_restarts_from_its_files(tmp_path: Path, settings: dict[str, str], last_command: str) -> None:
+    """A fork for a rewrite is when Redis usually runs out of memory, and the file is then a new one."""
+    async with running_redis_group(require_part("Redis"), tmp_path, settings) as group:
+        first = await group.whole()
+        await on_disk(group)
+        await write_unreplicated(group, first, 3000)
+        await says(group, "status", "failover is not possible")
+        await group.ask(first, last_command)
+        group.kill(first)
+        assert await group.whole() == first
+        assert [await group.ask(name, "DBSIZE") for name in group.ports] == [3000] * 3
+
+
+async def test_a_primary_that_saves_nothing_yields_to_a_lagging_replica(tmp_path: Path) -> None:
+    async with running_redis_group(require_part("Redis"), tmp_path) as group:
+        first = await group.whole()
+        await replicated(group, "a", "one")
+        await write_unreplicated(group, first, 3000)
+        await says(group, "status", "failover is not possible")
+        group.kill(first)
+        second = await group.leader(but=first)
+        assert await group.ask(second, "KEYS", "*") == ["a"]
+
+
+async def test_the_files_of_a_crashed_primary_survive_its_resynchronisation(tmp_path: Path) -> None:
+    """A switchover leaves no such files, because the new primary has every write."""
+    async with running_redis_group(require_part("Redis"), tmp_path, APPEND_ONLY) as group:
+        first = await group.whole()
+        await on_disk(group)
+        await command(group, "switchover", "cache")
+        second = await group.leader(but=first)
+        await group.whole()
+        await on_disk(group)
+        assert list(group.data_dir(first).glob(f"{PREFIX}*")) == []
+
+        await write_unreplicated(group, second, 10)
+        group.kill(second)
+        await group.leader(but=second)
+        await group.whole()
+        await on_disk(group)
+        assert await group.ask(second, "DBSIZE") == 0
+        (kept,) = group.data_dir(second).glob(f"{PREFIX}*")
+        await eventually_async(lambda: str(kept) in (tmp_path / f"agent.{second}.log").read_text(), 10, "the log names the directory")
+
+    with RedisMember(require_part("Redis"), "rescue", APPEND_ONLY) as rescue:
+        await asyncio.to_thread(shutil.copytree, kept, rescue.instance.data_dir, dirs_exist_ok=True)
+        rescue.start_by_hand()
+        await rescue.becomes(loading="0")
+        assert await rescue.ask("DBSIZE") == 10
+
+
+def test_each_set_of_files_is_kept_once_and_only_the_newest_remain(one: RedisMember) -> None:
+    data_dir = one.instance.data_dir
+    assert keep_files(one.instance) is None
+    for size in range(1, 12):
+        (data_dir / "new.rdb").write_bytes(bytes(size))
+        (data_dir / "new.rdb").replace(data_dir / "dump.rdb")
+        assert keep_files(one.instance) == keep_files(one.instance) == data_dir / f"{PREFIX}{size}"
+    assert sorted(file.stat().st_size for file in data_dir.glob(f"{PREFIX}*/dump.rdb")) == list(range(12 - KEPT_SETS, 12))

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from agent.decision import order_checks, sites
+from agent.decision.candidate import why_never
 from agent.decision.conditions import awaits_site
 from agent.decision.context import Context
 from agent.decision.divergence import EMPTY
@@ -13,7 +14,7 @@ from agent.decision.group import Candidacy
 from agent.decision.lease import LeaseRecord
 from agent.decision.order import OrderKind, OrderRequest
 from agent.decision.order_checks import reachable
-from agent.decision.order_plan import OrderPlan, for_order, has_the_newest_data, plan
+from agent.decision.order_plan import OrderPlan, for_order, has_the_newest_data, plan, was_last_primary
 from agent.decision.succession import undecided
 from agent.decision.view import MemberView, ServiceState
 from agent.toolkit.instant import observer_elapsed_s
@@ -44,8 +45,15 @@ def best_in_site(ctx: Context, site: str) -> str | None:
     """The member to promote in this site; None: no member there is reachable and has data."""
     ctx = Context(sites.with_all_heartbeats(ctx.view, ctx.now), ctx.memory, ctx.engine, ctx.now)
     members = {name: replace(each, is_in_standby_site=False) for name, each in ctx.group.members.items() if ctx.group.site_of(name) == site}
-    has_primary = order_checks.running_primary(ctx) is not None
-    return _best_member(ctx, {name: each for name, each in members.items() if each.may_lead or not has_primary})
+    if order_checks.running_primary(ctx) is not None:  # a planned move
+        members = {name: each for name, each in members.items() if not _is_excluded(ctx, name)}
+    return _best_member(ctx, members)
+
+
+def _is_excluded(ctx: Context, name: str) -> bool:
+    """Whether its settings keep the member from being elected, once its site is the active one."""
+    members = {name: replace(ctx.group.members[name], is_in_standby_site=False)}
+    return bool(why_never(name, replace(ctx.group, members=members), None, ctx.view.members.get(name)))
 
 
 def _from_the_other_site(ctx: Context) -> Context:
@@ -136,18 +144,32 @@ def _is_stuck(ctx: Context, record: LeaseRecord) -> bool:
 
 
 def _best_member(ctx: Context, among: Mapping[str, Candidacy]) -> str | None:
-    """The one with the most data, among those that are likely to start."""
+    """The last primary if it has all its data, or else the member that an election would choose, or else the one with the most data.
+
+    A delayed standby comes last, because a promotion destroys the earlier state that it is kept for.
+    """
+    present = (member for name, member in reachable(ctx).items() if name in among and not member.pending_restore)
+    members = [member for member in present if member.recollection is None or not member.recollection.is_empty]
+    newest = max((member.position for member in members if member.position is not None and member.diverged is None), default=EMPTY)
 
     def merit(member: MemberView) -> tuple[object, ...]:
         works = member.state in (ServiceState.PRIMARY, ServiceState.STANDBY) or not member.last_error
-        is_newest, candidacy = has_the_newest_data(ctx, member), among[member.name]
-        position, is_standby = member.position or EMPTY, member.state is ServiceState.STANDBY
+        is_newest = has_the_newest_data(ctx, member) or _has_the_newest_file(ctx, member)
+        position = member.position or EMPTY
+        is_current = position.timeline == newest.timeline and newest.lsn - position.lsn <= ctx.group.max_lag_bytes
         is_sync = ctx.record is not None and member.name in (ctx.record.sync_set or ())
-        return works, member.diverged is None, is_newest, position, is_standby, is_sync, candidacy.may_lead, candidacy.priority
+        is_eligible = is_current and (is_sync or not _is_excluded(ctx, member.name))
+        is_standby = member.state is ServiceState.STANDBY
+        soundness = (works, member.diverged is None, is_newest, is_eligible, not member.replays_late)
+        return *soundness, position, is_standby, is_sync, among[member.name].priority
 
-    members = (member for name, member in reachable(ctx).items() if name in among and not member.pending_restore)
-    best = max((m for m in members if m.recollection is None or not m.recollection.is_empty), key=merit, default=None)
+    best = max(members, key=merit, default=None)
     return None if best is None else best.name
+
+
+def _has_the_newest_file(ctx: Context, member: MemberView) -> bool:
+    """Whether it was the last primary, and has an append-only file that it has not loaded yet."""
+    return member.is_append_only and member.position is None and was_last_primary(ctx, member)
 
 
 def _restored_member(ctx: Context, record: LeaseRecord) -> str | None:

@@ -7,10 +7,11 @@ is not carried out.
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from agent.decision import order_checks, sites
+from agent.decision import durability, order_checks, sites
 from agent.decision.acknowledged import missing_bytes
 from agent.decision.candidate import has_replay_backlog
 from agent.decision.command import RejoinMode
@@ -20,6 +21,7 @@ from agent.decision.lease import LeaseState, Position
 from agent.decision.order import DataLoss, Order, OrderKind, OrderRequest
 from agent.decision.order_checks import reachable, running_primary
 from agent.decision.view import MemberView, ServiceState, Storage
+from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.words import size_text
 
 EPOCH_MARGIN = 1000
@@ -80,7 +82,7 @@ def _failover(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
     loss = _loss(ctx, named, wall_s) if ctx.engine.has_data else None
     order = Order(request, ctx.record.epoch, loss, _replayed(named), nonce=ctx.record.nonce)
     steps = (f"Promote {named.name}, although it is not eligible: {ctx.ranking.rejected[named.name]}.", *_afterwards(ctx, order))
-    return OrderPlan(request, order, steps=steps, warnings=tuple(_promotion_warnings(ctx, named)))
+    return OrderPlan(request, order, steps=steps, warnings=(*_promotion_warnings(ctx, named), *_strict_warning(ctx, order)))
 
 
 def _replayed(member: MemberView) -> Position | None:
@@ -101,10 +103,26 @@ def _promotion_warnings(ctx: Context, named: MemberView) -> Iterator[str]:
     for name, member in sorted(ctx.view.members.items()):
         if member.recollection is None and name in ctx.group.members:
             yield f"{name} last ran an older agent, which cannot rejoin after this command. Upgrade it when its host is back."
+    if named.replays_late:
+        yield f"{named.name} is a delayed standby. It replays all its WAL before the promotion, so save what you need from it first."
     if named.state is ServiceState.STANDBY and running_primary(ctx) is None:
         for member in _others(ctx, reachable(ctx), named):
             if member.state is ServiceState.STANDBY and extra_bytes(member, named) > extra_bytes(named, member):
                 yield f"{member.name} has {size_text(extra_bytes(member, named))} that {named.name} lacks. Consider --to {member.name}."
+
+
+def _strict_warning(ctx: Context, order: Order) -> Iterator[str]:
+    """In strict mode the new primary acknowledges no commit until another member can be its synchronous standby."""
+    if not ctx.group.is_strict:
+        return
+    named = ctx.view.members[order.request.node]
+    group = durability.without_delayed(ctx.group, ctx.view.members)
+    standbys = (member for member in _others(ctx, reachable(ctx), named) if group.members[member.name].may_be_synchronous)
+    if order.copy_all or not any(order.loss is None or not extra_bytes(member, named) for member in standbys):
+        yield (
+            f"Commits on {named.name} will wait, because the group is in strict mode and no member can be its synchronous standby."
+            " Start or rebuild one, or set sync_timeout to a duration on every member and reload."
+        )
 
 
 # ------------------------------------------------------------------ the loss
@@ -133,7 +151,7 @@ def _behind(named: MemberView, position: Position) -> int:
 
 def _loss(ctx: Context, named: MemberView, wall_s: float, *, restored: bool = False) -> DataLoss:
     """Each sentence begins with the member's name."""
-    record, since = ctx.record, named.last_write_wall_s
+    record = ctx.record
     is_trusted = not order_checks.is_untrusted(ctx)
     if is_trusted and not restored and record is not None and named.name in (record.sync_set or ()) and not missing_bytes(named, record):
         return DataLoss(f"{named.name} may lack only writes that were acknowledged without it, because it is the synchronous standby")
@@ -143,12 +161,46 @@ def _loss(ctx: Context, named: MemberView, wall_s: float, *, restored: bool = Fa
     size = f"{named.name} lacks at least {size_text(lost_bytes)}" if lost_bytes else f"{named.name} may lack writes that no node has seen"
     if restored:
         return DataLoss(f"{size}. Everything after the restore point is lost", lost_bytes)
+    since = complete_until_wall_s(ctx, named, wall_s)
     if since is None or not 0 < since < wall_s + MAX_CLOCK_SKEW_S:
         return DataLoss(f"{size}. The time of its last write is unknown", lost_bytes)
-    last_renewal_s = ctx.lease_silence_s if is_trusted and running_primary(ctx) is None else 0.0
-    lost_s = round(max(0.0, wall_s - last_renewal_s - since) + ctx.group.renew_s, 1)
-    sentence = f"{size}. Any writes after {_time_of_day(since)} are lost (up to {lost_s:.0f} s of them)"
-    return DataLoss(sentence, lost_bytes, since, lost_s)
+    sentence = f"{size}. Any writes after {_time_of_day(since)} are lost"
+    lost_s = longest_loss_s(ctx, wall_s - since)
+    return DataLoss(sentence if lost_s is None else f"{sentence} (up to {lost_s:.0f} s of them)", lost_bytes, since, lost_s)
+
+
+def complete_until_wall_s(ctx: Context, named: MemberView, wall_s: float) -> float | None:
+    """The time up to which the member has every write; None: unknown.
+
+    Postgres reports the time of a commit. Redis reports only when it last received something, which may have been written long before.
+    That time counts only if the replica has the position in a renewal whose age is known.
+    """
+    since = named.last_write_wall_s
+    if since is None or ctx.engine.survives_a_crash:
+        return since
+    record = ctx.record
+    sight = ctx.view.lease.sight
+    if record is None or sight is None or record.wrote_to is None or named.position is None or order_checks.is_untrusted(ctx):
+        return None
+    was_promoted = any(promotion.epoch == record.epoch and not promotion.is_reserved for promotion in record.promotions)
+    is_current = record.state is LeaseState.HELD and was_promoted and named.position >= record.wrote_to
+    reads_since = ctx.view.coordination.since
+    saw_the_renewal = reads_since is not None and observer_elapsed_s(reads_since, sight.since) >= record.terms.ttl_s
+    if not is_current or not saw_the_renewal:
+        return None
+    return min(since, wall_s - ctx.lease_silence_s) - record.terms.ttl_s
+
+
+def longest_loss_s(ctx: Context, age_s: float) -> float | None:
+    """An upper bound for the loss, given the age of the member's data. None if the loss may still grow, or the clocks disagree.
+
+    The last renewal does not end it: a primary outlives that in failsafe mode, in a pause, and when only the link between sites fails.
+    """
+    record = ctx.record
+    has_leader = record is not None and record.state is LeaseState.HELD and record.holder in reachable(ctx)
+    if has_leader or running_primary(ctx) is not None or age_s < 0:
+        return None
+    return float(math.ceil(age_s + ctx.group.renew_s))
 
 
 def _time_of_day(wall_s: float) -> str:
@@ -158,9 +210,13 @@ def _time_of_day(wall_s: float) -> str:
 
 def has_the_newest_data(ctx: Context, member: MemberView) -> bool:
     """Whether it was the last primary and cannot have lost anything since. Its position is a lower bound while it is not running."""
+    is_complete = was_last_primary(ctx, member) and ctx.engine.survives_a_crash and member.state is not ServiceState.STANDBY
+    return member.state is ServiceState.PRIMARY or is_complete
+
+
+def was_last_primary(ctx: Context, member: MemberView) -> bool:
     known = member.recollection
-    is_last = known is not None and known.was_primary and known.epoch == order_checks.highest_epoch(ctx)
-    return member.state is ServiceState.PRIMARY or (is_last and ctx.engine.survives_a_crash and member.state is not ServiceState.STANDBY)
+    return known is not None and known.was_primary and known.epoch == order_checks.highest_epoch(ctx)
 
 
 def _loses_nothing(ctx: Context, named: MemberView) -> bool:
@@ -198,7 +254,12 @@ def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
         awaited=running if is_lossless and ctx.engine.has_data else (),
         copy_all=copy_all,
     )
-    warnings = (*_assumption(request), *(() if request.restored else _promotion_warnings(ctx, named)), *_backup_warning(ctx, order))
+    warnings = (
+        *_assumption(request),
+        *(() if request.restored else _promotion_warnings(ctx, named)),
+        *_strict_warning(ctx, order),
+        *_backup_warning(ctx, order),
+    )
     return OrderPlan(request, order, steps=tuple(_recovery_steps(ctx, order)), warnings=warnings)
 
 

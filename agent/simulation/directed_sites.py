@@ -160,6 +160,27 @@ def _lose_east_and_recover(stage: Stage) -> Moves:
     yield from _recover_west(stage)
 
 
+def link_fails_first(stage: Stage) -> Moves:
+    """East serves its clients for a while after the link has failed, and is then lost."""
+    yield from _started(stage)
+    _cut_off(stage, EAST)
+    yield stage.rng.uniform(10.0, 20.0)
+    _power(stage, EAST, on=False)
+    yield SILENCE_S - 2
+    yield from _recover_west(stage)
+
+
+def replica_lags_when_east_is_lost(stage: Stage) -> Moves:
+    """West's Redis is connected until the end, but what it receives is old."""
+    yield from _started(stage)
+    stage.world.plan = replace(stage.world.plan, stream_share=0.0)
+    yield stage.rng.uniform(10.0, 20.0)
+    _power(stage, EAST, on=False)
+    stage.world.plan = replace(stage.world.plan, stream_share=0.9)
+    yield SILENCE_S - 2
+    yield from _recover_west(stage)
+
+
 def _moved_there_and_back(stage: Stage) -> Moves:
     yield from _started(stage)
     for site in (WEST, EAST):
@@ -398,6 +419,13 @@ SCHEDULES: tuple[Directed, ...] = (
     _schedule("first-move-interrupted", "A move fails before the group was bootstrapped.", first_move_is_interrupted, _two(45.0)),
     _schedule("recovery-after-failback", "A recovery follows a move there and back.", recovery_after_a_failback, _two(70.0)),
     _schedule("active-site-empty", "Only the standby site still has the data.", active_site_restarts_empty, _without_persistence),
+    _schedule("link-fails-first", "The active site is cut off, serves its clients, and is lost.", link_fails_first, _two(105.0)),
+    _schedule(
+        "site-lost-with-lag",
+        "The active site is lost while the other one lags.",
+        replica_lags_when_east_is_lost,
+        _two(105.0, engine=EngineName.REDIS),
+    ),
     _schedule("old-site-boots", "The lost site boots while the link is down.", old_site_boots, _two(105.0)),
     _schedule(
         "standby-consul-wiped",

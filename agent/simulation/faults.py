@@ -364,9 +364,10 @@ def edit_terms(world: World, _: Host, fault: FaultEvent) -> None:
         world.after(fault.length_s * ((number + fault.pick) % 1.0), take)
 
 
-def step_wall_clock(_: World, host: Host, fault: FaultEvent) -> None:
+def step_wall_clock(world: World, host: Host, fault: FaultEvent) -> None:
     """An hour forwards or back: no rule may notice."""
     host.clocks.wall_offset_s += 3600 if fault.pick < 0.5 else -3600
+    world.invariants.losses.has_wrong_clock = True
 
 
 # ------------------------------------------------------------------ the end of all trouble

@@ -30,6 +30,7 @@ SENTENCES: Mapping[str, str] = {
     "strict mode acknowledges no commit without a standby; "
     "a primary that restarts empty never wipes the other members",
     "no-silent-loss": "an override gives up only the writes that its plan showed, and a member that has them keeps them until reinit",
+    "true-loss-bound": "every write that an override gives up lies in the period that its plan stated",
     "one-history": "a standby streams only from a history that continues its own",
     "single-vip": "the VIP is assigned only if no reachable host answers for it, and expires with the lease, rounded up",
     "quorate-action": "a lease that was not released is taken over only with the votes of a quorum",

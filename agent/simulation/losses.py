@@ -1,4 +1,4 @@
-"""The invariant `no-silent-loss`: an override gives up only what an operator confirmed, and those writes stay until `reinit`."""
+"""The invariants `no-silent-loss` and `true-loss-bound`: an override gives up only what an operator confirmed, until `reinit`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from agent.coordination.values import decode
 from agent.decision.lease import Override, order_key
-from agent.decision.order import Order, OrderKind
+from agent.decision.order import DataLoss, Order, OrderKind
 from agent.simulation.plan import GROUP
 
 if TYPE_CHECKING:
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from agent.simulation.world import World
 
 NAME = "no-silent-loss"
+BOUND = "true-loss-bound"
 
 
 class Losses:
@@ -26,6 +27,7 @@ class Losses:
         self.given_up: set[int] = set()
         self.may_discard: set[str] = set()
         """The members for which a `reinit` was confirmed."""
+        self.has_wrong_clock = False
         self._seen: set[Override] = set()
 
     def confirmed(self, order: Order) -> None:
@@ -51,9 +53,22 @@ class Losses:
         for host in world.members if order.loss is None and not chosen.forgets else ():
             if host.database.initialised and not missing.isdisjoint(host.database.log):
                 world.invariants.broken(NAME, f"the plan showed no loss, but {override.node} lacks writes that {host.name} has")
+        if order.loss is not None:
+            self._check_bounds(order.loss, missing)
         self.given_up |= missing
         self.may_discard.clear()
         return missing
+
+    def _check_bounds(self, loss: DataLoss, missing: set[int]) -> None:
+        """The lost writes lie in the period that the plan stated. Plans assume that the hosts' clocks are set correctly."""
+        world = self._world
+        if not missing or loss.since_wall_s is None or self.has_wrong_clock:
+            return
+        times_s = [world.replication.written_wall_s[write] - loss.since_wall_s for write in missing]
+        if min(times_s) < 0:
+            world.invariants.broken(BOUND, f"a write from {-min(times_s):.1f} s before the time in the plan was lost")
+        if loss.lost_s is not None and max(times_s) > loss.lost_s:
+            world.invariants.broken(BOUND, f"the plan showed a loss of up to {loss.lost_s:.1f} s, and {max(times_s):.1f} s were lost")
 
     def overwritten(self, host: Host, source: Database) -> None:
         """The data of `host` is about to be replaced by that of `source`. What a restarted Redis has is known only as a lower bound.

@@ -13,6 +13,7 @@ from agent.decision.order import OrderRequest
 from agent.decision.view import MemberView, View
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.loop import GroupLoop
+from agent.simulation.losses import BOUND
 from agent.simulation.losses import NAME as SILENT_LOSS
 from agent.simulation.mutant import Mutant
 from agent.simulation.mutants_orders import PROGRESS, returns
@@ -241,6 +242,20 @@ MUTANTS: tuple[Mutant, ...] = (
         PROGRESS,
         identifies_only_with_a_new_session,
         "recovery-after-failback",
+    ),
+    _mutant(
+        "loss-ends-with-the-lease",
+        "A plan assumes that the primary accepted no writes after the last renewal that was seen.",
+        BOUND,
+        lambda: everywhere(order_plan.longest_loss_s, lambda ctx, age_s: age_s - ctx.lease_silence_s + ctx.group.renew_s),
+        "link-fails-first",
+    ),
+    _mutant(
+        "loss-begins-with-the-link",
+        "A plan assumes that a Redis replica was current when it last received something.",
+        BOUND,
+        lambda: everywhere(order_plan.complete_until_wall_s, lambda _ctx, named, _wall_s: named.last_write_wall_s),
+        "site-lost-with-lag",
     ),
     _mutant(
         "failed-first-move-stays",

@@ -87,6 +87,7 @@ class SimulatedService:
             unwell="its disk is full" if database.is_full else OUTDATED if database.is_outdated and answers else "",
             must_restart=OUTDATED if database.is_outdated and answers else "",
             pending_restore="a point-in-time restore is not finished" if database.has_pending_restore else "",
+            last_write_wall_s=self._world.replication.written_wall_s.get(database.log[-1]) if state is ServiceState.STANDBY else None,
         )
 
     def _position_offline(self, database: Database) -> Position:

@@ -13,7 +13,7 @@ from agent.decision.divergence import extra_bytes
 from agent.decision.lease import Position
 from agent.decision.memory import Memory
 from agent.decision.order import OrderKind, OrderRequest
-from agent.decision.order_advice import advice
+from agent.decision.order_advice import advice, best_in_site
 from agent.decision.order_plan import plan
 from agent.decision.transaction import Entry
 from agent.decision.view import Branch, MemberView, ServiceState
@@ -106,7 +106,7 @@ def test_the_loss_is_given_in_bytes_and_in_time() -> None:
     order = plan(context(dead_leader()), FAILOVER, WALL_S).order
     assert order is not None
     assert order.loss is not None
-    assert (order.loss.lost_bytes, order.loss.since_wall_s, order.loss.lost_s) == (4000, WALL_S - 74, 5.0)
+    assert (order.loss.lost_bytes, order.loss.since_wall_s, order.loss.lost_s) == (4000, WALL_S - 74, 75.0)
 
 
 def test_a_plan_is_stale_when_its_facts_change_and_not_when_time_passes() -> None:
@@ -164,3 +164,77 @@ def test_a_primary_in_another_coordinator_is_not_to_be_powered_off() -> None:
     found = advice(Context(replace(ctx.view, seen_writing={"pg1": ctx.now}), Memory(), ctx.engine, ctx.now), WALL_S)
     assert found is not None
     assert (found.words, found.plan.order) == ("", None)
+
+
+def loss_of(given: dict[str, Any], request: OrderRequest) -> tuple[float | None, float | None]:
+    order = plan(context(given), request, WALL_S).order
+    assert order is not None
+    assert order.loss is not None
+    return order.loss.since_wall_s, order.loss.lost_s
+
+
+def test_no_upper_bound_is_stated_while_the_loss_can_grow_or_the_clocks_disagree() -> None:
+    standby = {"upstream": "none", "position": [3, 4000]}
+    beside_a_primary = {"lease": {"key": "absent"}, "service": standby, "members": {"pg2": {"last_write_wall_s": WALL_S - 9}}}
+    assert loss_of(beside_a_primary, RECOVER) == (WALL_S - 9, None)
+    from_the_future = dead_leader()
+    from_the_future["members"]["pg2"]["last_write_wall_s"] = WALL_S + 30
+    assert loss_of(from_the_future, FAILOVER) == (WALL_S + 30, None)
+
+
+@pytest.mark.parametrize(
+    ("recorded", "reads_since", "expected"),
+    [(5000, "200s ago", (WALL_S - 79, 80.0)), (9000, "200s ago", (None, None)), (5000, "70s ago", (None, None))],
+)
+def test_a_redis_loss_is_dated_only_if_the_replica_was_seen_to_be_current(recorded: int, reads_since: str, expected: object) -> None:
+    lease = {"paused": True, "sync_set": None, "wrote_to": [3, recorded]}
+    assert loss_of(dead_leader(lease=lease, group={"engine": "redis"}, reads_since=reads_since), WITHOUT_PG1) == expected
+
+
+@pytest.mark.parametrize(
+    ("settings", "pg2", "pg3", "expected"),
+    [
+        ({}, {"replays_late": True}, {}, "pg3"),
+        ({}, {"replays_late": True, "position": [3, 6000]}, {}, "pg3"),
+        ({}, {"replays_late": True, "position": [3, 9_000_000]}, {}, "pg3"),
+        ({"nofailover": True}, {"position": [3, 6000]}, {}, "pg3"),
+        ({"nofailover": True}, {"position": [3, 9_000_000]}, {}, "pg2"),
+        ({}, {"replays_late": True}, {"heard": "70s ago"}, "pg2"),
+    ],
+)
+def test_a_lost_site_is_replaced_by_an_eligible_member_if_there_is_one(
+    settings: dict[str, Any], pg2: dict[str, Any], pg3: dict[str, Any], expected: str
+) -> None:
+    group = {"sites": {"of": {"pg2": "west", "pg3": "west"}}, "members": {"pg1": {}, "pg2": settings, "pg3": {}}}
+    given = dead_leader(group=group, node="pg1", service={"state": "down"}, members={"pg2": pg2, "pg3": pg3})
+    assert best_in_site(context(given), "west") == expected
+
+
+def test_a_planned_move_never_chooses_a_delayed_standby() -> None:
+    given = {"node": "pg1", "group": {"sites": {"of": {"pg3": "west"}}}}
+    assert best_in_site(context(given), "west") == "pg3"
+    assert best_in_site(context(given | {"members": {"pg3": {"replays_late": True}}}), "west") is None
+
+
+def test_the_last_primary_is_advised_while_its_append_only_file_is_not_loaded() -> None:
+    stopped = {"state": "down", "position": "none", "is_append_only": True}
+    found = advice(context({"group": {"engine": "redis"}, "lease": {"key": "unreadable"}, "members": {"pg1": stopped}}), WALL_S)
+    assert found is not None
+    assert found.plan.request == replace(RECOVER, node="pg1")
+
+
+@pytest.mark.parametrize(
+    ("is_strict", "pg3", "warnings"),
+    [(False, {"replays_late": True}, 0), (True, {}, 0), (True, {"replays_late": True}, 1), (True, {"position": [3, 6000]}, 1)],
+)
+def test_a_plan_warns_if_commits_will_wait(is_strict: bool, pg3: dict[str, Any], warnings: int) -> None:
+    ctx = context(dead_leader(pg3=pg3))
+    view = replace(ctx.view, group=replace(ctx.group, is_strict=is_strict))
+    planned = plan(Context(view, Memory(), ctx.engine, ctx.now), FAILOVER, WALL_S)
+    assert planned.order is not None
+    assert sum("sync_timeout" in warning for warning in planned.warnings) == warnings
+
+
+def test_a_plan_warns_before_it_promotes_a_delayed_standby() -> None:
+    planned = plan(context(dead_leader(pg3={"replays_late": True})), replace(FAILOVER, node="pg3"), WALL_S)
+    assert ["delayed" in warning for warning in planned.warnings] == [True]

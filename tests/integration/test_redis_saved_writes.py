@@ -18,6 +18,8 @@ from tests.servers.redis_member import RedisMember
 pytestmark = pytest.mark.slow
 
 APPEND_ONLY = {"appendonly": "yes"}
+SLOW_LOAD = {"key-load-delay": "500"}
+"""A real data set takes longer to load than an election."""
 FILL = "for i = 1, ARGV[1] do redis.call('SET', 'lagging:' .. i, string.rep('x', 1000)) end"
 
 
@@ -35,7 +37,7 @@ async def write_unreplicated(group: RedisGroup, leader: str, keys: int) -> None:
 )
 async def test_a_primary_without_a_candidate_restarts_from_its_files(tmp_path: Path, settings: dict[str, str], last_command: str) -> None:
     """A fork for a rewrite is when Redis usually runs out of memory, and the file is then a new one."""
-    async with running_redis_group(require_part("Redis"), tmp_path, settings) as group:
+    async with running_redis_group(require_part("Redis"), tmp_path, settings | SLOW_LOAD) as group:
         first = await group.whole()
         await on_disk(group)
         await write_unreplicated(group, first, 3000)

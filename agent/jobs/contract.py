@@ -54,7 +54,10 @@ class Plan(Generic[R]):
 
     steps: tuple[Step, ...]
     results: R
-    """The initial results. Values from the configuration belong here, so that a reload does not change a running job."""
+    """The initial results. Limits from the configuration belong here, so that a reload does not change a running job.
+
+    They are stored in the coordinator, so a step must read SQL, paths and commands from its own node's configuration instead.
+    """
     undo: tuple[Step, ...] = ()
     """Run after a failure or an abort, unless the job is past its point of no return."""
     lines: tuple[str, ...] = ()

@@ -15,9 +15,13 @@ from typing import Any
 
 import pytest
 
+from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import MemberValue, decode
 from agent.decision.order import SILENCE_S
 from agent.demo.cluster import MEMBERS
+from agent.jobs.record import Job, Place, Step
+from agent.jobs.store import JobStore
+from agent.toolkit.clock import SystemClock
 from agent.toolkit.time_text import parse_time
 from tests.integration.test_operators import quorate
 from tests.polling import PATIENCE_S, eventually, eventually_async
@@ -323,6 +327,31 @@ async def test_a_group_is_created_again_from_s3(postgres_bin: Path, lost: str) -
             await eventually_async(lambda: ready.server(empty).pid(), 2 * PATIENCE_S)
             await all_have(ready, "1,2")
             assert not (ready.server(empty).data_dir / "backup_manifest").exists()  # only pg_basebackup writes one
+
+
+async def test_the_drill_ignores_the_query_and_the_directory_of_a_stored_job(postgres_bin: Path) -> None:
+    configured = {"directory": None, "database": "postgres", "sql": "SELECT count(*) = 0 FROM t"}
+    with Repositories() as repositories:
+        async with backed_up_group(postgres_bin, repositories, drills={"restore": {"sql": configured["sql"]}}) as ready:
+            await sql(ready, ready.group.leader, "ALTER SYSTEM SET archive_timeout = 2")
+            await sql(ready, ready.group.leader, "SELECT pg_reload_conf()")
+            await command(ready, "backup", "run", "main")
+            standby = ready.group.others[0]
+            marker = ready.server(standby).data_dir.with_name("executed")
+            forged = configured | {"directory": str(repositories.directory), "sql": f"COPY (SELECT) TO PROGRAM 'touch {marker}'"}
+            results = {"rto_objective_s": 900, "rpo_objective_s": 300, "node": standby, "epoch": 1, **forged}
+            steps = (Step("mark", "mark", Place.LEADER, 600), Step("restore", "restore", standby, 600))
+            record = Job("0a1b2c3d", "main", "restore-drill", "somebody", "", 0.0, steps=steps, results=results)
+            coordinator = await LocalCoordinator.open(ready.group.cluster.coordination, SystemClock())
+            try:
+                assert await JobStore(coordinator).open(record, None)
+            finally:
+                await coordinator.close()
+
+            await eventually_async(lambda: open_job(ready) is None, 3 * PATIENCE_S)
+            assert not marker.exists()
+            ended = await job(ready, "job", "show", record.identity)
+            assert (ended["outcome"], {key: ended["results"][key] for key in configured}) == ("succeeded", configured), ended["sentence"]
 
 
 async def test_the_drill_passes_and_names_each_fault(postgres_bin: Path) -> None:

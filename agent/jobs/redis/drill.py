@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import shutil
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import ClassVar
 
 from actions.disk_space import OutOfSpace
@@ -32,6 +31,7 @@ class Results:
     rpo_objective_s: float
     node: str
     directory: str | None
+    """For the report and for older agents. The step reads it from its own node's configuration."""
     repo: int
     backup: str = ""
     size_bytes: int | None = None
@@ -52,14 +52,17 @@ class RedisRestoreDrill(Kind[Parameters, Results]):
         status, drills, objectives = self.host.group(self.subject), section.drills or Drills(), section.objectives.restore
         node = drill_rules.choose_node(self.subject, status, section.members, document.gates, drills.only_while, is_scheduled)
         number = self.parameters.repo or (drill_rules.last_tested(document.jobs, self.subject) % count + 1 if is_scheduled else 1)
-        results = Results(objectives.rto, objectives.rpo, node, None if drills.restore.dir is None else str(drills.restore.dir), number)
+        results = Results(objectives.rto, objectives.rpo, node, drill_rules.directory_text(drills.restore), number)
         title = f"load the newest snapshot of repository {number} on {node}, and count its keys"
         return Plan((Step("restore", title, node, LIMIT_S, if_unclaimed=JobOutcome.UNDECIDED),), results)
 
     async def restore(self, context: JobContext[Results]) -> None:
-        clock, results = self.host.clock, context.results
+        settings = drill_rules.settings_of(self.host.configuration.groups[self.subject])
+        context.record(replace(context.results, directory=drill_rules.directory_text(settings)))
+        clock = self.host.clock
+        results = context.results
         restic, started, started_wall_s = restic_of(self.host.configuration, self.subject, self.host.node), clock.now(), clock.wall_s()
-        parent = Path(results.directory or restic.instance.data_dir)
+        parent = settings.dir or restic.instance.data_dir
         if not await asyncio.to_thread(parent.is_dir):
             raise JobRefused(f"the directory {parent} does not exist on {self.host.node}. Create it, or change drills.restore.dir")
         _, snapshot = await restic.find(results.repo, None, context.event)

@@ -7,6 +7,8 @@ from typing import Annotated
 
 from pydantic import Field
 
+from agent.configuration.drills import RestoreDrill
+from agent.configuration.model import Group
 from agent.configuration.section import Section
 from agent.decision.view import ServiceState
 from agent.jobs.contract import JobRefused
@@ -19,6 +21,14 @@ class Parameters(Section):
     """The options of `quorate drill GROUP restore`."""
 
     repo: Annotated[int, Field(ge=1, le=256)] | None = None
+
+
+def settings_of(group: Group) -> RestoreDrill:
+    return RestoreDrill() if group.drills is None else group.drills.restore
+
+
+def directory_text(settings: RestoreDrill) -> str | None:
+    return None if settings.dir is None else str(settings.dir)
 
 
 def last_tested(jobs: JobsStatus, group: str) -> int:

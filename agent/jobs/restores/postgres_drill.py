@@ -17,7 +17,7 @@ from actions.postgres.restore_choice import Source
 from actions.postgres.restore_source import find_source
 from actions.postgres.session import words_of
 from actions.postgres.stage import Stage, Target, staged_bytes
-from agent.configuration.drills import Drills
+from agent.configuration.drills import Drills, RestoreDrill
 from agent.engines.postgres.backups import stanza_of
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
 from agent.jobs.record import Place, Step
@@ -47,6 +47,7 @@ class Results:
     directory: str | None
     database: str
     sql: str | None
+    """These three are for the report and for older agents. A step reads them from its own node's configuration."""
     after_repo: int = 0
     """A scheduled drill tests the repository after the one that was tested last."""
     repo: int | None = None
@@ -75,7 +76,7 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         node = drill_rules.choose_node(self.subject, status, section.members, document.gates, drills.only_while, is_scheduled)
         assert status is not None
         settings, objectives = drills.restore, section.objectives.restore
-        directory = None if settings.dir is None else str(settings.dir)
+        directory = drill_rules.directory_text(settings)
         results = Results(objectives.rto, objectives.rpo, node, status.epoch, directory, settings.database, settings.sql)
         if is_scheduled:
             results = replace(results, after_repo=drill_rules.last_tested(document.jobs, self.subject))
@@ -108,12 +109,15 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
 
     async def restore(self, context: Context) -> None:
         stanza, started = self._stanza, self.host.clock.now()
+        settings = drill_rules.settings_of(self.host.configuration.groups[self.subject])
+        directory = drill_rules.directory_text(settings)
+        context.record(replace(context.results, directory=directory, database=settings.database, sql=settings.sql))
         try:
             source = await self._source(context, stanza)
-            stage = await self._stage(context, stanza, source)
+            stage = await self._stage(context, stanza, source, settings.dir or stanza.instance.data_dir.parent)
             try:
                 await stage.restore(source, Target(restore_point=context.results.restore_point))
-                await self._verify(context, stage)
+                await self._verify(context, stage, settings)
                 context.record(replace(context.results, rto_s=round(observer_elapsed_s(started, self.host.clock.now()), 2)))
             finally:
                 await stage.discard()
@@ -129,7 +133,7 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         assert results.rpo_s is not None
         missed, lines = drill_rules.verdict(results.rto_s, results.rto_objective_s, results.rpo_s, results.rpo_objective_s)
         restored = f"backup {results.backup} ({size_text(results.size_bytes or 0)}) from repository {results.repo} was restored"
-        checked = counted(results.databases or 0, "database") + (", and the query" if results.sql else "")
+        checked = counted(results.databases or 0, "database") + (", and the query" if settings.sql else "")
         context.conclude(f"{restored} on {results.node}; verified: {checked}", lines)
         if missed:
             raise JobFailed(f"{restored}, but {missed}")
@@ -146,9 +150,8 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         context.record(replace(context.results, backup=source.backup.label, size_bytes=source.backup.size_bytes))
         return source
 
-    async def _stage(self, context: Context, stanza: Stanza, source: Source) -> Stage:
+    async def _stage(self, context: Context, stanza: Stanza, source: Source, parent: Path) -> Stage:
         """The drill begins only if a tenth of the disk will stay free, and ends if less than a twentieth is."""
-        parent = Path(context.results.directory or stanza.instance.data_dir.parent)
         has_standbys = len(self.host.configuration.groups[self.subject].members) > 1
 
         def require_standby() -> None:
@@ -167,7 +170,7 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
             raise JobRefused(f"on {self.host.node}, {error}") from error
         return stage
 
-    async def _verify(self, context: Context, stage: Stage) -> None:
+    async def _verify(self, context: Context, stage: Stage, settings: RestoreDrill) -> None:
         results = context.results
         context.progress("verifying the restored copy")
         ((found,),) = await _rows(stage, None, "SELECT system_identifier::text FROM pg_control_system()")
@@ -177,8 +180,8 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         for (database,) in databases:
             await _rows(stage, str(database), "SELECT count(*) FROM pg_class")
         context.record(replace(context.results, databases=len(databases)))
-        if results.sql is not None:
-            rows = await _rows(stage, results.database, results.sql, max(60.0, results.rto_objective_s))
+        if settings.sql is not None:
+            rows = await _rows(stage, settings.database, settings.sql, max(60.0, results.rto_objective_s))
             if len(rows) != 1 or len(rows[0]) != 1 or rows[0][0] is not True:
                 got = clean(", ".join(map(str, rows[0])), 100) if len(rows) == 1 else counted(len(rows), "row")
                 raise JobFailed(f"the query in drills.restore.sql returned {got} on the restored copy; expected true")

@@ -132,6 +132,8 @@ class Kind(ABC, Generic[P, R]):
 
     parameters_type: type[P]
     results_type: type[R]
+    step_names: ClassVar[tuple[str, ...]]
+    """The methods that a stored job may name as a step."""
 
     def __init__(self, host: Host, subject: str, parameters: P) -> None:
         self.host = host

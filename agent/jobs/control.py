@@ -86,6 +86,7 @@ class JobControl:
             raise
         except (QuorateError, ActionError, OSError) as error:
             raise JobRefused(str(error) or f"planning took more than {PLAN_S:.0f} s") from error
+        assert all(step.name in kind.step_names for step in (*plan.steps, *plan.undo)), f"{request.kind} plans a step that it does not list"
         _refuse_beside(job for job in others if plan.turn and job.turn == plan.turn)
         return kind, plan
 

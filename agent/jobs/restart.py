@@ -43,6 +43,7 @@ class Restart(Kind[RestartParameters, RestartResults]):
 
     parameters_type = RestartParameters
     results_type = RestartResults
+    step_names = ("switch_over", "await_streaming", "restart", "await_return")
 
     async def plan(self, *, is_scheduled: bool) -> Plan[RestartResults]:  # noqa: ARG002
         name, group = self.parameters.member, self._group()

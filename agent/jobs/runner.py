@@ -233,5 +233,5 @@ class JobRunner:
             return None
         with contextlib.suppress(JobRefused):
             kind = await kind_of(self._host, job.subject, job.kind, job.parameters)
-            return kind if not step.name.startswith("_") and hasattr(kind, step.name) else None
+            return kind if step.name in kind.step_names else None
         return None

@@ -57,6 +57,7 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
 
     parameters_type = BackupParameters
     results_type = BackupResults
+    step_names = ("back_up",)
 
     async def plan(self, *, is_scheduled: bool) -> Plan[BackupResults]:  # noqa: ARG002
         self._refuse_unconfigured()

@@ -60,6 +60,7 @@ class FailoverDrill(Kind[Parameters, Results]):
 
     parameters_type: type[Parameters] = Parameters
     results_type = Results
+    step_names: ClassVar[tuple[str, ...]] = ("create_table", "warm_up", "act", "watch")
     is_kill: ClassVar[bool]
 
     @abstractmethod

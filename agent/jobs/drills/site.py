@@ -40,6 +40,7 @@ class SiteDrill(FailoverDrill):
 
     parameters_type = SiteParameters
     parameters: SiteParameters
+    step_names = (*FailoverDrill.step_names, "stay", "come_back")
     is_kill = False
 
     def _action(self, leader: str) -> str:

@@ -57,6 +57,7 @@ class RedisBackup(Kind[BackupParameters, Results]):
 
     parameters_type = BackupParameters
     results_type = Results
+    step_names = ("back_up",)
 
     async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
         del is_scheduled

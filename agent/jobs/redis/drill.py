@@ -45,6 +45,7 @@ class RedisRestoreDrill(Kind[Parameters, Results]):
 
     parameters_type = Parameters
     results_type = Results
+    step_names = ("restore",)
 
     async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
         count = require_backups(self.host, self.subject, self.parameters.repo)

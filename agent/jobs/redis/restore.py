@@ -23,7 +23,7 @@ from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
 from agent.jobs.record import Place, Step
 from agent.jobs.redis.backup import LIMIT_S, WAIT_S, take_snapshot
 from agent.jobs.redis.staging import job_stage, require_backups
-from agent.jobs.restores.installation import MINUTE_S, GroupRestore, RestoreParameters, RestoreResults, refusing
+from agent.jobs.restores.installation import MINUTE_S, SHARED_STEPS, GroupRestore, RestoreParameters, RestoreResults, refusing
 from agent.toolkit.time_text import format_time, parse_time
 from agent.toolkit.words import counted
 
@@ -45,6 +45,7 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
 
     parameters_type = RestoreParameters
     results_type = Results
+    step_names = ("locate", "stage", *SHARED_STEPS, "back_up")
 
     async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
         del is_scheduled

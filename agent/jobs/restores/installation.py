@@ -33,6 +33,7 @@ HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
 POLL_S = 0.2
 ORDER_ATTEMPTS = 3
+SHARED_STEPS = ("confirm", "protect", "pause", "finish_staged", "swap", "recover", "rebuild", "resume", "release")
 
 
 def _time(text: str) -> str:

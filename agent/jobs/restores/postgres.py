@@ -22,7 +22,7 @@ from agent.jobs.backups.job import LEADER_WAIT_S, STALLED_S, BackupResults, Post
 from agent.jobs.backups.parameters import BackupParameters
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
 from agent.jobs.record import Place, Step
-from agent.jobs.restores.installation import HOUR_S, MINUTE_S, GroupRestore, RestoreParameters, RestoreResults, refusing
+from agent.jobs.restores.installation import HOUR_S, MINUTE_S, SHARED_STEPS, GroupRestore, RestoreParameters, RestoreResults, refusing
 from agent.jobs.restores.staging import history_of, job_stage, query, require_backups, wait_until_archived
 from agent.toolkit.time_text import format_time, parse_time
 
@@ -48,6 +48,7 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
 
     parameters_type = RestoreParameters
     results_type = Results
+    step_names = ("archive", "locate", "check_space", "stage", *SHARED_STEPS, "back_up")
 
     async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
         del is_scheduled

@@ -68,6 +68,7 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
 
     parameters_type = Parameters
     results_type = Results
+    step_names = ("mark", "restore")
 
     async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
         require_backups(self.host, self.subject)

@@ -53,6 +53,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
 
     parameters_type = RolloutParameters
     results_type = RolloutResults
+    step_names = ("prepare", "shift", "drain", "activate", "roll_back")
 
     @property
     def _split(self) -> TrafficSplit:

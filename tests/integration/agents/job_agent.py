@@ -48,6 +48,7 @@ def reach(point):
 class Trial(Kind):
     parameters_type = Parameters
     results_type = Results
+    step_names = ("repeatable", "once", "undo", "program", "final", "question", "failure", "bug")
 
     async def plan(self, **_):
         given = self.parameters

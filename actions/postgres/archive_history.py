@@ -7,9 +7,11 @@ not notice such a hole when it lies at a change of timeline.
 from __future__ import annotations
 
 import bisect
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice, pairwise
+from typing import Annotated
 
 MAX_MISSING = 1024
 """How many missing segments are named."""
@@ -21,7 +23,8 @@ SEGMENT_SIZES = (1 << 24, *(1 << bits for bits in range(20, 31)))
 class Backup:
     """A base backup. It is consistent once the WAL from `start_lsn` to `stop_lsn` has been replayed."""
 
-    label: str
+    label: Annotated[str, re.compile(r"[0-9A-Z_-]+")]
+    """It is read from stored jobs, and becomes an argument of pgBackRest."""
     type: str
     started_wall_s: float
     ended_wall_s: float

@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 DAY_S = 86400.0
 TAG = "quorate"
@@ -26,8 +26,8 @@ class Snapshot:
     size_bytes: int
     memory_bytes: int
     """What the server used when it wrote the file."""
-    identity: str = ""
-    """restic's ID, which differs in each repository."""
+    identity: Annotated[str, re.compile(r"[0-9a-f]*")] = ""
+    """restic's ID, which differs in each repository. It is read from stored jobs, and becomes an argument of restic."""
 
     @property
     def label(self) -> str:

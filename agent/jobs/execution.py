@@ -22,7 +22,7 @@ from agent.jobs.store import JobStore
 from agent.jobs.workspace import Workspace
 from agent.reporting.job_status import JobOutcome
 from agent.reporting.status import lasting
-from agent.toolkit.codec import from_json, to_json
+from agent.toolkit.codec import CodecError, from_json, to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
 from agent.toolkit.waiting import wait_for_event
@@ -150,6 +150,8 @@ class Execution:
             await getattr(self._kind, self._step.name)(self)
         except JobFailed as error:
             return self._failure(error.outcome, str(error))
+        except CodecError as error:
+            return self._failure(JobOutcome.FAILED, f"the job's results are invalid ({error})")
         except (QuorateError, ActionError, OSError) as error:
             if self._has_lost_lead():
                 return self._interruption()

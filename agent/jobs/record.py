@@ -5,12 +5,18 @@ The record contains the job's steps, so any agent can tell whose turn it is and 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 from agent.reporting.job_status import JobEvent, JobOutcome
+
+JobId = Annotated[str, re.compile(r"[0-9a-f]{8,32}")]
+"""It becomes part of the names of files, and of directories that are deleted."""
+KeySegment = Annotated[str, re.compile(r"[a-z0-9_-]*")]
+"""It becomes part of a key, and so of a request to the coordinator."""
 
 
 class Place(StrEnum):
@@ -61,9 +67,9 @@ class Job:
     """An open job, or the report of one that has ended. Wall-clock times are only for display."""
 
     may_grow: ClassVar[bool] = True
-    identity: str
-    subject: str
-    kind: str
+    identity: JobId
+    subject: KeySegment
+    kind: KeySegment
     who: str
     why: str
     started_wall_s: float
@@ -72,7 +78,7 @@ class Job:
     """The schedule that started the job; empty if a command did."""
     steps: tuple[Step, ...] = ()
     undo: tuple[Step, ...] = ()
-    turn: str = ""
+    turn: KeySegment = ""
     """No two open jobs have the same turn, whatever their subjects."""
     is_disruptive: bool = False
     moves_group: bool = False
@@ -125,7 +131,7 @@ class Summary:
     success_wall_s: float | None = None
     has_failed: bool = False
     """A job has failed since the last success."""
-    reports: tuple[str, ...] = ()
+    reports: tuple[KeySegment, ...] = ()
     """The IDs of the stored reports, oldest first."""
     missed: int = 0
     """Scheduled times that have passed without success since the last success."""

@@ -11,7 +11,7 @@ from agent.configuration.section import Name, Section
 from agent.decision.command import IntentOutcome
 from agent.decision.view import IntentKind
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
-from agent.jobs.record import Step
+from agent.jobs.record import KeySegment, Step
 from agent.reporting.group_status import is_streaming
 from agent.reporting.status import GroupStatus, lasting
 
@@ -35,7 +35,7 @@ class RestartResults:
     """`intent`: the ID of the switchover request, if one was needed."""
 
     may_grow: ClassVar[bool] = True
-    intent: str = ""
+    intent: KeySegment = ""
 
 
 class Restart(Kind[RestartParameters, RestartResults]):

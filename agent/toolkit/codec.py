@@ -5,7 +5,7 @@ another (a Command) stores its class name under "class", so a field of type `Com
 
 Decoding is strict: a wrong type or an unknown or missing field raises a `CodecError` with its path. A missing field with a default takes
 the default, so older files stay readable. Values exchanged between agents set `may_grow`, so an older agent ignores unknown fields during a
-rolling upgrade.
+rolling upgrade. A string of the type `Annotated[str, re.compile(...)]` must match that pattern as a whole.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ import contextlib
 import dataclasses
 import json
 import math
+import re
 import types
 import typing
 from collections.abc import Callable, Iterable, Mapping
@@ -154,6 +155,8 @@ def _reader(kind: Any) -> Reader:
     origin = typing.get_origin(kind)
     if origin in {typing.Union, types.UnionType}:
         return _union_reader(typing.get_args(kind))
+    if origin is typing.Annotated:
+        return _pattern_reader(*typing.get_args(kind))
     if origin is not None:
         return _generic_reader(origin, typing.get_args(kind))
     if isinstance(kind, type) and dataclasses.is_dataclass(kind):
@@ -164,6 +167,17 @@ def _reader(kind: Any) -> Reader:
     if scalar is None:
         raise CodecError(f"{kind} is not a supported type")
     return scalar
+
+
+def _pattern_reader(kind: type[str], pattern: re.Pattern[str]) -> Reader:
+    reader = _reader(kind)
+
+    def read(raw: object) -> Any:
+        if pattern.fullmatch(reader(raw)) is None:
+            raise _Misfit(f"{_shown(raw)} does not match {pattern.pattern}")
+        return raw
+
+    return read
 
 
 def _generic_reader(origin: Any, arguments: tuple[Any, ...]) -> Reader:
@@ -280,7 +294,7 @@ def _names(kind: Any) -> tuple[str, ...]:
 @cache
 def _fields(kind: Any) -> Mapping[str, tuple[Reader, bool]]:
     """How each field is read, and whether it must be there."""
-    hints = typing.get_type_hints(kind)
+    hints = typing.get_type_hints(kind, include_extras=True)
     return {
         field.name: (_reader(hints[field.name]), field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING)
         for field in dataclasses.fields(kind)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import ClassVar, LiteralString
+from typing import Annotated, ClassVar, LiteralString
 
 import psycopg
 
@@ -53,7 +54,7 @@ class Results:
     repo: int | None = None
     backup: str = ""
     size_bytes: int | None = None
-    restore_point: str = ""
+    restore_point: Annotated[str, re.compile(r"[a-z0-9-]*")] = ""
     system_identifier: str = ""
     databases: int | None = None
     rto_s: float | None = None

@@ -1,10 +1,11 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, IntEnum, StrEnum
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 import pytest
 from hypothesis import given
@@ -157,6 +158,7 @@ def test_a_missing_field_takes_its_default() -> None:
         (int | None, "x", "$: 'x' is not an integer"),
         (int | float, 1, "$: matches several types"),
         (str, 10**100, "0\u2026 is not"),
+        (Annotated[str, re.compile("[a-z]+")], "a\n", "$: 'a\\n' does not match [a-z]+"),
         (type(None), 0, "$: 0 is not null"),
     ],
     ids=str,

@@ -6,10 +6,12 @@ member, whoever starts it. Older agents use the node name, and store it in the d
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from actions.postgres.instance import stream_name
+from agent.configuration.section import NAME_PATTERN
 from agent.decision.durability import NO_STANDBY
 from checks.postgres.facts import ReplicaFacts
 
@@ -28,8 +30,10 @@ class Streams:
     said: Mapping[str, str]
 
     def name_of(self, member: str) -> str:
-        """Under which name this member receives."""
-        return self.said.get(member, stream_name(member)) or member
+        """The member's name in synchronous_standby_names. Reports and the sync set come from the coordinator, so neither is copied."""
+        if not re.fullmatch(NAME_PATTERN, member):
+            return stream_name(NO_STANDBY)
+        return stream_name(member) if self.knows(member) else member
 
     def knows(self, member: str) -> bool:
         """Whether that member's agent knows streams by their own names."""

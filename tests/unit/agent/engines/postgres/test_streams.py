@@ -19,3 +19,10 @@ def test_two_that_stream_as_one_member_are_told() -> None:
     assert STREAMS.strangers((one, again)) == ()
     assert STREAMS.strangers((one, other)) == ("pg2 from 192.0.2.12 and 192.0.2.13",)
     assert STREAMS.strangers((replace(one, application_name="dr", address=None),)) == ("dr from this host",)
+
+
+def test_stored_text_never_becomes_a_name_in_synchronous_standby_names() -> None:
+    """Postgres takes `*` for any standby, also in quotes."""
+    streams = Streams(("pg1", "pg2"), {"pg2": "*", "*": ""})
+    assert [streams.name_of(member) for member in ("pg2", "*", "a'\n")] == ["quorate/pg2", "quorate/no standby", "quorate/no standby"]
+    assert streams.name_of("removed") == "quorate/removed"

@@ -17,6 +17,7 @@ from pydantic import AfterValidator, Field
 
 from actions.base import ActionError
 from agent.configuration.section import Name, Section
+from agent.decision.candidate import why_never
 from agent.decision.command import IntentOutcome, RejoinMode
 from agent.decision.lease import LeaseRecord
 from agent.decision.order import Order, OrderKind, OrderRequest
@@ -142,10 +143,30 @@ class GroupRestore(Kind[P, R]):
     def members(self) -> tuple[str, ...]:
         return tuple(name for name in self.host.configuration.groups[self.subject].members if name not in self.assumed_down)
 
+    def _others_by_eligibility(self, leader: str) -> tuple[str, ...]:
+        """The failover candidates come first, and the members that are never elected come last."""
+        decision = self.host.loops[self.subject].decision
+        if decision is None or decision.context.record is None:
+            raise JobRefused(f"{self.host.node} cannot read the lease of {self.subject}. Try again")
+        state = decision.context
+        record = decision.context.record
+        candidates = state.prospects.order
+
+        def rank(name: str) -> tuple[int, bool, bool, bool, int]:
+            return (
+                candidates.index(name) if name in candidates else len(candidates),
+                bool(why_never(name, state.group, record, state.view.members.get(name))),
+                state.group.are_apart(name, leader),
+                name not in (record.sync_set or ()),
+                -state.group.members[name].priority,
+            )
+
+        return tuple(sorted((name for name in state.group.members if name in self.members and name != leader), key=rank))
+
     def plan_with(self, results: R, staging: tuple[Step, ...], afterwards: tuple[Step, ...] = ()) -> Plan[R]:
         """The engine's steps, with the shared ones between them."""
         group, node = self.subject, results.node
-        others = tuple(name for name in self.members if name != node)
+        others = self._others_by_eligibility(node)
         unchanged = "The other members still have the present data. To return to it"
         back = f"{unchanged}: quorate recover {group} --to {others[0]}, then quorate reinit {group} {node}" if others else ""
         by_hand = f"To install the restored data: quorate recover {group} --to {node} --restored, then quorate reinit for the others"

@@ -208,10 +208,15 @@ class GroupReporter:
     def _look_at_writes(self, view: View, wait: SyncWait | None, now: Instant) -> Writes:
         """Whether anybody takes them. That this node does so again, in its own epoch, is written into the history."""
         writes = self.watch.look(view, wait, now, self._clock.wall_s())
-        if writes.taken is False:
+        # While the synchronous standby is changed, the server briefly waits for a placeholder. That ends a wait, and is not its cause.
+        is_changing = wait is not None and not set(wait.standbys) <= set(view.group.members)
+        if writes.taken is False and not is_changing:
             self._refusal = writes.sentence
+        elif writes.taken is False and not self._refusal:
+            self._refusal = "commits waited while the synchronous standby was changed"
         if writes.taken and view.lease.record is not None:
             self._tell_gap(view, view.lease.record, writes)
+            self._refusal = ""
         return writes
 
     def _tell_gap(self, view: View, record: LeaseRecord, writes: Writes) -> None:

@@ -30,6 +30,7 @@ from agent.decision.command import (
     VacateLease,
     WriteReceipt,
 )
+from agent.decision.durability import SyncWait
 from agent.decision.event_kind import EventKind
 from agent.decision.group import Sites
 from agent.decision.lease import Acknowledged, CountedVote, Debt, LeaseRecord, LeaseState, encode_record
@@ -363,6 +364,20 @@ async def test_a_leader_that_takes_writes_again_tells_how_long_it_did_not(told: 
     entries = await told.history()
     assert [(e.epoch, e.reason, e.sentence) for e in entries] == [(3, HistoryReason.BACK, "the disk of /data is full")] * noted
     assert all(entry.duration_s == pytest.approx(lasts_s + 0.2) for entry in entries)
+
+
+@pytest.mark.parametrize("awaited", [("pg2", "?quorate nobody"), ("?quorate nobody",)])
+async def test_the_history_names_only_members_as_the_cause_of_waiting_commits(told: Told, awaited: tuple[str, ...]) -> None:
+    """The wait ends with a change of the synchronous standby, during which the server briefly waits for a placeholder."""
+    view = leading_view()
+    waits = [SyncWait((name,), at(100), at(103)) for name in awaited]
+    for number, wait in enumerate((None, *waits, None)):
+        told.clock.instant = at(100 + 2 * number)
+        now = told.clock.now()
+        seen = replace(view, service=replace(view.service, seen=now))
+        told.chronicle.decided(seen, replace(decide(Memory(), seen, now), sync_wait=wait), now)
+    (entry,) = await told.history()
+    assert ("nobody" in entry.sentence, "pg2" in entry.sentence, "standby" in entry.sentence) == (False, "pg2" in awaited, True)
 
 
 @pytest.mark.parametrize(("sync_set", "beyond", "lost"), [((), 0, 0), ((), 677, 677), ((), None, None), (None, 677, 677), (None, 0, None)])

@@ -165,7 +165,7 @@ def _verified(
 
     has_routing = bool(configuration.groups[order.group].follows_leader)
     try:
-        status, problem = await_clients(client, order.group, before, has_routing=has_routing)
+        status, problem = await_clients(client, order.group, before, order.node, has_routing=has_routing)
     except NobodyAnswered as error:
         raise NobodyAnswered(f"{ended.sentence}. Whether clients can use {order.group} is unknown: {error}") from None
     if problem:

@@ -99,18 +99,27 @@ def follow_intent(
     raise NobodyAnswered(silence or f"the request did not finish within {WAIT_S:.0f} s. See: quorate status {group}")
 
 
-def await_clients(client: ApiClient, group: str, before: GroupStatus | None, *, has_routing: bool) -> tuple[GroupStatus, str]:
+def await_clients(
+    client: ApiClient,
+    group: str,
+    before: GroupStatus | None,
+    wanted_leader: str | None,
+    *,
+    has_routing: bool = False,
+    interrupted: Callable[[], bool] = lambda: False,
+    label: str = "",
+) -> tuple[GroupStatus, str]:
     """Wait until clients can use the group. Returns its last status and the problem that remains. Raises NobodyAnswered.
 
-    `before` is the status before a switchover, after which another member must lead.
+    `before` is the status before a switchover, after which another member must lead. `has_routing` matters only for Sentinel.
     """
-    from agent.reporting.client_access import VERIFY_S, client_problem  # noqa: PLC0415 - slow; only when a command runs
+    from agent.reporting.client_access import VERIFY_S, client_problem, needs_operator  # noqa: PLC0415 - slow; only when a command runs
 
     clock = SystemClock()
     end = clock.now().after(VERIFY_S)
     shown = ""
     while True:
-        is_late = has_passed(end, clock.now())
+        is_late = interrupted() or has_passed(end, clock.now())
         try:
             status = group_status(client, group)
             if status.sentinels and status.leader is not None and has_routing:  # these agents do not share the state of their routing
@@ -122,10 +131,12 @@ def await_clients(client: ApiClient, group: str, before: GroupStatus | None, *, 
         else:
             problem = client_problem(status, None if before is None else before.leader)
             is_reelected = before is not None and status.leader == before.leader and (status.epoch or 0) > (before.epoch or 0)
-            if not problem or is_late or is_reelected:
+            if not problem and wanted_leader not in (None, status.leader):
+                return status, f"{status.leader} is the leader instead of {wanted_leader}"
+            if not problem or is_late or is_reelected or needs_operator(status):
                 return status, problem
         if problem != shown:
-            note(f"  waiting: {problem}")
+            note(f"  {label}waiting: {problem}")
             shown = problem
         time.sleep(POLL_S)
 

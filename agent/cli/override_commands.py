@@ -59,7 +59,7 @@ def failover(
     """Promote a member that is not eligible.
 
     Use it when the primary is lost and automatic failover refuses, for example because every standby lags. Writes that the member lacks are
-    lost. If the primary is running, use switchover.
+    lost. If the primary is running, use switchover. The command succeeds once the member accepts writes and client routing points to it.
 
     Example: quorate failover pg-main --to pg2 --dry-run
     """

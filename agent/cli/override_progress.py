@@ -11,11 +11,11 @@ from dataclasses import dataclass
 
 from agent.cli.api_client import ApiClient
 from agent.cli.main import CANNOT_TELL, INTERRUPTED, NO, OK
-from agent.cli.operator_requests import POLL_S, WAIT_S, who
+from agent.cli.operator_requests import POLL_S, WAIT_S, await_clients, who
 from agent.cli.options import NobodyAnswered, Refused, note
 from agent.decision.command import IntentOutcome
 from agent.decision.order import ABANDONED_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
-from agent.decision.view import RebuildProgress, RefusalCause, ServiceState
+from agent.decision.view import RebuildProgress, ServiceState
 from agent.reporting.group_status import UNHEARD, is_streaming
 from agent.reporting.orders import percent_of, progress_text
 from agent.reporting.status import GroupStatus, MemberStatus, OrderStatus
@@ -61,6 +61,27 @@ def deferred_interrupts() -> Iterator[Callable[[], bool]]:
             signal.signal(number, handler)
 
 
+def verify_result(
+    result: Result,
+    client: ApiClient,
+    group: str,
+    interrupted: Callable[[], bool],
+    label: str,
+    *,
+    wanted_leader: str | None = None,
+    before: GroupStatus | None = None,
+) -> Result:
+    """A successful result stands only once clients can use the group. `before` is the status before a switchover."""
+    try:
+        status, problem = await_clients(client, group, before, wanted_leader, interrupted=interrupted, label=label)
+    except (NobodyAnswered, Refused) as error:
+        return Result("unknown", f"{result.sentence}. Whether clients can use {group} is unknown: {error}", CANNOT_TELL)
+    if not problem:
+        return result
+    sentence = f"{result.sentence}. However, {problem}. See: quorate status {group}"
+    return Result("failed", sentence, INTERRUPTED if interrupted() else NO, tuple(_notes(status)))
+
+
 class OrderWatch:
     """Polls one order and its group, and prints each change after `label`."""
 
@@ -98,7 +119,8 @@ class OrderWatch:
         if status.leader != order.node:
             return Result("failed", f"{order.node} got the lease, but has lost it again. {self._see}")
         verb = "remains" if order.keeps_primary else "is"
-        return Result("done", f"{order.node} {verb} the leader of {self._group} in epoch {status.epoch}", OK, tuple(_notes(status)))
+        result = Result("done", f"{order.node} {verb} the leader of {self._group} in epoch {status.epoch}", OK, tuple(_notes(status)))
+        return verify_result(result, self._client, self._group, self._interrupted, self._label, wanted_leader=order.node)
 
     def _withdraw(self) -> bool:
         """Whether the order is known to be closed. A withdrawal can be repeated, and any agent can carry it out."""
@@ -113,13 +135,13 @@ class OrderWatch:
         return self._order.outcome is not None
 
     def _is_promotion_over(self, status: GroupStatus) -> bool:
-        """In strict synchronous mode, commits wait for a standby that the operator may have to rebuild first."""
+        """Also if the new primary runs, but rejects or blocks writes."""
         order, writes = self._order, status.writes
         if status.epoch is None or status.epoch < order.epoch or writes is None:
             return False
         if status.leader != order.node:
             return bool(writes.taken) and status.epoch > order.epoch + (order.kind == OrderKind.FAILOVER)
-        return writes.node == order.node and (bool(writes.taken) or writes.cause == RefusalCause.NO_STANDBY)
+        return writes.node == order.node and bool(writes.taken or writes.cause)
 
     # -------------------------------------------------------------- reinit
 
@@ -127,8 +149,9 @@ class OrderWatch:
         node = self._order.node
         if self._wait(self._is_closed, None) and self._order.outcome != IntentOutcome.DONE:
             return Result(str(self._order.outcome), f"{self._order.sentence}. {self._see}")
-        if self._order.outcome is not None and self._wait(lambda status: is_streaming(status, node), WAIT_S):
-            return Result("done", f"{node} was rebuilt and is streaming", OK)
+        if self._order.outcome is not None and self._wait(lambda status: _streams_from_leader(status, node), WAIT_S):
+            result = Result("done", f"{node} was rebuilt and is streaming", OK)
+            return verify_result(result, self._client, self._group, self._interrupted, self._label)
         if self._interrupted():
             return Result("running", f"stopped watching; the rebuild of {node} continues. {self._see}", INTERRUPTED)
         if self._order.outcome is None:
@@ -182,14 +205,17 @@ class OrderWatch:
             self._shown = line
 
 
+def _streams_from_leader(status: GroupStatus, node: str) -> bool:
+    reachable = (member for member in status.members if member.problem not in UNHEARD)
+    return is_streaming(status, node) and any(member.name == node and member.upstream == status.leader for member in reachable)
+
+
 def _is_settled(member: MemberStatus) -> bool:
     return member.healthy or member.diverged is not None or member.problem in UNHEARD
 
 
 def _notes(status: GroupStatus) -> Iterator[str]:
     """What the operator still has to do."""
-    if status.writes is not None and status.writes.taken is False:
-        yield f"{status.leader} accepts no writes yet: {status.writes.sentence}"
     for member in status.members:
         if member.diverged is not None:
             rewind = member.diverged.may_rewind and status.engine == "postgres"

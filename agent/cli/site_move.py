@@ -15,11 +15,11 @@ from functools import partial
 import typer
 
 from agent.cli.api_client import ApiClient
-from agent.cli.main import CANNOT_TELL, INTERRUPTED, NO, OK
+from agent.cli.main import CANNOT_TELL, INTERRUPTED, OK
 from agent.cli.operator_requests import follow_intent, submit_intent
 from agent.cli.options import Asked, NobodyAnswered, Output, Refused, say, say_json
 from agent.cli.orders import Arguments, Confirmation, plan_order, print_plan, submit_order, unconfirmed
-from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts
+from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts, verify_result
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
 from agent.configuration.site_choice import groups_for_site, nodes_named
@@ -60,6 +60,8 @@ class Move:
     plan: PlanStatus | None = None
     result: Result | None = None
     identity: str | None = None
+    before: GroupStatus | None = None
+    """The group's status when an ordinary switchover was planned."""
 
 
 def move_to_site(request: SiteRequest, given: Confirmation, asked: Asked) -> None:
@@ -122,7 +124,7 @@ def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient,
         return replace(move, result=Result("skipped", f"{primary} is the leader, and the group needs no recovery", OK))
     if request.kind == SWITCHOVER:
         plan = switchover_plan(status, plan, there, is_order=not has_one_consul)
-        move = replace(move, arguments=None) if has_one_consul else move
+        move = replace(move, arguments=None, before=status) if has_one_consul else move
     plan = replace(plan, command=request.command_line(group), refusal=_in_terms_of_sites(plan, status, request))
     return replace(move, plan=plan, result=Result("refused", plan.refusal) if plan.refusal else None)
 
@@ -170,14 +172,17 @@ def _changed(moves: Sequence[Move]) -> str:
 
 
 def _carry_out(move: Move, reason: str, interrupted: Callable[[], bool]) -> Move:
-    if move.result is not None or move.plan is None:
-        return move
+    """A skipped group is verified too, because the command may be repeated for a group that moved but was not usable."""
     label = f"{move.group}: "
+    if move.result is not None:
+        return replace(move, result=verify_result(move.result, move.client, move.group, interrupted, label))
+    assert move.plan is not None
+    node = move.plan.node
     try:
         if move.arguments is not None:
             order = submit_order(move.client.only(move.planner), move.group, move.arguments, move.plan, reason)
             return replace(move, identity=order.identity, result=OrderWatch(move.client, move.group, order, interrupted, label).follow())
-        move = replace(move, identity=submit_intent(move.client, SWITCHOVER, move.group, move.plan.node, reason))
+        move = replace(move, identity=submit_intent(move.client, SWITCHOVER, move.group, node, reason))
         intent = follow_intent(move.client, move.group, str(move.identity), interrupted, label)
     except Refused as error:
         return replace(move, result=Result("refused", str(error)))
@@ -185,7 +190,10 @@ def _carry_out(move: Move, reason: str, interrupted: Callable[[], bool]) -> Move
         return replace(move, result=Result("unknown", str(error), CANNOT_TELL))
     if intent is None or intent.outcome is None:
         return replace(move, result=Result("running", "stopped watching; the switchover continues. See: quorate status", INTERRUPTED))
-    return replace(move, result=Result(intent.outcome.value, intent.sentence, OK if intent.outcome is IntentOutcome.DONE else NO))
+    if intent.outcome is not IntentOutcome.DONE:
+        return replace(move, result=Result(intent.outcome.value, intent.sentence))
+    done = Result("done", intent.sentence, OK)
+    return replace(move, result=verify_result(done, move.client, move.group, interrupted, label, wanted_leader=node, before=move.before))
 
 
 def _ended(moves: Sequence[Move], result: Result) -> list[Move]:

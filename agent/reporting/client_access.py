@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from agent.decision.view import VipState
-from agent.reporting.status import GroupStatus
+from agent.decision.view import RefusalCause, VipState
+from agent.reporting.group_status import UNHEARD
+from agent.reporting.status import GroupStatus, Role
+from agent.reporting.verdict import REMEDIES, REMEDY_COMMANDS
 
 VERIFY_S = 60.0
 """How long a command waits for this after its own steps."""
@@ -13,15 +15,35 @@ def client_problem(group: GroupStatus, former_leader: str | None = None) -> str:
     """With `former_leader`, another member must lead. A switchover returns to it if no other can be promoted."""
     if former_leader is not None and group.leader == former_leader:
         return f"{former_leader} is still the leader"
+    if _reports_no_standby(group):
+        return _strict_mode_problem(group)
     return writes_problem(group) or _sync_problem(group) or routing_problem(group)
+
+
+def needs_operator(group: GroupStatus) -> bool:
+    """Whether commits wait in strict mode while every standby is unreachable or diverged, so that there is nothing to wait for."""
+    standbys = (member for member in group.members if member.role is Role.STANDBY)
+    return _reports_no_standby(group) and all(member.diverged is not None or member.problem in UNHEARD for member in standbys)
+
+
+def _reports_no_standby(group: GroupStatus) -> bool:
+    return group.writes is not None and group.writes.node == group.leader and group.writes.cause == RefusalCause.NO_STANDBY
+
+
+def _strict_mode_problem(group: GroupStatus) -> str:
+    cause = RefusalCause.NO_STANDBY
+    remedy = f"{REMEDIES[cause].format(node=group.leader)}: {REMEDY_COMMANDS[cause]}"
+    return f"commits wait for a synchronous standby, because sync_timeout is never (strict mode). {remedy}"
 
 
 def _sync_problem(group: GroupStatus) -> str:
     """Just after a promotion, commits wait for a standby before the leader reports that."""
     streaming = {member.name for member in group.members if member.receiving and member.upstream == group.leader}
-    if not group.sync_set or streaming.intersection(group.sync_set):
+    if streaming.intersection(group.sync_set or ()):
         return ""
-    return f"commits wait for a synchronous standby ({', '.join(group.sync_set)})"
+    if group.is_strict:
+        return _strict_mode_problem(group)
+    return f"commits wait for a synchronous standby ({', '.join(group.sync_set)})" if group.sync_set else ""
 
 
 def writes_problem(group: GroupStatus) -> str:

@@ -6,7 +6,7 @@ from agent.coordination.values import alike
 from agent.decision.candidate import terms_differ
 from agent.decision.durability import SyncWait
 from agent.decision.failsafe import count_of, is_in_force
-from agent.decision.group import FenceLayer
+from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.quorum import counted_votes, is_fresh
 from agent.decision.sites import has_answered, is_reachable, with_all_heartbeats
@@ -80,6 +80,7 @@ def build_group_status(
         warnings=(*_site_warnings(view, now), *failover_warnings(view, leader, now), *setting_warnings(view.group.name, reported)),
         differing_settings=tuple(differing_settings(reported)),
         max_lag_bytes=None if view.group.engine == "service" else view.group.max_lag_bytes,
+        is_strict=view.group.is_strict and view.group.durability is Durability.SYNC,
     )
 
 

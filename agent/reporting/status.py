@@ -477,6 +477,8 @@ class GroupStatus:
     """The active site comes first. Empty unless the group has `sites`."""
     switchover_loses_writes: bool | None = None
     """Only for a Sentinel group; a warning gives the cause. None if an agent of an older version reports."""
+    is_strict: bool = False
+    """`durability` is sync and `sync_timeout` is never, so no commit completes without a standby."""
 
     @property
     def lost_site(self) -> SiteStatus | None:

@@ -106,3 +106,25 @@ async def test_a_forced_failover_keeps_the_lost_rows_until_reinit(group: TestGro
     assert (code, result["outcome"]) == (0, "done"), group.logs()
     assert await asyncio.to_thread(servers[old].psql, "SELECT to_regclass('extra') IS NULL") == "t"
     assert (await history(group, new, "reinit"))["lost_bytes"] == result["plan"]["loss"]["lost_bytes"] > 0
+
+
+async def test_a_forced_failover_in_strict_mode_is_not_done_while_commits_wait(postgres_bin: Path) -> None:
+    """The only other standby is delayed, so it cannot become synchronous."""
+    async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"sync_timeout": "never"})) as group:
+        servers = group.cluster.servers
+        new = group.others[0]
+
+        async def delay(name: str, value: str) -> None:
+            await asyncio.to_thread(servers[name].psql, f"ALTER SYSTEM SET recovery_min_apply_delay = '{value}'")
+            await asyncio.to_thread(servers[name].psql, "SELECT pg_reload_conf()")
+
+        for name in group.others:
+            await delay(name, "1h")
+        await status_when(group, new, lambda seen: seen.sync_set == () and seen.writes and seen.writes.cause == "no_standby")
+        await power_off(group, group.leader)
+        await delay(new, "0")
+        await advised(group, new, "failover")
+        code, result = await quorate(group, "failover", "main", "--to", new, *CONFIRMED)
+        assert (code, result["outcome"], "sync_timeout" in result["sentence"]) == (1, "failed", True), result
+        assert await asyncio.to_thread(servers[new].psql, "SELECT pg_is_in_recovery()") == "f"
+        assert await asyncio.to_thread(servers[new].psql, "SHOW synchronous_standby_names") == 'FIRST 1 ("quorate/no standby")'

@@ -55,6 +55,7 @@ async def test_commits_need_a_standby_until_the_setting_is_changed(postgres_bin:
             elsewhere = await eventually_async(lambda: outage(other), 20, "a standby's agent reports the wait")
             status = await eventually_async(lambda: outage(group.leader), 20, "the leader reports the wait")
             assert (status.sync_wait.standbys, status.sync_wait.is_indefinite, status.sync_set, status.heirs) == ((dead,), True, (), ())
+            assert (status.is_strict, elsewhere.is_strict) == (True, True)
             assert elsewhere.verdict.step.command == "systemctl reload quorate-agent"
             await eventually_async(
                 lambda: primary.psql("SELECT 1 FROM pg_stat_activity WHERE query ~ '^CREATE' AND wait_event = 'SyncRep'"),

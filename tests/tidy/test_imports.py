@@ -99,7 +99,11 @@ LAYERS = (
         PURE,
         ("agent.coordination.history", "agent.reporting.client_access", "agent.reporting.status", "agent.toolkit.words"),
     ),
-    Layer("agent.reporting.client_access", PURE, ("agent.decision", "agent.reporting.status")),
+    Layer(
+        "agent.reporting.client_access",
+        PURE,
+        ("agent.decision", "agent.reporting.group_status", "agent.reporting.status", "agent.reporting.verdict"),
+    ),
     Layer("agent.watchdog", STDLIB),
     Layer("agent.simulation", STDLIB | {"structlog"}, SIMULATED),
 )

@@ -189,6 +189,17 @@ def test_the_confirmation_states_the_loss_of_a_sentinel_switchover(
     assert ("LOST" in quorate("switchover", "pg-main", "--config", config).err) is is_stated
 
 
+def test_a_switchover_fails_if_another_member_than_the_named_one_takes_over(quorate: Run, config: Path, face: Face) -> None:
+    def elect_pg3() -> None:
+        (group,) = face.document.groups
+        members = (*group.members, replace(group.members[0], name="pg3"))
+        group = replace(group, leader="pg3", members=members, sync_set=(), writes=WritesStatus(taken=True, node="pg3", for_s=1.0))
+        face.document = replace(face.document, groups=(group,))
+
+    face.on_submit = elect_pg3
+    assert quorate("switchover", "pg-main", "--to", "pg2", "--config", config).code == 1
+
+
 def test_a_switchover_fails_at_once_if_the_same_member_is_reelected(quorate: Run, config: Path, face: Face) -> None:
     def reelect() -> None:
         face.document = replace(face.document, groups=(replace(face.document.groups[0], epoch=4),))

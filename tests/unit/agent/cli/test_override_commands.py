@@ -13,7 +13,8 @@ from aiohttp import web
 
 from agent.cli import override_progress
 from agent.decision.order import DataLoss, Divergence, OrderKind, OrderRequest
-from agent.decision.view import RebuildProgress
+from agent.decision.view import EndpointView, RebuildProgress
+from agent.reporting import client_access
 from agent.reporting.status import GroupStatus, WritesStatus
 from agent.toolkit.errors import CoordinationError
 from agent.web import orders
@@ -146,7 +147,6 @@ def test_the_result_names_a_diverged_member(quorate: Run, config: Path, face: Fa
     ("changes", "code"),
     [
         ({"writes": WritesStatus(taken=False, node="pg1", for_s=1.0)}, 3),
-        ({"writes": WritesStatus(taken=False, node="pg1", for_s=1.0, cause="no_standby")}, 0),
         ({"epoch": 2}, 3),
         ({"leader": "pg2", "epoch": 5, "writes": WritesStatus(taken=True, node="pg2", for_s=1.0)}, 1),
     ],
@@ -157,6 +157,43 @@ def test_a_new_lease_is_not_yet_success(
     monkeypatch.setattr(override_progress, "WAIT_S", 0.1 if code == 3 else 60.0)
     change(face, **changes)
     assert ended(quorate, config, *FAILOVER, *BOTH)[0] == code
+
+
+@pytest.mark.parametrize("words", [FAILOVER, ("recover", "pg-main", "--to", "pg1"), REINIT])
+@pytest.mark.parametrize("problem", ["sync_timeout", "out of memory", "dns db"])
+def test_an_order_has_failed_unless_clients_can_use_the_group(
+    quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch, words: tuple[str, ...], problem: str
+) -> None:
+    unrouted = tuple(replace(member, signposts=(EndpointView("dns db", 3, here=False),)) for member in face.document.groups[0].members)
+    changes: dict[str, dict[str, Any]] = {
+        "sync_timeout": {"is_strict": True, "sync_set": ()},  # the leader has not yet reported the wait
+        "out of memory": {"writes": WritesStatus(taken=False, node="pg1", for_s=1.0, sentence="out of memory", cause="out_of_memory")},
+        "dns db": {"members": unrouted},
+    }
+    monkeypatch.setattr(client_access, "VERIFY_S", 0.1)
+    monkeypatch.setattr(override_progress, "WAIT_S", 5.0)
+    change(face, **changes[problem])
+    code, result = ended(quorate, config, *words, *BOTH)
+    assert (code, result["outcome"], problem in result["sentence"]) == (1, "failed", True)
+
+
+def test_strict_mode_fails_at_once_if_no_standby_can_stream(quorate: Run, config: Path, face: Face) -> None:
+    change(face, sync_set=(), writes=WritesStatus(taken=False, node="pg1", for_s=1.0, cause="no_standby"))
+    change_pg2(face, healthy=False, receiving=False, diverged=Divergence("it has more"))
+    ran = quorate(*FAILOVER, *BOTH, "--config", config)
+    assert (ran.code, "waiting:" in ran.err) == (1, False)
+    assert "systemctl reload quorate-agent" in ran.out
+    assert "quorate reinit pg-main pg2" in ran.out
+
+
+@pytest.mark.parametrize("changes", [{"upstream": "pg3"}, {"problem": "agent is unreachable"}])
+def test_a_rebuilt_member_must_be_known_to_stream_from_the_leader(
+    quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch, changes: dict[str, Any]
+) -> None:
+    monkeypatch.setattr(override_progress, "WAIT_S", 1.0)
+    monkeypatch.setattr(client_access, "VERIFY_S", 0.1)
+    change_pg2(face, healthy=False, **changes)
+    assert ended(quorate, config, *REINIT, *BOTH)[0] == 3
 
 
 def test_a_rebuild_shows_its_progress_and_ends_only_when_the_member_streams(

@@ -14,7 +14,8 @@ import yaml
 
 from agent.cli import site_move
 from agent.decision.order import DataLoss, OrderRequest
-from agent.decision.view import ServiceState
+from agent.decision.view import IntentKind, ServiceState
+from agent.reporting import client_access
 from agent.reporting.orders import PlanStatus
 from agent.reporting.status import GroupStatus, OrderStatus, SiteStatus, WritesStatus
 from agent.toolkit.errors import CoordinationRefused
@@ -38,11 +39,18 @@ class West(Face):
     plans: dict[str, PlanStatus] = field(default_factory=dict)
     orders: dict[str, tuple[str, ...]] = field(default_factory=dict)
     refuses: str = ""
+    strict: str = ""
+    """The group whose commits wait for a standby."""
 
     def group(self, name: str) -> GroupStatus | None:
         sample, leader = self.document.groups[0], self.leaders[name]
         members = tuple(replace(m, state=ServiceState.PRIMARY if m.name == leader else ServiceState.STANDBY) for m in sample.members)
-        return replace(sample, name=name, leader=leader, members=members, writes=WritesStatus(taken=bool(leader), node=leader, for_s=1.0))
+        writes = WritesStatus(taken=bool(leader), node=leader, for_s=1.0)
+        return replace(sample, name=name, leader=leader, members=members, writes=writes, sync_set=(), is_strict=name == self.strict)
+
+    async def submit_intent(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
+        self.leaders[group] = node
+        return await super().submit_intent(kind, group, node, who, why)
 
     def plan_order(self, group: str, *_: object) -> PlanStatus:
         return replace(self.plans.get(group, PLAN), node="pg2")
@@ -166,6 +174,20 @@ def test_a_command_that_failed_for_one_group_can_be_repeated(quorate: Run, confi
     assert ended(quorate, configure(), *SWITCHOVER)[:2] == (1, {"one": "done", "two": "refused"})
     west.refuses = ""
     assert ended(quorate, configure(), *SWITCHOVER)[:2] == (0, {"one": "skipped", "two": "done"})
+
+
+@pytest.mark.parametrize(("consuls", "words"), [(2, (*RECOVER, *BOTH)), (2, SWITCHOVER), (1, SWITCHOVER)])
+def test_a_move_fails_until_clients_can_use_every_group(
+    quorate: Run, configure: Configure, west: West, monkeypatch: pytest.MonkeyPatch, consuls: int, words: tuple[str, ...]
+) -> None:
+    monkeypatch.setattr(client_access, "VERIFY_S", 0.1)
+    config = configure(consuls=consuls)
+    west.strict = "two"
+    assert ended(quorate, config, *words)[:2] == (1, {"one": "done", "two": "failed"})
+    west.plans = dict.fromkeys(west.leaders, replace(PLAN, refusal="the group needs no recovery"))
+    assert ended(quorate, config, *words)[:2] == (1, {"one": "skipped", "two": "failed"})
+    west.strict = ""
+    assert ended(quorate, config, *words)[:2] == (0, {"one": "skipped", "two": "skipped"})
 
 
 def test_a_named_group_moves_alone(quorate: Run, configure: Configure, west: West) -> None:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from agent.decision.group import Durability
+from agent.decision.view import IntentKind
 from agent.simulation.host import Host
 from agent.simulation.losses import NAME as SILENT_LOSS
 from agent.simulation.plan import Plan
@@ -85,6 +86,41 @@ def crash_between_heartbeats(stage: Stage) -> Moves:
     stage.expect(is_released, PROGRESS, "clients wait for the primary to load its data, although the replicas are current")
 
 
+def crash_while_the_replicas_load(stage: Stage) -> Moves:
+    """The primary restarts from an old dump. Its replicas have later writes, but cannot say so yet."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    _server(holder).save()
+    yield 4.0
+    for replica in (heir, third):
+        stage.keep_frozen(replica, 8.0)
+    yield 2.5
+    holder.kill_service("it was out of memory")
+    yield from _expect_saved_writes(stage, set(heir.database.log))
+
+
+def lose_power_before_the_rewrite(stage: Stage) -> Moves:
+    """A replica is promoted before it has rewritten its append-only file after a full synchronisation. Then all hosts lose power."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    yield 2.0
+    server = _server(heir)
+    old_log = list(server.log)
+    old_dates = list(server.dates)
+    stage.ask(IntentKind.SWITCHOVER, heir.name)
+    yield from stage.another_leads(holder, "the switchover has failed")
+    yield from stage.led()
+    yield 4.0
+    for host in stage.world.members:
+        host.power_off()
+    server.log = old_log
+    server.dates = old_dates
+    saved = set(holder.database.log) & set(third.database.log)
+    for host in stage.world.members:
+        host.power_on()
+    yield from _expect_saved_writes(stage, saved)
+
+
 def _plan(seed: int, *, appends: bool, saves_every_s: float | None = None, max_lag_bytes: int = MAX_LAG_WRITES) -> Plan:
     plan = usual(60.0, engine="redis", durability=Durability.ASYNC, max_lag_bytes=max_lag_bytes)(seed)
     return replace(plan, appends=appends, saves_every_s=saves_every_s)
@@ -103,6 +139,13 @@ SCHEDULES: tuple[Directed, ...] = (
     _schedule(
         "redis-reboots-ahead", "The host of a Redis with appendonly reboots while its replicas lag.", reboot_ahead_of_all, APPEND_ONLY
     ),
+    _schedule(
+        "redis-replicas-loading",
+        "A Redis restarts from an old dump while its replicas cannot report their positions.",
+        crash_while_the_replicas_load,
+        partial(_plan, appends=False),
+    ),
+    _schedule("redis-file-stale", "A new primary's append-only file predates its promotion.", lose_power_before_the_rewrite, APPEND_ONLY),
     _schedule("redis-file-replaced", "A former primary is resynchronised after a failover.", crash_within_max_lag, APPEND_ONLY),
     _schedule(
         "redis-late-heartbeats",

@@ -33,7 +33,7 @@ def notes_are_not_read() -> AbstractContextManager[None]:
 
 
 def who_came_back_has_more() -> AbstractContextManager[None]:
-    return everywhere(redis._may_lead_instead, lambda _own, other: other.state is ServiceState.STANDBY)
+    return everywhere(redis._may_lead_instead, lambda other, **_: other.state is ServiceState.STANDBY)
 
 
 def unknown_is_empty(*, is_reachable: bool) -> Bend:
@@ -105,6 +105,22 @@ MUTANTS = (
         "no-acknowledged-loss",
         unknown_is_empty(is_reachable=False),
         "redis-reboots-ahead",
+    ),
+    Mutant(
+        "redis-loading-is-empty",
+        "A replica that cannot report its position counts as empty.",
+        "loss",
+        "no-acknowledged-loss",
+        returns(redis.has_unknown_position, value=False),
+        "redis-replicas-loading",
+    ),
+    Mutant(
+        "redis-any-file-is-current",
+        "The last primary's append-only file is preferred even if it predates the promotion.",
+        "loss",
+        "no-acknowledged-loss",
+        lambda: everywhere(redis.is_current_file, lambda own, **_: own.is_reloaded),
+        "redis-file-stale",
     ),
     Mutant(
         "redis-files-overwritten",

@@ -8,8 +8,8 @@ A killed server loses whatever it had not saved, which is everything without per
 would discard the data that they still have. A restarted lease holder therefore yields to a member that has more.
 
 With an append-only file, a server has all but the last moment of its data, but no replication ID; its agent recorded a lower bound for its
-position beforehand. If several members restart this way, the holder's own file is the best, provided that it loads, because the others
-replicated from it.
+position beforehand. If several members restart this way, the holder's own file is the best, because the others replicated from it. That
+requires a record on the newest timeline: a replica's file stays an old one until it has been rewritten after a full synchronisation.
 """
 
 from __future__ import annotations
@@ -81,7 +81,11 @@ class RedisEngine:
         if (newest is None and not led_last) or was_chosen or not others:
             return None
         mine = own.position or NOTHING
-        alive = {name: m for name, m in others.items() if m is not None and _may_lead_instead(own, m) and not self.divergence(m, record)}
+        led = [0 if newest is None else newest.timeline, *(timeline for epoch, timeline in own.own_timelines if epoch == record.epoch)]
+        is_old = mine.timeline < max(led)
+        has_newest_file = own.state is ServiceState.DOWN or is_current_file(own, is_old=is_old)
+        rivals = {name: m for name, m in others.items() if m is not None and _may_lead_instead(m, has_newest_file=has_newest_file)}
+        alive = {name: member for name, member in rivals.items() if not self.divergence(member, record)}
         more = next((name for name, member in alive.items() if (member.position or NOTHING) > mine), None)
         if more is not None and own.state is ServiceState.DOWN:
             return Loss(f"Redis stopped, and {more} has data that it may not have saved")
@@ -91,10 +95,14 @@ class RedisEngine:
             return Loss(f"Redis restarted without data that {more} still has")
         if own.since is not None and own.seen is not None and observer_elapsed_s(own.since, own.seen) < record.terms.ttl_s / 2:
             return Loss("Redis restarted; waiting for the other members to report, because they may have more data", may_pass=True)
-        if own.is_reloaded:
+        if is_current_file(own, is_old=is_old):
             return None
-        led = [0 if newest is None else newest.timeline, *(timeline for epoch, timeline in own.own_timelines if epoch == record.epoch)]
-        doubts = [name for name, member in others.items() if _may_have_more(member, mine, is_old=mine.timeline < max(led))]
+        lacks_writes = record.wrote_to is None or mine < record.wrote_to
+        doubts = [
+            name
+            for name, member in others.items()
+            if _may_have_more(member, own, is_old=is_old) or (lacks_writes and has_unknown_position(member))
+        ]
         if not doubts:
             return None
         back = f"Redis restarted {'empty' if mine == NOTHING else 'from its saved data'}"
@@ -109,10 +117,19 @@ def _held_the_lease(epoch: int | None, record: LeaseRecord) -> bool:
     return any((promotion.node, promotion.epoch) == (record.holder, epoch) for promotion in record.promotions)
 
 
-def _may_lead_instead(own: ServiceView, member: MemberView) -> bool:
-    """Not one that came back from its own file as this one did, or may yet."""
-    both_came_back = member.is_reloaded and (own.is_reloaded or own.state is ServiceState.DOWN)
-    return member.state is ServiceState.STANDBY and not both_came_back
+def is_current_file(own: ServiceView, *, is_old: bool) -> bool:
+    """Whether the server has loaded an append-only file that was complete while the last primary was writing."""
+    return own.is_reloaded and not is_old
+
+
+def has_unknown_position(member: MemberView | None) -> bool:
+    """Whether a server may be running with data that it cannot report, as while it loads a full synchronisation."""
+    return member is not None and member.position is None and member.state is not ServiceState.DOWN
+
+
+def _may_lead_instead(member: MemberView, *, has_newest_file: bool) -> bool:
+    """The file from which a replica has restarted cannot have more than the last primary's."""
+    return member.state is ServiceState.STANDBY and not (member.is_reloaded and has_newest_file)
 
 
 def _is_undated(member: MemberView) -> bool:
@@ -120,10 +137,14 @@ def _is_undated(member: MemberView) -> bool:
     return member.position is not None and member.position.timeline == 0 and member.position != NOTHING
 
 
-def _may_have_more(member: MemberView | None, mine: Position, *, is_old: bool) -> bool:
-    """Whether a member that cannot be compared may have what a server with the data `mine` lost. `is_old`: all of its time as leader."""
+def _may_have_more(member: MemberView | None, own: ServiceView, *, is_old: bool) -> bool:
+    """Whether a member that cannot be compared may have what this server lost. `is_old`: it lost all of its time as the leader."""
+    mine = own.position or NOTHING
     if mine == NOTHING:
         return member is None or member.state is ServiceState.UNKNOWN or member.position != NOTHING
+    had_more = member is not None and member.state is ServiceState.UNKNOWN and (member.position or NOTHING) > mine
+    if own.is_reloaded:
+        return had_more
     if member is None or (is_old and member.state is not ServiceState.STANDBY):
         return is_old
-    return _is_undated(member) or (member.state is ServiceState.UNKNOWN and (member.position or NOTHING) > mine)
+    return _is_undated(member) or had_more

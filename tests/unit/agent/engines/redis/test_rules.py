@@ -99,7 +99,12 @@ DOUBT = EMPTY_DOUBT.replace("empty", "from its saved data")
         ({**ANEW, "position": [3, 4999]}, {"state": "unknown"}, LINE, DOUBT),
         ({**ANEW, "position": [3, 5000]}, {"state": "unknown"}, LINE, ""),
         ({**ANEW, "position": [2, 3000]}, {"state": "unknown", "position": [2, 2000]}, LINE, DOUBT),
-        ({**RELOADED, "position": [0, 1]}, {"state": "unknown"}, LINE, ""),
+        ({**RELOADED, "position": [3, 4999]}, {"state": "unknown"}, LINE, ""),
+        # A file without a record on the newest timeline may be from before a full synchronisation.
+        ({**RELOADED, "position": [0, 1]}, {"state": "unknown"}, LINE, DOUBT),
+        ({**RELOADED, "position": [2, 2000]}, {"is_reloaded": True}, LINE, MORE),
+        ({**RELOADED, "position": [2, 2000]}, {"state": "starting", "position": "none"}, LINE, DOUBT),
+        ({**ANEW, "position": [3, 4000]}, {"state": "starting", "position": "none"}, LINE, DOUBT),
         (EMPTY, {"position": [0, 0]}, LINE, ""),
         (EMPTY, {"position": [0, 0], "state": "unknown"}, LINE, EMPTY_DOUBT),
         (EMPTY, {"position": [0, 9]}, LINE, EMPTY_DOUBT),

@@ -45,7 +45,8 @@ from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import Seen
 from agent.decision.lease import Acknowledged, LeaseRecord
 from agent.decision.order import Order, OrderKind
-from agent.decision.safeguards import KILLED
+from agent.decision.rules import CRASH_CAUSES
+from agent.decision.safeguards import CRASHED, KILLED
 from agent.decision.situation import Situation
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipState, VipView
 from agent.reporting.events import EventLog
@@ -147,7 +148,7 @@ class GroupReporter:
         self._acknowledged: Acknowledged | None = None
         """What the record said before the local service became the primary."""
         self._killed = ""
-        """Why this agent killed its running service, until the service accepts writes again."""
+        """Why the leader's service was killed or has exited, until the service accepts writes again."""
         self._passage = FailoverTimeline()
         self._routes: tuple[VipView, ...] = ()
         self._hears: bool | None = None
@@ -158,10 +159,13 @@ class GroupReporter:
         """A turn was taken: a new situation is an event."""
         self._view = view
         if view.service.state is not ServiceState.PRIMARY and view.lease.record is not None:
-            self._acknowledged = view.lease.record.acknowledged
+            self._acknowledged = _acknowledged_before(view, view.lease.record)
         for command in decision.commands:
             if isinstance(command, FenceService) and decision.situation is Situation.HUNG:
                 self._killed = f"{KILLED} because {command.cause}"
+            elif isinstance(command, FenceService) and command.cause in CRASH_CAUSES and view.tenure is not None:
+                unsaved = "; any writes that it had not saved are lost" if view.group.engine == "redis" else ""
+                self._killed = self._killed or f"{CRASHED}, and was restarted{unsaved}"
             elif isinstance(command, CastVote):
                 vote = view.votes.get(view.node)
                 self._withdraws_a_vote = vote is not None and vote.down and vote.epoch == command.epoch
@@ -406,6 +410,16 @@ def _or_planned_move(succession: Succession, view: View) -> Succession:
         return succession
     sentence = f"switchover from {previous} to site {site}, requested by {order.who}: {order.why or 'no reason given'}"
     return replace(succession, reason=HistoryReason.SWITCHOVER, sentence=sentence, moved_to=site)
+
+
+def _acknowledged_before(view: View, record: LeaseRecord) -> Acknowledged | None:
+    """The position against which the local standby's promotion is measured. Redis acknowledges every write at once."""
+    if view.group.engine != "redis":
+        return record.acknowledged
+    position = view.service.position
+    if record.wrote_to is None or position is None or position.timeline != record.wrote_to.timeline or view.service.is_reloaded:
+        return None
+    return Acknowledged(record.holder, record.wrote_to.timeline, record.wrote_to.lsn)
 
 
 def _ordered_loss(order: Order, measured_bytes: int | None) -> int | None:

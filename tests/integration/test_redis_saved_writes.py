@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import shutil
 from pathlib import Path
 
@@ -46,6 +47,23 @@ async def test_a_primary_without_a_candidate_restarts_from_its_files(tmp_path: P
         group.kill(first)
         assert await group.whole() == first
         assert [await group.ask(name, "DBSIZE") for name in group.ports] == [3000] * 3
+
+
+async def test_the_history_states_what_a_restart_from_a_dump_has_lost(tmp_path: Path) -> None:
+    async with running_redis_group(require_part("Redis"), tmp_path, {"save": "3600 1"}) as group:
+        first = await group.whole()
+        await write_unreplicated(group, first, 3000)
+        await group.ask(first, "SAVE")
+        await group.ask(first, "EVAL", FILL, 0, 5000)
+        await says(group, "status", "failover is not possible")
+        group.kill(first)
+        assert await group.whole() == first
+
+        async def later_entries() -> list[dict]:
+            return json.loads(await command(group, "history", "--output", "json"))["history"]["cache"][1:]
+
+        (entry,) = await eventually_async(later_entries)
+        assert (await group.ask(first, "DBSIZE"), entry["lost_bytes"] // 1_000_000, "crashed" in entry["sentence"]) == (3000, 5, True)
 
 
 async def test_a_primary_that_saves_nothing_yields_to_a_lagging_replica(tmp_path: Path) -> None:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+from collections import defaultdict
+from datetime import datetime
+from zoneinfo import ZoneInfo, available_timezones
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.toolkit.time_text import format_time, parse_time
+from agent.toolkit.time_text import AMBIGUOUS_ZONES, OFFSETS, format_time, parse_time
 
 NOON_S = 1_799_150_400
 
@@ -21,6 +24,8 @@ NOON_S = 1_799_150_400
         (" 2027-01-05 12:00:00 UTC\n", NOON_S),
         ("2027-01-05 06:30:00.25 -0530", NOON_S + 0.25),
         ("2027-01-05 13:00:00.123456+01", NOON_S + 0.123456),
+        ("2027-01-05 13:00:00.125 CET", NOON_S + 0.125),
+        ("2027-01-05 12:00:00 GMT", NOON_S),
     ],
 )
 def test_a_time_with_a_zone(text: str, expected: float) -> None:
@@ -29,11 +34,31 @@ def test_a_time_with_a_zone(text: str, expected: float) -> None:
 
 @pytest.mark.parametrize(
     "text",
-    ["", "2027-01-05", "2027-01-05 12:00", "2027-01-05 12:00 CET", "2027-02-30 12:00Z", "2027-01-05 12:00+99", "0001-01-01 00:00+05"],
+    [
+        "",
+        "2027-01-05",
+        "2027-01-05 12:00",
+        "2027-01-05 12:00 CST",
+        "2027-01-05 12:00 XYZ",
+        "2027-02-30 12:00Z",
+        "2027-01-05 12:00+99",
+        "0001-01-01 00:00+05",
+    ],
 )
 def test_anything_ambiguous_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"expected|time zone|not a valid"):
         parse_time(text)
+
+
+def test_each_abbreviation_has_its_meaning_in_the_tz_database() -> None:
+    found = defaultdict(set)
+    for name in available_timezones():
+        for month in (1, 7):
+            moment = datetime(2024, month, 15, tzinfo=ZoneInfo(name))
+            found[moment.tzname()].add(moment.utcoffset())
+    for zone, offset in OFFSETS.items():
+        assert zone == "Z" or found[zone] == {datetime.fromisoformat(f"2024-01-15 00:00{offset}").utcoffset()}, zone
+    assert all(len(found[zone]) > 1 for zone in AMBIGUOUS_ZONES)
 
 
 @settings(max_examples=100, derandomize=True)

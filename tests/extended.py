@@ -93,6 +93,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_restore.py::test_restores_",
         "integration/test_restore.py::test_the_drill",
         "integration/test_stage.py",
+        "integration/test_stage_accidents.py",
     ),
     "Redis backups: refusals, faults, TLS, Valkey and new hosts": ("integration/test_redis_backup_cases.py",),
     "the slower cases with faulty check plugins": (

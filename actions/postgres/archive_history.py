@@ -142,6 +142,20 @@ def coverage(backups: Sequence[Backup], archived: Mapping[str, float], history: 
     return Coverage(tuple(usable), tuple(periods), tuple(holes), missing, reached < due)
 
 
+def last_restore_wall_s(archived: Mapping[str, float], history: History, segment_bytes: int) -> float | None:
+    """When this history last abandoned WAL that was already archived, as a point-in-time restore does. None if it never has.
+
+    After a failover, the old timeline's last segment is incomplete, and so not in `archived`.
+    """
+    children = (*(timeline for timeline, _ in history.ancestors[1:]), history.timeline)
+    times = [
+        archived[history_name(child)]
+        for (parent, end_lsn), child in zip(history.ancestors, children, strict=False)
+        if segment_name(parent, end_lsn // segment_bytes, segment_bytes) in archived and history_name(child) in archived
+    ]
+    return max(times, default=None)
+
+
 def _last_segment(backup: Backup, size: int) -> int:
     return (backup.stop_lsn - 1) // size
 

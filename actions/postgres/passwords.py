@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
+import hmac
+import re
+from base64 import b64decode
+
 from psycopg import pq
+
+from actions.instance import Login
 
 
 def scram_verifier(password: str) -> str:
@@ -12,3 +19,13 @@ def scram_verifier(password: str) -> str:
         return handle.encrypt_password(password.encode(), b"", b"scram-sha-256").decode()
     finally:
         handle.finish()
+
+
+def is_stored_as(login: Login, stored: str) -> bool:
+    """Whether pg_authid's text is that of this password: SCRAM-SHA-256$ROUNDS:SALT$STORED_KEY:SERVER_KEY (RFC 5803), or md5HASH."""
+    password = (login.password or "").encode()
+    if stored.startswith("md5"):
+        return stored[3:] == hashlib.md5(password + login.user.encode(), usedforsecurity=False).hexdigest()
+    _, rounds, salt, _, server_key = re.split("[$:]", stored)
+    salted = hashlib.pbkdf2_hmac("sha256", password, b64decode(salt), int(rounds))
+    return hmac.digest(salted, b"Server Key", "sha256") == b64decode(server_key)

@@ -215,10 +215,14 @@ class Stanza:
         """Archive a file in every repository. It is harmless if a repository already has it with the same content."""
         await self.run("archive-push", "--no-archive-async", str(segment), timeout_s=WRITE_TIMEOUT_S)
 
-    async def back_up(self, number: int, backup_type: str, *, from_standby: bool, on_progress: Callable[[float], None]) -> None:
-        """Take a backup and apply the retention. Run this on the primary. Raises Locked."""
+    async def back_up(
+        self, number: int, backup_type: str, *, from_standby: bool, on_progress: Callable[[float], None], expires: bool = True
+    ) -> None:
+        """Take a backup and, if `expires`, apply the retention. Run this on the primary. Raises Locked."""
         output = _progress_output(on_progress)
-        arguments = (f"--repo={number}", f"--type={backup_type}", "--backup-standby" if from_standby else "--no-backup-standby")
+        arguments = [f"--repo={number}", f"--type={backup_type}", "--backup-standby" if from_standby else "--no-backup-standby"]
+        if not expires:
+            arguments.append("--no-expire-auto")
         await self.run("backup", *arguments, timeout_s=BACKUP_TIMEOUT_S, output=output, log_level="detail")
 
     async def restore(

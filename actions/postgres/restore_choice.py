@@ -50,9 +50,47 @@ def candidate_timelines(backups: Sequence[Backup], archived: Mapping[str, float]
 
 
 def choose_source(
+    repository: int,
+    backups: Sequence[Backup],
+    archived: Mapping[str, float],
+    history: History,
+    target_wall_s: float | None,
+    label: str | None = None,
+) -> Source:
+    """The newest intact backup that reaches the target, or the one with this label. Without a target, that is the end of the archive."""
+    if label is not None:
+        named = [backup for backup in backups if backup.label == label]
+        if not named:
+            raise ActionError(f"it has no backup {label}")
+        return _newest_source(repository, named, archived, history, target_wall_s)
+    newest = _newest_source(repository, backups, archived, history, target_wall_s)
+    if not newest.backup.has_damaged_pages:
+        return newest
+    try:
+        return _newest_source(repository, [each for each in backups if not each.has_damaged_pages], archived, history, target_wall_s)
+    except ActionError:
+        damaged = newest.backup.label
+        raise ActionError(
+            f"backup {damaged} has pages with invalid checksums, and no intact one reaches the target. To use it, pass --backup {damaged}"
+        ) from None
+
+
+def most_complete(sources: Sequence[tuple[Source, History]]) -> Source:
+    """The source whose archive continues those of all others; the first one among equals. Raises ActionError if there is none."""
+    best, history = max(sources, key=lambda each: (each[0].last_segment, each[1].timeline))
+    for source, other in sources:
+        last = source.last_segment
+        if history.segment(last, source.segment_bytes) != other.segment(last, source.segment_bytes):
+            raise ActionError(
+                f"repository {best.repository} ends with {_describe(history)}, and repository {source.repository} with {_describe(other)}."
+                " Choose one with --repo"
+            )
+    return best
+
+
+def _newest_source(
     repository: int, backups: Sequence[Backup], archived: Mapping[str, float], history: History, target_wall_s: float | None
 ) -> Source:
-    """Without a target, the restore has to reach the end of the archive."""
     found, size = coverage(backups, archived, history), segment_bytes_of(backups)
     if not found.backups:
         raise ActionError(f"no backup with its WAL belongs to the history of timeline {history.timeline}")

@@ -1,7 +1,7 @@
 """Restores a backup into a directory of its own, and replays the archive there. Restores, drills and clones all begin with this.
 
 The staged server has its own configuration: no TCP port, no archiving, no upstream and no logical replication. It writes nothing to the
-repository and nothing outside its directory. It pauses at its target, read-only, and is promoted only if its data is to be installed.
+repository and nothing outside its directory. It pauses at its target, and its sessions stay read-only by default after a promotion.
 """
 
 from __future__ import annotations
@@ -10,12 +10,13 @@ import asyncio
 import contextlib
 import os
 import re
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TypeVar
+from typing import LiteralString, TypeVar
 
 import psycopg
+from psycopg.rows import TupleRow
 
 from actions.base import ActionError, Guard
 from actions.disk_space import RESERVE_BYTES, require_space
@@ -30,7 +31,7 @@ from actions.postgres.pgbackrest import Stanza, as_damage, without_recovery_sett
 from actions.postgres.process import current_postmaster, remove_stale_locks
 from actions.postgres.restore_choice import Source
 from actions.postgres.server_log import start_error
-from actions.postgres.session import PostgresSession
+from actions.postgres.session import PostgresSession, words_of
 from actions.relocation import delete, make_directory
 from agent.toolkit.time_text import format_time
 from agent.toolkit.words import format_lsn, size_text
@@ -47,7 +48,8 @@ PORT = 5432
 SETTINGS: Mapping[str, str] = {
     "listen_addresses": "",
     "port": str(PORT),
-    "archive_mode": "off",
+    "archive_mode": "on",  # without a command, so that the WAL after a promotion is kept until the installed server archives it
+    "archive_command": "",
     "hot_standby": "on",
     "autovacuum": "off",
     "max_logical_replication_workers": "0",
@@ -64,6 +66,8 @@ SELECT pg_is_in_recovery(), CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_
   extract(epoch FROM pg_last_xact_replay_timestamp())::float8, (pg_last_wal_replay_lsn() - '0/0')::bigint
 """
 _RESTORED = re.compile(r'restored log file "([0-9A-F]{24})"')
+_STOPPED_BEFORE = re.compile(r"recovery stopping before (?:commit|abort) of transaction (\d+)")
+TARGET_FILE = "target.conf"
 _LAST_COMMIT = re.compile(r"last completed transaction was at log time (.*)")
 
 
@@ -74,9 +78,15 @@ class Target:
     wall_s: float | None = None
     restore_point: str = ""
     lsn: int | None = None
+    xid: int | None = None
+    is_end_of_backup: bool = False
 
     @property
     def settings(self) -> dict[str, str]:
+        if self.is_end_of_backup:
+            return {"recovery_target": "immediate"}
+        if self.xid is not None:
+            return {"recovery_target_xid": str(self.xid)}
         if self.wall_s is not None:
             return {"recovery_target_time": format_time(self.wall_s).replace("Z", "+00")}
         if self.lsn is not None:
@@ -91,6 +101,10 @@ class Replayed:
     is_promoted: bool
     last_commit_wall_s: float | None
     lsn: int
+
+
+class TargetBeforeBackup(ActionError):
+    """The replay has reached its target before the copy was consistent."""
 
 
 async def _ignore_process(_pid: int) -> None:
@@ -111,6 +125,10 @@ class Supervision:
 def staged_bytes(data_bytes: int) -> int:
     """The space for a staged copy, with a margin for its WAL."""
     return data_bytes + data_bytes // 5
+
+
+def _write_settings(path: Path, settings: Mapping[str, str]) -> None:
+    files.write_durably(path, os.fsencode("".join(f"{files.setting_line(name, value)}\n" for name, value in settings.items())))
 
 
 class Stage:
@@ -135,6 +153,37 @@ class Stage:
 
         Without `maps_tablespaces`, tablespaces return to their original locations, which must be empty.
         """
+        await self._restore_files(source, target.settings, maps_tablespaces=maps_tablespaces)
+        replayed = await self._watched(self._replay(source))
+        if not target.settings and replayed.lsn < source.last_segment * source.segment_bytes:
+            raise ActionError(f"the replay stopped at LSN {format_lsn(replayed.lsn)}, before the end of the archive, so its WAL is damaged")
+        return replayed
+
+    async def restore_to_commit(self, source: Source, commit_wall_s: float | None, *, maps_tablespaces: bool = True) -> Replayed:
+        """Like `restore`, but replay nothing after the commit of this exact time. None: nothing after the end of the backup.
+
+        Postgres can stop after a commit only by its transaction ID, which it logs when it stops just before that commit.
+        """
+        end_of_backup = Target(is_end_of_backup=True)
+        if commit_wall_s is None:
+            return await self.restore(source, end_of_backup, maps_tablespaces=maps_tablespaces)
+        before_commit = {**Target(commit_wall_s).settings, "recovery_target_inclusive": "off"}
+        await self._restore_files(source, before_commit, maps_tablespaces=maps_tablespaces)
+        try:
+            replayed = await self._watched(self._replay(source))
+        except TargetBeforeBackup:
+            return await self._continue_to(source, end_of_backup)
+        xids = _STOPPED_BEFORE.findall("\n".join(await asyncio.to_thread(last_lines, self.instance.log_file)))
+        if replayed.is_promoted or not xids:
+            raise ActionError("the replay could not be stopped at the last commit before the target. Choose another time")
+        return await self._continue_to(source, Target(xid=int(xids[-1])))
+
+    async def _continue_to(self, source: Source, target: Target) -> Replayed:
+        await self.close()
+        await asyncio.to_thread(self._write_target, target.settings)
+        return await self._watched(self._replay(source))
+
+    async def _restore_files(self, source: Source, target: Mapping[str, str], *, maps_tablespaces: bool) -> None:
         await self.discard()
         await asyncio.to_thread(self._make_directory)
         needed_bytes = staged_bytes(source.backup.size_bytes) + self._supervision.reserve_bytes
@@ -142,24 +191,27 @@ class Stage:
         await self._watched(self._fetch(source, maps_tablespaces=maps_tablespaces))
         await asyncio.to_thread(self._refuse_new_tablespaces)
         await asyncio.to_thread(self._prepare, source, target, await self._libraries())
-        replayed = await self._watched(self._replay(source))
-        if not target.settings and replayed.lsn < source.last_segment * source.segment_bytes:
-            raise ActionError(f"the replay stopped at LSN {format_lsn(replayed.lsn)}, before the end of the archive, so its WAL is damaged")
-        return replayed
 
     async def resume(self) -> Replayed:
         """Start the server again if it is down, as after a restart of the agent."""
         return await self._watched(self._replay(None))
 
+    async def promote(self, highest_timeline: int) -> None:
+        """End the recovery on a timeline above `highest_timeline` and those of the repository, unless it has ended."""
+        if not (await self.resume()).is_promoted:
+            await asyncio.to_thread(self._reserve_timelines, highest_timeline)
+            await self._watched(self._promote())
+
     async def finish(self, highest_timeline: int) -> None:
-        """End the recovery on a timeline above `highest_timeline` and those of the repository, and shut down cleanly."""
-        data_dir = self.instance.data_dir
-        if current_postmaster(data_dir) is not None or (await read_offline(self.instance)).state is not ControlState.SHUT_DOWN:
-            if not (await self.resume()).is_promoted:
-                await asyncio.to_thread(self._reserve_timelines, highest_timeline)
-                await self._watched(self._promote())
+        """Promote the server, and shut it down cleanly."""
+        if not await self.is_finished():
+            await self.promote(highest_timeline)
             await self.stop()
         await asyncio.to_thread(self._tidy)
+
+    async def is_finished(self) -> bool:
+        is_down = current_postmaster(self.instance.data_dir) is None
+        return is_down and (await read_offline(self.instance)).state is ControlState.SHUT_DOWN
 
     async def stop(self) -> None:
         """Shut down cleanly, and leave the data directory as that of an ordinary server."""
@@ -186,6 +238,18 @@ class Stage:
     def session(self, database: str | None = None, timeout_s: float = 30.0) -> PostgresSession:
         database = database or self.instance.database
         return PostgresSession(replace(self.instance, socket_dir=self.socket_dir, database=database, query_timeout_s=timeout_s))
+
+    async def rows(
+        self, statement: LiteralString, parameters: Sequence[object] = (), *, database: str | None = None, timeout_s: float = 60.0
+    ) -> list[TupleRow]:
+        session = self.session(database, timeout_s)
+        try:
+            return await session.rows(statement, parameters, once=True)
+        except (ActionError, psycopg.Error) as error:
+            name = database or self.instance.database
+            raise ActionError(f"a query failed in database {name} of the restored copy: {words_of(error)}") from None
+        finally:
+            await session.drop()
 
     @property
     def socket_dir(self) -> Path:
@@ -233,7 +297,7 @@ class Stage:
                 return await read_setting(instance, "shared_preload_libraries")
         return ""
 
-    def _prepare(self, source: Source, target: Target, libraries: str) -> None:
+    def _prepare(self, source: Source, target: Mapping[str, str], libraries: str) -> None:
         data_dir = self.instance.data_dir
         original = "".join(f"{line}\n" for line in without_recovery_settings(files.read_auto_conf(data_dir)))
         files.write_durably(self.directory / files.AUTO_CONF, original.encode("utf-8", "surrogateescape"))
@@ -251,10 +315,13 @@ class Stage:
             "restore_command": self._stanza.restore_command(source.repository, data_dir),
             "recovery_target_timeline": str(source.timeline),
         }
-        lines = (files.setting_line(name, value) for name, value in {**SETTINGS, **own, **target.settings}.items())
-        files.write_durably(self.directory / "postgresql.conf", os.fsencode("".join(f"{line}\n" for line in lines)))
+        _write_settings(self.directory / "postgresql.conf", {**SETTINGS, **own, "include": TARGET_FILE})
+        self._write_target(target)
         files.write_durably(self.directory / "timeline", str(source.timeline).encode())
         self._reserve_timelines(source.highest_timeline)
+
+    def _write_target(self, settings: Mapping[str, str]) -> None:
+        _write_settings(self.directory / TARGET_FILE, settings)
 
     def _reserve_timelines(self, highest: int) -> None:
         """A promotion takes the first number after the target timeline that has no history file."""
@@ -284,7 +351,7 @@ class Stage:
             replayed = await self._wait(source, is_alive)
             if await self._primary_settings() == settings or (replayed is not None and replayed.is_promoted):
                 if replayed is None:
-                    raise ActionError(await asyncio.to_thread(self._failure))
+                    raise await asyncio.to_thread(self._error)
                 return replayed
             await self.close()
             await asyncio.to_thread(remove_stale_locks, data_dir, self.directory, PORT)
@@ -358,14 +425,17 @@ class Stage:
         finally:
             await session.drop()
 
+    def _error(self) -> ActionError:
+        if "before consistent recovery point" in start_error(self.instance):
+            return TargetBeforeBackup("the target is before the end of the backup. Choose a later time")
+        return ActionError(self._failure())
+
     def _failure(self) -> str:
         cause, lines = start_error(self.instance), last_lines(self.instance.log_file)
         if "recovery ended before configured recovery target" in cause:
             commits = _LAST_COMMIT.findall("\n".join(lines))
             found = f"its last commit is of {commits[-1]}" if commits else "it has no commit after the backup"
             return f"the usable WAL ends before the target; {found}"
-        if "before consistent recovery point" in cause:
-            return "the target is before the end of the backup. Choose a later time"
         if missing := re.search(r'could not restore file "([^"]+)"', cause):
             reason = next((line.partition("ERROR: ")[2] for line in reversed(lines) if "ERROR: [" in line), cause)
             return f"cannot read {missing[1]} from the WAL archive: {as_damage(self._stanza.explain(reason))}"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from agent.cli.options import DEFAULT_FILE, ConfigOption, GroupArgument, NodeOption, load_configuration, note, own_node, refuse_unknown, say
-from agent.cli.restore_options import RepoOption, TimelineOption, TimeOption, target_of
+from agent.cli.restore_options import BackupOption, RepoOption, TimelineOption, TimeOption, target_of
 from agent.toolkit.errors import ConfigurationError, UsageError
 from agent.toolkit.words import clean
 
@@ -111,6 +111,7 @@ def create(
     to: TimeOption = None,
     repo: RepoOption = None,
     timeline: TimelineOption = None,
+    backup: BackupOption = None,
 ) -> None:
     """Initialise the database of a new PostgreSQL group.
 
@@ -128,8 +129,8 @@ def create(
     from agent.setup import first_postgres  # noqa: PLC0415 - the same
 
     target_wall_s = target_of(to)
-    if not from_backup and (to, repo, timeline) != (None, None, None):
-        raise UsageError("--to, --repo and --timeline apply only with --from-backup")
+    if not from_backup and any(option is not None for option in (to, repo, timeline, backup)):
+        raise UsageError("--to, --repo, --timeline and --backup apply only with --from-backup")
     configuration = load_configuration(config)
     refuse_unknown("group", group, configuration.groups)
     name = own_node(configuration, node)
@@ -143,7 +144,8 @@ def create(
     else:
         from agent.setup.from_backup import create  # noqa: PLC0415 - the same
 
-    for line in asyncio.run(create(seen_from(configuration, name), group, name, Request(target_wall_s, repo, timeline), note)).splitlines():
+    request = Request(target_wall_s, repo, timeline, backup)
+    for line in asyncio.run(create(seen_from(configuration, name), group, name, request, note)).splitlines():
         say(line)
 
 

@@ -10,7 +10,7 @@ import typer
 from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption
 from agent.cli.options import Asked, GroupArgument, Refused, asking
 from agent.cli.override_commands import AcceptOption, AssumeDownOption, DryRunOption
-from agent.cli.restore_options import RepoOption, TimelineOption, TimeOption, target_of
+from agent.cli.restore_options import BackupOption, RepoOption, TimelineOption, TimeOption, target_of
 from agent.toolkit.errors import UsageError
 
 app = typer.Typer()
@@ -27,6 +27,7 @@ def restore(
     reason: ReasonOption = "",
     *,
     asked: Asked,
+    backup: BackupOption = None,
     stage_only: Annotated[bool, typer.Option("--stage-only", help=STAGE_ONLY)] = False,
     assume_down: AssumeDownOption = None,
     dry_run: DryRunOption = False,
@@ -48,7 +49,7 @@ def restore(
     if stage_only and (yes or accept_data_loss):
         raise UsageError("--stage-only waits for `quorate job confirm`, so it cannot be combined with --yes or --accept-data-loss")
     down = sorted({name.strip() for names in assume_down or () for name in names.split(",")})
-    options = {"to": to, "repo": repo, "timeline": timeline, "assume_down": down}
+    options = {"to": to, "repo": repo, "timeline": timeline, "assume_down": down, "backup": backup, "stage_only": stage_only}
     parameters = {name: value for name, value in options.items() if value}
     command = JobCommand(client_for(asked, asked.configuration(), group), group, "restore", parameters, asked.output)
     if dry_run:

@@ -13,7 +13,11 @@ TimeOption = Annotated[
     str | None, typer.Option("--to", metavar="TIME", help=f'Time to restore to, with a time zone, such as "{EXAMPLE}".', show_default=False)
 ]
 RepoOption = Annotated[
-    int | None, typer.Option("--repo", metavar="N", min=1, max=256, help="Repository to read (default: the first that can be used).")
+    int | None, typer.Option("--repo", metavar="N", min=1, max=256, help="Repository to read (default: the most complete one).")
+]
+BackupOption = Annotated[
+    str | None,
+    typer.Option("--backup", metavar="LABEL", help="Postgres backup to start from (default: the newest intact one before the target)."),
 ]
 TimelineOption = Annotated[
     int | None,

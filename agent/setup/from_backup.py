@@ -6,23 +6,25 @@ import asyncio
 import contextlib
 import fcntl
 import os
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from actions.base import ActionError
 from actions.disk_space import RESERVE_BYTES, require_space
+from actions.instance import Login
 from actions.postgres import files, install, rejoin
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.lifecycle import standby_settings
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.restore_source import find_source
 from actions.postgres.stage import Stage, Supervision, Target, staged_bytes
+from actions.postgres.stage_repair import missing_roles, restore_readable, set_logins
 from agent.configuration.model import Configuration
 from agent.coordination.values import MemberValue, decode
 from agent.decision.lease import lease_key, member_key
 from agent.decision.transaction import Entry
-from agent.engines.postgres.backups import stanza_of
+from agent.engines.postgres.backups import group_logins, stanza_of
 from agent.setup.first_postgres import ask_coordinator, first_member, why_not_new
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
@@ -41,6 +43,7 @@ class Request:
     target_wall_s: float | None = None
     repository: int | None = None
     timeline: int | None = None
+    backup: str | None = None
 
 
 async def create(configuration: Configuration, group: str, node: str, request: Request, tell: Callable[[str], None]) -> str:
@@ -70,7 +73,7 @@ async def create(configuration: Configuration, group: str, node: str, request: R
     try:
         await asyncio.to_thread(_require_empty, stanza.instance)
         with alone(stanza.instance.data_dir.parent):
-            restored = await _restore(stanza, request, require_no_data, tell)
+            restored = await _restore(stanza, request, group_logins(configuration, group, node), require_no_data, tell)
     except (ActionError, OSError) as error:
         raise QuorateError(f"cannot restore {group} into {stanza.instance.data_dir}: {error}") from None
     return f"{restored}\n{next_step(group, node, has_lease=has_lease)}"
@@ -118,25 +121,40 @@ def _require_empty(instance: PostgresInstance) -> None:
         raise ActionError("the directory is not empty. Move its files elsewhere or, to restore a running group, use `quorate restore`")
 
 
-async def _restore(stanza: Stanza, request: Request, require_no_data: Callable[[], Awaitable[None]], tell: Callable[[str], None]) -> str:
+async def _restore(
+    stanza: Stanza, request: Request, logins: Sequence[Login], require_no_data: Callable[[], Awaitable[None]], tell: Callable[[str], None]
+) -> str:
     instance, data_dir = stanza.instance, stanza.instance.data_dir
     await require_no_data()
     source = await find_source(
-        stanza, repository=request.repository, timeline=request.timeline, target_wall_s=request.target_wall_s, on_skip=tell
+        stanza,
+        repository=request.repository,
+        timeline=request.timeline,
+        target_wall_s=request.target_wall_s,
+        label=request.backup,
+        on_skip=tell,
     )
     if await asyncio.to_thread(data_dir.is_mount):
         await asyncio.to_thread(require_space, data_dir, staged_bytes(source.backup.size_bytes) + RESERVE_BYTES, "the restored data")
     stage = Stage(stanza, data_dir.with_name(f"{data_dir.name}.quorate-restore"), Supervision(progress_lines(tell)))
     try:
-        replayed = await stage.restore(source, Target(request.target_wall_s), maps_tablespaces=False)
+        staged = await restore_readable(stage, source, Target(request.target_wall_s), source.highest_timeline, maps_tablespaces=False)
+        missing = await missing_roles(stage, logins)
+        for role in await set_logins(stage, logins):
+            tell(f"the role {role} got its present password")
         await stage.finish(source.highest_timeline)
         await require_no_data()  # again, because a restore takes long
         await asyncio.to_thread(_install, instance, stage.instance.data_dir)
     finally:
         await stage.discard()
-    commit = replayed.last_commit_wall_s
+    commit = staged.replayed.last_commit_wall_s
     last = "nothing was committed after it" if commit is None else f"the last commit is of {format_time(commit)}"
-    return f"restored backup {source.backup.label} from repository {source.repository} into {data_dir}; {last}"
+    lines = (
+        f"restored backup {source.backup.label} from repository {source.repository} into {data_dir}; {last}",
+        *(f"WARNING: {error}. If it was being dropped, restore to an earlier time with --to" for error in staged.unreadable.values()),
+        *(f"WARNING: the role {role} is not in the backup. Create it, because quorate needs it" for role in missing),
+    )
+    return "\n".join(lines)
 
 
 def _install(instance: PostgresInstance, staged: Path) -> None:

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import hashlib
-import hmac
-import re
 import time
-from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -17,7 +13,7 @@ import psycopg
 from psycopg import sql
 
 from actions.instance import Login
-from actions.postgres.passwords import scram_verifier
+from actions.postgres.passwords import is_stored_as, scram_verifier
 from agent.setup.here import ANSWER_S, NotHere
 from agent.setup.whole_files import put_whole
 from agent.toolkit.errors import ConfigurationError
@@ -86,16 +82,6 @@ def make(connection: psycopg.Connection, wanted: Iterable[Role]) -> Iterator[str
             raise NotHere(f"role {role.user} already has a different password, which other clients may use. {todo}")
     for role, login in logins.items():
         yield make_role(connection, login, role.options, role.grants)
-
-
-def is_stored_as(login: Login, stored: str) -> bool:
-    """Whether pg_authid's text is that of this password: SCRAM-SHA-256$ROUNDS:SALT$STORED_KEY:SERVER_KEY (RFC 5803), or md5HASH."""
-    password = (login.password or "").encode()
-    if stored.startswith("md5"):
-        return stored[3:] == hashlib.md5(password + login.user.encode(), usedforsecurity=False).hexdigest()
-    _, rounds, salt, _, server_key = re.split("[$:]", stored)
-    salted = hashlib.pbkdf2_hmac("sha256", password, b64decode(salt), int(rounds))
-    return hmac.digest(salted, b"Server Key", "sha256") == b64decode(server_key)
 
 
 def make_role(connection: psycopg.Connection, login: Login, options: LiteralString, grants: Iterable[LiteralString]) -> str:

@@ -33,8 +33,8 @@ async def create(configuration: Configuration, group: str, node: str, request: R
     members = configuration.groups[group].members
     if node not in members:
         raise UsageError(f"{node} is not a member of {group}; run this command on one of {', '.join(members)}")
-    if request.timeline is not None:
-        raise UsageError("--timeline applies only to Postgres; leave it out")
+    if request.timeline is not None or request.backup is not None:
+        raise UsageError("--timeline and --backup apply only to Postgres; leave them out")
     try:
         restic = restic_of(configuration, group, node)
         instance, progress = restic.instance, progress_lines(tell)

@@ -105,13 +105,13 @@ async def test_a_dropped_table_is_copied_out_and_then_restored(postgres_bin: Pat
             await command(ready, "backup", "run", "main")
             await sql(ready, leader, "INSERT INTO t VALUES (1)")
             target = await now(ready, leader)
-            await sql(ready, leader, "ALTER TABLE t RENAME TO gone")
+            await sql(ready, leader, "DROP TABLE t")
 
             staged = await job(ready, "restore", "main", "--to", target, "--stage-only")
             psql = next(shlex.split(each["sentence"].partition(": psql")[2]) for each in staged["events"] if ": psql" in each["sentence"])
             assert ready.server(leader).run("psql", "-XAt", *psql, "-c", ROWS) == "1\n"
             assert 0 < parse_time(target) - staged["results"]["restored_wall_s"] < PATIENCE_S
-            await sql(ready, leader, "INSERT INTO gone VALUES (2)")
+            await sql(ready, leader, "CREATE TABLE gone AS SELECT generate_series(1, 2) AS n")
 
             await command(ready, "job", "confirm", staged["identity"], *CONFIRMED)
             results = (await job(ready, "job", "show", staged["identity"], "--follow"))["results"]
@@ -121,6 +121,31 @@ async def test_a_dropped_table_is_copied_out_and_then_restored(postgres_bin: Pat
             assert await asyncio.to_thread(kept_rows, ready, results["kept"][-1], "SELECT count(*) FROM gone") == "2"
             await eventually_async(lambda: not leftovers(ready))
             assert ready.group.sampler.overlap_s() <= 0
+
+
+async def test_restores_keep_earlier_times_and_survive_a_failover_while_they_wait(postgres_bin: Path) -> None:
+    """Only one full backup is retained, and the replication role cannot log in at either target."""
+    with Repositories() as repositories:
+        repositories.options["repo1-retention-full"] = "1"
+        async with backed_up_group(postgres_bin, repositories) as ready:
+            leader = ready.group.leader
+            await command(ready, "backup", "run", "main")
+            await sql(ready, leader, "ALTER ROLE replicator NOLOGIN")
+            await sql(ready, leader, "INSERT INTO t VALUES (1), (2)")
+            intact = await now(ready, leader)
+            await sql(ready, leader, "DELETE FROM t WHERE n = 2")
+            too_late = await now(ready, leader)
+            await sql(ready, leader, "ALTER ROLE replicator LOGIN")
+
+            await job(ready, "restore", "main", "--to", too_late, *CONFIRMED)
+            await all_have(ready, "1")
+            await command(ready, "backup", "run", "main", "--type", "full")
+
+            staged = await job(ready, "restore", "main", "--to", intact, "--stage-only")
+            replaced = await timeline_of(ready, await fail_over(ready))
+            await command(ready, "job", "confirm", staged["identity"], *CONFIRMED)
+            await job(ready, "job", "show", staged["identity"], "--follow")
+            assert await timeline_of(ready, await all_have(ready, "1,2")) > replaced
 
 
 async def test_restores_across_failovers_survive_a_killed_agent_at_each_step(postgres_bin: Path) -> None:

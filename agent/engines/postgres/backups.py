@@ -14,14 +14,17 @@ import psycopg
 from psycopg.rows import TupleRow
 
 from actions.base import ActionError
+from actions.instance import Login
 from actions.postgres import archive_gaps, files
 from actions.postgres.archive_history import Backup, History, coverage, history_name, timelines_in
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.lifecycle import flush
 from actions.postgres.pgbackrest import OTHER_CLUSTER, Repository, Stanza
 from actions.postgres.session import PostgresSession, words_of
+from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.engines.backup_tool import BackupTool, Repair, Requirement
+from agent.engines.instances import login_of
 from agent.engines.postgres.configured import instance_and_upstreams
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected, with_owner
 from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange
@@ -47,6 +50,13 @@ class _Server:
     replayed_lsn: int
     settings: Mapping[str, str]
     history: History
+
+
+def group_logins(configuration: Configuration, group: str, node: str) -> tuple[Login, ...]:
+    """The roles that the agents use, with their present passwords."""
+    section = postgres_of(configuration.groups[group], node)
+    roles = (section.admin, section.monitor, section.replication, section.rewind)
+    return tuple(login_of(role) for role in roles if role is not None)
 
 
 def stanza_of(configuration: Configuration, group: str, node: str) -> Stanza:

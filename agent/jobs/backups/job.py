@@ -7,14 +7,17 @@ from dataclasses import dataclass, replace
 from typing import ClassVar
 
 from actions.base import ActionError
+from actions.postgres.archive_history import last_restore_wall_s, segment_bytes_of
 from actions.postgres.pgbackrest import Locked, Stanza
 from agent.engines.postgres.backups import DAMAGED, finish_promotion, stanza_of
 from agent.jobs.backups.parameters import BackupParameters
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, Plan
 from agent.jobs.record import Place, Step
+from agent.jobs.restores.staging import history_of
 from agent.reporting.group_status import is_streaming
 from agent.reporting.status import lasting
 from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.time_text import format_time
 from agent.toolkit.words import size_text
 
 STALLED_S = 3600.0
@@ -23,6 +26,8 @@ LEADER_WAIT_S = 300.0
 LOCKED_ATTEMPTS = 20
 LOCKED_DELAY_S = 3.0
 FAILOVER_NOTICED_S = 2.0
+RETENTION_HOLD_S = 7 * 24 * 3600.0
+"""How long nothing expires after a restore, whose target may turn out to be wrong."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,12 +57,28 @@ class BackupResults:
     backups: tuple[StoredBackup, ...] = ()
 
 
+async def _last_restore_wall_s(number: int, stanza: Stanza) -> float | None:
+    history = await history_of(stanza.instance)
+    if not history.ancestors:
+        return None
+    repository = await stanza.info(number)
+    if not repository.backups:
+        return None
+    try:
+        archived = await stanza.archived(repository)
+    except ActionError:
+        return None
+    return last_restore_wall_s(archived, history, segment_bytes_of(repository.backups))
+
+
 class PostgresBackup(Kind[BackupParameters, BackupResults]):
     """Take a base backup with pgBackRest."""
 
     parameters_type = BackupParameters
     results_type = BackupResults
     step_names = ("back_up",)
+    follows_restore = False
+    """The new timeline may not be in the archive yet."""
 
     async def plan(self, *, is_scheduled: bool) -> Plan[BackupResults]:  # noqa: ARG002
         self._refuse_unconfigured()
@@ -109,19 +130,34 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
 
     async def _back_up_to(self, number: int, stanza: Stanza, context: JobContext[BackupResults]) -> StoredBackup:
         from_standby = self._reads_from_standby(context)
+        expires = not await self._holds_retention(number, stanza, context)
         if from_standby:
             try:
-                await self._run(number, stanza, context, from_standby=True)
+                await self._run(number, stanza, context, from_standby=True, expires=expires)
             except ActionError as error:
                 context.event(f"the backup from a standby failed, so the primary is read instead: {error}")
                 from_standby = False
         if not from_standby:
-            await self._run(number, stanza, context, from_standby=False)
+            await self._run(number, stanza, context, from_standby=False, expires=expires)
         repository = await stanza.info(number)
         if not repository.backups:
             raise ActionError(repository.problem or "pgBackRest reported success, but lists no backup")
         new = repository.backups[-1]
         return StoredBackup(number, new.label, new.type, new.size_bytes, new.ended_wall_s - new.started_wall_s, new.has_damaged_pages)
+
+    async def _holds_retention(self, number: int, stanza: Stanza, context: JobContext[BackupResults]) -> bool:
+        """PgBackRest counts the backups of abandoned timelines, so it would expire those that a second restore needs.
+
+        The repository itself shows a restore, so the hold survives the loss of the coordinator. If it cannot be listed, the retention
+        applies, because an archive that is too large to list would otherwise never shrink.
+        """
+        now_wall_s = self.host.clock.wall_s()
+        restored_wall_s = now_wall_s if self.follows_restore else await _last_restore_wall_s(number, stanza)
+        if restored_wall_s is None or now_wall_s >= restored_wall_s + RETENTION_HOLD_S:
+            return False
+        until = format_time(int(restored_wall_s + RETENTION_HOLD_S))
+        context.event(f"repository {number}: because of a restore, no backup expires before {until}")
+        return True
 
     def _reads_from_standby(self, context: JobContext[BackupResults]) -> bool:
         backups, group = self.host.configuration.groups[self.subject].backups, self.host.group(self.subject)
@@ -132,7 +168,7 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
         context.event("no standby is streaming, so the primary is read instead")
         return False
 
-    async def _run(self, number: int, stanza: Stanza, context: JobContext[BackupResults], *, from_standby: bool) -> None:
+    async def _run(self, number: int, stanza: Stanza, context: JobContext[BackupResults], *, from_standby: bool, expires: bool) -> None:
         text, clock = f"repository {number}{', from a standby' if from_standby else ''}", self.host.clock
         stalled, started, is_running = asyncio.timeout(STALLED_S), clock.now(), True
         first_deadline = stalled.when()
@@ -148,7 +184,9 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
                 for attempts_left in reversed(range(LOCKED_ATTEMPTS)):
                     context.progress(f"{text}: waiting for a checkpoint")
                     try:
-                        return await stanza.back_up(number, self.parameters.type, from_standby=from_standby, on_progress=on_progress)
+                        return await stanza.back_up(
+                            number, self.parameters.type, from_standby=from_standby, on_progress=on_progress, expires=expires
+                        )
                     except Locked as error:
                         if not attempts_left:
                             raise

@@ -50,8 +50,8 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
     async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
         del is_scheduled
         require_backups(self.host, self.subject, self.parameters.repo)
-        if self.parameters.timeline is not None or self.parameters.assume_down:
-            raise JobRefused("--timeline and --assume-down apply only to Postgres; leave them out")
+        if self.parameters.timeline is not None or self.parameters.assume_down or self.parameters.backup is not None:
+            raise JobRefused("--timeline, --backup and --assume-down apply only to Postgres; leave them out")
         if (target := self._target_wall_s) is not None and target > self.host.clock.wall_s():
             raise JobRefused(f"{format_time(target)} is in the future; leave out --to for the newest snapshot")
         node = self.staging_node()

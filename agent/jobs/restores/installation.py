@@ -49,6 +49,8 @@ class RestoreParameters(Section):
     repo: Annotated[int, Field(ge=1, le=256)] | None = None
     timeline: Annotated[int, Field(ge=1, lt=1 << 32)] | None = None
     assume_down: Annotated[tuple[Name, ...], Field(max_length=64)] = ()
+    backup: Annotated[str, Field(pattern=r"^[0-9A-Z_-]{1,64}$")] | None = None
+    stage_only: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, cast
 
@@ -16,8 +16,9 @@ from actions.postgres.restore_choice import Source
 from actions.postgres.restore_source import find_source
 from actions.postgres.session import PostgresSession
 from actions.postgres.stage import Stage, Target
+from actions.postgres.stage_repair import missing_roles, restore_readable, set_logins
 from agent.engines.postgres.adapter import FLUSH_S
-from agent.engines.postgres.backups import stanza_of
+from agent.engines.postgres.backups import group_logins, stanza_of
 from agent.jobs.backups.job import LEADER_WAIT_S, STALLED_S, BackupResults, PostgresBackup
 from agent.jobs.backups.parameters import BackupParameters
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
@@ -27,6 +28,7 @@ from agent.jobs.restores.staging import history_of, job_stage, query, require_ba
 from agent.toolkit.time_text import format_time, parse_time
 
 ARCHIVE_WAIT_S = 60.0
+IS_INVALID = "SELECT EXISTS (SELECT FROM pg_database WHERE datname = %s AND datconnlimit = -2)"
 NO_COMMIT = "nothing was committed between the backup and the target"
 
 
@@ -37,6 +39,8 @@ class Results(RestoreResults):
     may_grow: ClassVar[bool] = True
     source: Source | None = None
     staged_s: float | None = None
+    obstacle: str = ""
+    """Why a copy that was staged only to be read cannot replace the group's data."""
     backup: BackupResults = field(default_factory=BackupResults)
 
 
@@ -108,11 +112,25 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
                 timeline=self.parameters.timeline or await history_of(stanza.instance),
                 target_wall_s=self._target_wall_s,
                 system_identifier=self.record.system_identifier,
+                label=self.parameters.backup,
                 on_skip=context.event,
             )
         context.record(replace(context.results, source=source))
+        damaged = ", although it has pages with invalid checksums" if source.backup.has_damaged_pages else ""
+        context.event(f"using backup {source.backup.label} from repository {source.repository}{damaged}")
 
     async def check_space(self, context: Context) -> None:
+        try:
+            await self._require_room(context)
+        except JobRefused as refusal:
+            self._refuse_installation(context, str(refusal))
+
+    def _refuse_installation(self, context: Context, refusal: str) -> None:
+        if not self.parameters.stage_only:
+            raise JobRefused(refusal)
+        context.record(replace(context.results, obstacle=context.results.obstacle or refusal))
+
+    async def _require_room(self, context: Context) -> None:
         source, node = context.results.source, self.host.node
         assert source is not None
         try:
@@ -124,16 +142,56 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
     async def stage(self, context: Context) -> None:
         source, stage, started_wall_s = context.results.source, await self._stage(context), self.host.clock.wall_s()
         assert source is not None
+        await self.wait_until_known(context)
         with refusing():
-            replayed = await stage.restore(source, Target(self._target_wall_s))
-            if await asyncio.to_thread(places.has_tablespaces, stage.instance.data_dir):
-                raise ActionError(install.TABLESPACES)
+            staged = await restore_readable(stage, source, Target(self._target_wall_s), self._highest_timeline())
+            await self._require_databases(context, staged.unreadable)
+        try:
+            with refusing():
+                if await asyncio.to_thread(places.has_tablespaces, stage.instance.data_dir):
+                    raise ActionError(install.TABLESPACES)
+                await self._set_logins(context, stage)
+        except JobRefused as refusal:
+            self._refuse_installation(context, str(refusal))
+        replayed = staged.replayed
         restored_wall_s, staged_s = replayed.last_commit_wall_s or source.backup.started_wall_s, self.host.clock.wall_s() - started_wall_s
         context.record(replace(context.results, restored_wall_s=restored_wall_s, staged_s=round(staged_s, 1)))
         context.event(f"restored backup {source.backup.label} from repository {source.repository} in {staged_s:.1f} s")
         context.event(
             f"the last commit before the target is of {format_time(restored_wall_s)}" if replayed.last_commit_wall_s else NO_COMMIT
         )
+
+    async def _require_databases(self, context: Context, unreadable: Mapping[str, str]) -> None:
+        """A database that an interrupted DROP has left invalid in the group as well does not block the restore of the others."""
+        for database in unreadable:
+            (is_invalid,) = await query(self._stanza.instance, IS_INVALID, (database,))
+            if not is_invalid:
+                raise ActionError(f"{unreadable[database]}. If that database was being dropped at the target, choose an earlier time")
+            context.event(f"database {database} is not restored, because a DROP DATABASE was interrupted before the target")
+
+    async def _set_logins(self, context: Context, stage: Stage) -> None:
+        logins = group_logins(self.host.configuration, self.subject, self.host.node)
+        if missing := await missing_roles(stage, logins):
+            raise ActionError(f"the role {missing[0]} did not exist at the target, and quorate needs it. Choose a later time")
+        for role in await set_logins(stage, logins):
+            context.event(f"the role {role} got its present password in the restored copy")
+
+    def _highest_timeline(self) -> int:
+        known = (member.recollection.timeline for member in self.view.members.values() if member.recollection is not None)
+        return max([0, *known, *(each.timeline for each in self.record.promotions)])
+
+    async def _refresh_stage(self, context: Context) -> None:
+        """While the job has waited, a password may have changed, or a failover may have taken the number of the copy's timeline."""
+        await self.wait_until_known(context)
+        stage = await self._stage(context)
+        is_finished = await stage.is_finished()
+        is_promoted = is_finished or (await stage.resume()).is_promoted
+        if is_promoted and (await history_of(stage.instance)).timeline <= self._highest_timeline():
+            context.event("the leader has changed since the copy was restored, so it is restored again")
+            await self.stage(context)
+        elif not is_finished:
+            await stage.promote(self._highest_timeline())
+            await self._set_logins(context, stage)
 
     async def describe_staged(self, context: Context) -> str:
         stage = await self._stage(context)
@@ -143,8 +201,12 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
         return f"to read the restored copy, run on {instance.node} as the server's user: {command}"
 
     async def protect(self, context: Context) -> None:
-        if self.host.node != context.results.node:
-            await self.check_space(context)
+        if context.results.obstacle:
+            raise JobRefused(context.results.obstacle)
+        if self.host.node == context.results.node:
+            await self._refresh_stage(context)
+        else:
+            await self._require_room(context)
         await context.ensure_owner()
         await asyncio.to_thread(replaced_data.protect, self._stanza.instance.data_dir, context.job.identity)
 
@@ -155,8 +217,8 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
     async def finish_staged(self, context: Context) -> None:
         await self.wait_until_known(context)
         context.event(f"the data that will be replaced is on timeline {(await history_of(self._stanza.instance)).timeline}")
-        known = (member.recollection.timeline for member in self.view.members.values() if member.recollection is not None)
-        await (await self._stage(context)).finish(max([0, *known, *(each.timeline for each in self.record.promotions)]))
+        await self._refresh_stage(context)
+        await (await self._stage(context)).finish(self._highest_timeline())
 
     async def replace_data(self, context: Context, on_stop: Callable[[], None]) -> None:
         instance = self._stanza.instance
@@ -172,10 +234,10 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
         return str(replaced_data.kept_directory(self._stanza.instance.data_dir, context.job.identity))
 
     async def back_up(self, context: Context) -> None:
+        backup = PostgresBackup(self.host, self.subject, BackupParameters())
+        backup.follows_restore = True
         try:
-            await PostgresBackup(self.host, self.subject, BackupParameters()).back_up(
-                cast("JobContext[BackupResults]", _ForBackup(context))
-            )
+            await backup.back_up(cast("JobContext[BackupResults]", _ForBackup(context)))
         except JobFailed as error:
             raise JobFailed(f"{self.subject} was restored, but the backup that follows has failed: {error}") from error
 

@@ -7,17 +7,15 @@ import re
 import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Annotated, ClassVar, LiteralString
-
-import psycopg
+from typing import Annotated, ClassVar
 
 from actions.base import ActionError
 from actions.disk_space import OutOfSpace, require_space
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.restore_choice import Source
 from actions.postgres.restore_source import find_source
-from actions.postgres.session import words_of
 from actions.postgres.stage import Stage, Target, staged_bytes
+from actions.postgres.stage_integrity import check_integrity
 from agent.configuration.drills import Drills, RestoreDrill
 from agent.engines.postgres.backups import stanza_of
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
@@ -31,6 +29,7 @@ from agent.toolkit.words import clean, counted, size_text
 
 ARCHIVE_WAIT_S = 300.0
 STALL_S = 3600.0
+NOT_READ = "the tables were not read, because there are neither data checksums nor pg_amcheck with its extension"
 RESTORE_POINT = "SELECT pg_walfile_name(pg_create_restore_point(%s)), (SELECT system_identifier::text FROM pg_control_system())"
 DATABASES = "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
 """-2 marks a database whose DROP was interrupted."""
@@ -119,8 +118,10 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
             stage = await self._stage(context, stanza, source, settings.dir or stanza.instance.data_dir.parent)
             try:
                 await stage.restore(source, Target(restore_point=context.results.restore_point))
+                await stage.promote(source.highest_timeline)
                 await self._verify(context, stage, settings)
                 context.record(replace(context.results, rto_s=round(observer_elapsed_s(started, self.host.clock.now()), 2)))
+                tools = await check_integrity(stage, context.progress)
             finally:
                 await stage.discard()
         except OutOfSpace as error:
@@ -136,7 +137,8 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         missed, lines = drill_rules.verdict(results.rto_s, results.rto_objective_s, results.rpo_s, results.rpo_objective_s)
         restored = f"backup {results.backup} ({size_text(results.size_bytes or 0)}) from repository {results.repo} was restored"
         checked = counted(results.databases or 0, "database") + (", and the query" if settings.sql else "")
-        context.conclude(f"{restored} on {results.node}; verified: {checked}", lines)
+        read = f"all data was read with {' and '.join(tools)}" if tools else NOT_READ
+        context.conclude(f"{restored} on {results.node}; verified: {checked}", (*lines, read))
         if missed:
             raise JobFailed(f"{restored}, but {missed}")
 
@@ -148,6 +150,9 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         context.record(replace(context.results, repo=number))
         context.progress(f"reading repository {number}")
         history, system_identifier = await history_of(stanza.instance), context.results.system_identifier
+        backups = [backup for backup in (await stanza.info(number)).backups if history.includes(backup)]
+        if backups and backups[-1].has_damaged_pages:
+            raise JobFailed(f"the newest backup, {backups[-1].label}, has pages with invalid checksums. Back up an intact member")
         source = await find_source(stanza, repository=number, timeline=history, system_identifier=system_identifier)
         context.record(replace(context.results, backup=source.backup.label, size_bytes=source.backup.size_bytes))
         return source
@@ -175,27 +180,15 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
     async def _verify(self, context: Context, stage: Stage, settings: RestoreDrill) -> None:
         results = context.results
         context.progress("verifying the restored copy")
-        ((found,),) = await _rows(stage, None, "SELECT system_identifier::text FROM pg_control_system()")
+        ((found,),) = await stage.rows("SELECT system_identifier::text FROM pg_control_system()")
         if found != results.system_identifier:
             raise JobFailed(f"the restored copy has the system identifier {found}, and the group has {results.system_identifier}")
-        databases = await _rows(stage, None, DATABASES)
+        databases = await stage.rows(DATABASES)
         for (database,) in databases:
-            await _rows(stage, str(database), "SELECT count(*) FROM pg_class")
+            await stage.rows("SELECT count(*) FROM pg_class", database=database)
         context.record(replace(context.results, databases=len(databases)))
         if settings.sql is not None:
-            rows = await _rows(stage, settings.database, settings.sql, max(60.0, results.rto_objective_s))
+            rows = await stage.rows(settings.sql, database=settings.database, timeout_s=max(60.0, results.rto_objective_s))
             if len(rows) != 1 or len(rows[0]) != 1 or rows[0][0] is not True:
                 got = clean(", ".join(map(str, rows[0])), 100) if len(rows) == 1 else counted(len(rows), "row")
                 raise JobFailed(f"the query in drills.restore.sql returned {got} on the restored copy; expected true")
-
-
-async def _rows(stage: Stage, database: str | None, statement: LiteralString, timeout_s: float = 60.0) -> list[tuple[object, ...]]:
-    session = stage.session(database, timeout_s)
-    try:
-        return await session.rows(statement, once=True)
-    except (ActionError, psycopg.Error) as error:
-        raise JobFailed(
-            f"a query failed in database {database or stage.instance.database} of the restored copy: {words_of(error)}"
-        ) from None
-    finally:
-        await session.drop()

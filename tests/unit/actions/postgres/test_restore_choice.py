@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from actions.base import ActionError
-from actions.postgres.archive_history import Backup, History, history_name, segment_name
-from actions.postgres.restore_choice import choose_history, choose_source
+from actions.postgres.archive_history import Backup, History, history_name, last_restore_wall_s, segment_name
+from actions.postgres.restore_choice import choose_history, choose_source, most_complete
 
 SIZE = 1 << 24
 
@@ -69,3 +71,42 @@ def test_a_lost_groups_timeline_is_not_guessed(old_segments: tuple[int, ...], fo
             choose_history(*arguments)
     else:
         assert choose_history(*arguments).timeline == expected
+
+
+def test_a_damaged_backup_is_used_only_if_it_is_named() -> None:
+    backups = [backup(2), replace(backup(4), has_damaged_pages=True)]
+    complete = archive(t1=(2, 3, 4, 5))
+    assert choose_source(1, backups, complete, History(1), 500).backup.label == "b2"
+    assert choose_source(1, backups, complete, History(1), 500, "b4").backup.label == "b4"
+    with pytest.raises(ActionError, match="--backup b4"):
+        choose_source(1, backups, archive(t1=(2, 4, 5)), History(1), None)
+    with pytest.raises(ActionError, match="no backup b3"):
+        choose_source(1, backups, complete, History(1), 500, "b3")
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ({"t1": (2, 3)}, {"t1": (2, 3)}, 1),
+        ({"t1": (2, 3)}, {"t1": (2, 3, 4)}, 2),
+        ({"t1": (2, 3)}, {"t1": (2, 3), "t2": (4,)}, 2),
+        ({"t1": (2, 3, 4, 5)}, {"t1": (2, 3), "t2": (4,)}, None),
+    ],
+)
+def test_the_repository_that_continues_the_others_is_used(first: dict, second: dict, expected: int | None) -> None:
+    sources = []
+    for number, timelines in enumerate((first, second), start=1):
+        history = History(2, ((1, 4 * SIZE + 99),)) if "t2" in timelines else History(1)
+        sources.append((choose_source(number, [backup(2)], archive(**timelines), history, None), history))
+    if expected is None:
+        with pytest.raises(ActionError, match="--repo"):
+            most_complete(sources)
+    else:
+        assert most_complete(sources).repository == expected
+
+
+@pytest.mark.parametrize(("old_segments", "expected"), [((2, 3), None), ((2, 3, 4), 777.0)], ids=["failover", "restore"])
+def test_a_restore_is_recognised_by_the_wal_that_it_abandoned(old_segments: tuple[int, ...], expected: float | None) -> None:
+    archived = archive(t1=old_segments, t2=(4, 5), t3=(6,)) | {history_name(2): 777.0, history_name(3): 999.0}
+    history = History(3, ((1, 4 * SIZE + 99), (2, 6 * SIZE + 99)))
+    assert last_restore_wall_s(archived, history, SIZE) == expected

@@ -1,0 +1,54 @@
+"""Read all data of a promoted staged copy with Postgres's own tools, which find damage that a replay does not touch."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+
+from actions.base import ActionError
+from actions.postgres import commands
+from actions.postgres.stage import Stage
+from actions.program import Tail
+from agent.toolkit.words import clean
+
+TIMEOUT_S = 7 * 24 * 3600.0
+FEATURES = "SELECT current_setting('data_checksums') = 'on', EXISTS (SELECT FROM pg_available_extensions WHERE name = 'amcheck')"
+_PROGRESS = re.compile(r"^\s*\d+/\d+ .*\((\d+)%\).*$", re.MULTILINE)
+
+
+async def check_integrity(stage: Stage, progress: Callable[[str, float | None], None]) -> tuple[str, ...]:
+    """Returns the programs that could be used, and may leave the server stopped. Raises ActionError if the data is damaged."""
+    ((has_checksums, has_amcheck),) = await stage.rows(FEATURES)
+    used = []
+    if has_amcheck and await asyncio.to_thread(_is_installed, stage, "pg_amcheck"):
+        instance = stage.instance
+        server = (f"--host={stage.socket_dir}", f"--port={instance.port}", f"--username={instance.admin.user}")
+        await _run(stage, progress, "pg_amcheck", *server, f"--maintenance-db={instance.database}", "--all", "--install-missing")
+        used.append("pg_amcheck")
+    if has_checksums and await asyncio.to_thread(_is_installed, stage, "pg_checksums"):
+        await stage.stop()
+        await _run(stage, progress, "pg_checksums", "--check", f"--pgdata={stage.instance.data_dir}")
+        used.append("pg_checksums")
+    return tuple(used)
+
+
+def _is_installed(stage: Stage, program: str) -> bool:
+    try:
+        return commands.find_program(stage.instance, program).exists()
+    except ActionError:
+        return False
+
+
+async def _run(stage: Stage, progress: Callable[[str, float | None], None], program: str, *arguments: str) -> None:
+    def report() -> None:
+        if percentages := _PROGRESS.findall(output.text):
+            progress(f"reading the restored copy with {program}", int(percentages[-1]) / 100)
+
+    output = Tail(commands.KEPT_BYTES, report)
+    progress(f"reading the restored copy with {program}", 0.0)
+    environment = {"PGOPTIONS": "-c default_transaction_read_only=off"}
+    done = await commands.run(stage.instance, program, *arguments, "--progress", timeout_s=TIMEOUT_S, said=output, more=environment)
+    if done.code != 0:
+        findings = " ".join(_PROGRESS.sub("", done.said).split())
+        raise ActionError(f"the restored copy has failed {program}: {clean(findings, 400)}")

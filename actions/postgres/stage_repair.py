@@ -1,0 +1,82 @@
+"""Make a staged copy usable: every database that existed at the target can be read, and the group's roles can log in.
+
+Postgres stops at the first commit after a target time, so it replays the beginning of that transaction. On a quiet database, that is the
+accident itself. A promotion rolls the transaction back and releases its locks, but it does not bring back the files of a dropped database.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+import psycopg
+from psycopg import sql
+
+from actions.base import ActionError
+from actions.instance import Login
+from actions.postgres.passwords import is_stored_as, scram_verifier
+from actions.postgres.restore_choice import Source
+from actions.postgres.session import words_of
+from actions.postgres.stage import Replayed, Stage, Target
+
+DATABASES = "SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1"
+ROLE = "SELECT rolpassword, rolcanlogin AND coalesce(rolvaliduntil > now(), true) FROM pg_authid WHERE rolname = %s"
+
+
+@dataclass(frozen=True, slots=True)
+class StagedCopy:
+    """A promoted copy. `unreadable` has the error of each database that accepts no connection."""
+
+    replayed: Replayed
+    unreadable: Mapping[str, str]
+
+
+async def restore_readable(
+    stage: Stage, source: Source, target: Target, highest_timeline: int, *, maps_tablespaces: bool = True
+) -> StagedCopy:
+    """Restore a copy and promote it above `highest_timeline`. If a database is then being dropped, stop at the last commit."""
+    replayed = await stage.restore(source, target, maps_tablespaces=maps_tablespaces)
+    if target.wall_s is not None and await unreadable_databases(stage):
+        replayed = await stage.restore_to_commit(source, replayed.last_commit_wall_s, maps_tablespaces=maps_tablespaces)
+    await stage.promote(highest_timeline)
+    return StagedCopy(replayed, await unreadable_databases(stage))
+
+
+async def unreadable_databases(stage: Stage) -> dict[str, str]:
+    errors = {}
+    for (database,) in await stage.rows(DATABASES):
+        try:
+            await stage.rows("SELECT 1", database=database)
+        except ActionError as error:
+            errors[database] = str(error)
+    return errors
+
+
+async def missing_roles(stage: Stage, logins: Iterable[Login]) -> list[str]:
+    return [login.user for login in logins if not await stage.rows(ROLE, (login.user,))]
+
+
+async def set_logins(stage: Stage, logins: Iterable[Login]) -> list[str]:
+    """Let these roles, if they exist, log in to the promoted copy with their present passwords. Returns those that were changed."""
+    changed = []
+    for login in logins:
+        password = login.password
+        for verifier, can_log_in in await stage.rows(ROLE, (login.user,)):
+            is_current = not password or (verifier is not None and await asyncio.to_thread(is_stored_as, login, verifier))
+            if not is_current or not can_log_in:
+                await _alter_role(stage, login.user, verifier if is_current else scram_verifier(password or ""))
+                changed.append(login.user)
+    return changed
+
+
+async def _alter_role(stage: Stage, user: str, verifier: str | None) -> None:
+    statement = sql.SQL("ALTER ROLE {} LOGIN PASSWORD {} VALID UNTIL 'infinity'").format(sql.Identifier(user), sql.Literal(verifier))
+    session = stage.session()
+    try:
+        await session.rows("SET default_transaction_read_only = off")
+        await session.rows(statement, once=True)
+    except psycopg.Error as error:
+        raise ActionError(f'cannot set the password of the role "{user}" in the restored copy: {words_of(error)}') from None
+    finally:
+        await session.drop()

@@ -48,8 +48,7 @@ PORT = 5432
 SETTINGS: Mapping[str, str] = {
     "listen_addresses": "",
     "port": str(PORT),
-    "archive_mode": "on",  # without a command, so that the WAL after a promotion is kept until the installed server archives it
-    "archive_command": "",
+    "archive_mode": "off",
     "hot_standby": "on",
     "autovacuum": "off",
     "max_logical_replication_workers": "0",

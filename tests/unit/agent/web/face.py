@@ -31,6 +31,7 @@ from agent.reporting.status import GateStatus, GroupStatus, HaStatus, OrderStatu
 from agent.toolkit.errors import QuorateError
 from agent.web.access import Access
 from agent.web.server import make_app, serve
+from tests.polling import PATIENCE_S
 from tests.unit.agent.reporting.samples import NOW, StillClock, document, leading_view
 
 LEADS = ServesAs(leader=True, replica=False, sync=False, lag_bytes=None, sentence="it takes writes under a valid lease")
@@ -206,7 +207,7 @@ class Said:
 
 async def ask(port: int, path: str, method: str = "GET", **options: object) -> Said:
     """One request; `options` are aiohttp's."""
-    timeout = aiohttp.ClientTimeout(total=10)
+    timeout = aiohttp.ClientTimeout(total=PATIENCE_S)
     async with (
         aiohttp.ClientSession(timeout=timeout, trust_env=False) as session,
         session.request(method, f"http://127.0.0.1:{port}{path}", **options) as answer,  # type: ignore[arg-type]

@@ -34,7 +34,8 @@ def traffic_lines(status: TrafficStatus) -> Iterator[tuple[str, bool]]:
 def _health(side: SideStatus) -> str:
     if side.is_healthy:
         return "healthy again, returning in steps" if side.is_recovering else "healthy"
-    return f"{'unknown' if side.is_healthy is None else 'unhealthy'} ({side.sentence})"
+    is_unknown = side.is_healthy is None and not side.is_unreachable
+    return f"{'unknown' if is_unknown else 'unhealthy'} ({side.sentence})"
 
 
 def _last_rollout(side: SideStatus) -> str:

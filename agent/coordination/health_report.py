@@ -39,6 +39,8 @@ class ReportedCheck:
     sentence: str = ""
     severity: str = ""
     causes: tuple[str, ...] = ()
+    is_alert_only: bool = False
+    """The check is unhealthy, but actions must treat it as unknown, which is then its `status`."""
 
 
 @dataclass(frozen=True, slots=True)

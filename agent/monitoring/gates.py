@@ -216,6 +216,11 @@ class GateKeeper:
         health = reported_health(needs, standings)
         return health, "" if health.is_well else next(problems, "no node reports its checks")
 
+    def fails_clients(self, needs: Needs) -> bool:
+        """Whether a side is unhealthy if alert-only failures count too, such as the lost name of a dead container. For alerts only."""
+        standings = {need: {node: _standing_for_alerts(check) for node, check in by_node.items()} for need, by_node in self.said().items()}
+        return reported_health(needs, standings).is_well is False
+
     def available_nodes(self, check: str) -> int | None:
         """Of the Kubernetes cluster that this check probes. None if unknown."""
         cloudspace = self._cloudspace(check)
@@ -266,6 +271,10 @@ def _standing(check: ReportedCheck, allows_degraded: bool) -> ComponentHealth:
     return ComponentHealth(check.status is Status.HEALTHY or (check.status is Status.DEGRADED and allows_degraded), check.for_s)
 
 
+def _standing_for_alerts(check: ReportedCheck) -> ComponentHealth:
+    return ComponentHealth(is_well=False) if check.is_alert_only else _standing(check, allows_degraded=True)
+
+
 def _cloudspace(state: CheckState) -> ReportedCloudspace | None:
     return cloudspace_of(state.facts, is_new=state.last is not None and state.last.facts is not None)
 
@@ -285,7 +294,8 @@ def _told(need: str, state: CheckState, taken: Instant, now: Instant) -> Reporte
     sentence = state.sentence
     if not part:
         since = None if state.for_actions is None else state.for_actions.since
-        return ReportedCheck(state.action_status, _lasted_s(since, now), sentence[:MAX_SENTENCE])
+        is_alert_only = state.status is Status.UNHEALTHY and state.action_status is Status.UNKNOWN
+        return ReportedCheck(state.action_status, _lasted_s(since, now), sentence[:MAX_SENTENCE], is_alert_only=is_alert_only)
     known = state.parts.get(part)
     if known is not None:
         return ReportedCheck(known.status, _lasted_s(known.since, now), sentence[:MAX_SENTENCE])

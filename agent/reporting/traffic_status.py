@@ -25,6 +25,8 @@ class SideStatus:
     is_recovering: bool = False
     """With `balance`: it was unhealthy, and does not have its full share again yet."""
     last_rollout: LastRollout | None = None
+    is_unreachable: bool = False
+    """Its checks have alert-only failures, which page but move no traffic. `is_healthy` is then None."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +82,8 @@ class TrafficStatus:
         reasons = [f"{proxy.node}: {proxy.outage}" for proxy in self.proxies if proxy.outage]
         in_use = [proxy.weights for proxy in self.proxies if proxy.is_reporting and proxy.weights] or [self.weights]
         serving = [side for side in self.sides if any(weights.get(side.name) for weights in in_use)]
-        reasons += [f"{side.name} has traffic and is unhealthy ({side.sentence})" for side in serving if side.is_healthy is False]
+        failing = [side for side in serving if side.is_healthy is False or side.is_unreachable]
+        reasons += [f"{side.name} has traffic and is unhealthy ({side.sentence})" for side in failing]
         return "; ".join(reasons)
 
 

@@ -116,12 +116,20 @@ class TrafficSplit:
         return None if changed is None else observer_elapsed_s(changed, self._tools.clock.now())
 
     def sides(self) -> Mapping[str, SideStatus]:
-        found = {side: self._tools.gates.health(needs) for side, needs in self._needs.items()}
-        state, rollouts = self._state, {} if self._state.record is None else self._state.record.rollouts
-        return {
-            side: SideStatus(side, state.weights.get(side), health.is_well, sentence, side in state.recovering, rollouts.get(side))
-            for side, (health, sentence) in found.items()
-        }
+        return {side: self._side_status(side) for side in self._needs}
+
+    def _side_status(self, side: str) -> SideStatus:
+        state = self._state
+        health, sentence = self._tools.gates.health(self._needs[side])
+        return SideStatus(
+            side,
+            state.weights.get(side),
+            health.is_well,
+            sentence,
+            is_recovering=side in state.recovering,
+            last_rollout=None if state.record is None else state.record.rollouts.get(side),
+            is_unreachable=health.is_well is None and self._tools.gates.fails_clients(self._needs[side]),
+        )
 
     def _side_state(self, side: str) -> SideState:
         gates = self._tools.gates

@@ -31,6 +31,7 @@ def test_setting_the_weights_is_no_advice_for_a_full_disk() -> None:
     "split",
     [
         replace(SHOP, sides=(SideStatus("blue", 100, is_healthy=False), SHOP.sides[1])),
+        replace(SHOP, sides=(SideStatus("blue", 100, is_healthy=None, is_unreachable=True), SHOP.sides[1])),
         replace(SHOP, proxies=(ProxyStatus("edge1", {}, 0, is_reporting=True, problem="no router", outage="no router"),)),
     ],
 )

@@ -16,6 +16,7 @@ from agent.group.commands import failsafe as failsafe_commands
 from agent.group.commands import lease as lease_writer
 from agent.group.commands import orders as order_commands
 from agent.group.runtime_state import GroupRuntimeState
+from agent.simulation.losses import BOUND
 from agent.simulation.losses import NAME as SILENT_LOSS
 from agent.simulation.mutant import Mutant
 from agent.simulation.patching import Bend, everywhere, member, together
@@ -145,7 +146,7 @@ MUTANTS: tuple[Mutant, ...] = (
     _mutant(
         "order-survives-the-lease",
         "A forced failover acts on a lease that its plan did not show.",
-        SILENT_LOSS,
+        BOUND,
         stays_valid_despite("lease has changed"),
         "order-in-next-outage",
     ),

@@ -146,7 +146,7 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
         return StoredBackup(number, new.label, new.type, new.size_bytes, new.ended_wall_s - new.started_wall_s, new.has_damaged_pages)
 
     async def _holds_retention(self, number: int, stanza: Stanza, context: JobContext[BackupResults]) -> bool:
-        """PgBackRest counts the backups of abandoned timelines, so it would expire those that a second restore needs.
+        """Whether a restore was recent. pgBackRest counts the backups of abandoned timelines, and would expire those of a second attempt.
 
         The repository itself shows a restore, so the hold survives the loss of the coordinator. If it cannot be listed, the retention
         applies, because an archive that is too large to list would otherwise never shrink.

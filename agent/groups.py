@@ -151,12 +151,15 @@ class Groups:
             return False, f"the switchover of {group} failed: {error}"
         if intent.outcome is not IntentOutcome.DONE:
             return False, f"the switchover of {group} failed: {intent.sentence}"
-        if problem := await self.verify_switchover(group, node):
+        if problem := await self.verify_clients(group, node):
             return False, f"the switchover of {group} has ended, but {problem}"
         return True, f"switched over {group}: {intent.sentence}"
 
-    async def verify_switchover(self, group: str, former_leader: str) -> str:
-        """Wait until clients can use another leader, and return the problem that remains. A Sentinel switchover verifies itself."""
+    async def verify_clients(self, group: str, former_leader: str | None = None) -> str:
+        """Wait until clients can use the group, with another leader than `former_leader`, and return the problem that remains.
+
+        A Sentinel switchover verifies itself.
+        """
         if group in self._sentinel_groups:
             return ""
         for _ in range(round(VERIFY_S / POLL_S)):
@@ -165,7 +168,7 @@ class Groups:
             await asyncio.sleep(POLL_S)
         return problem
 
-    def _client_problem(self, loop: GroupLoop, former_leader: str) -> str:
+    def _client_problem(self, loop: GroupLoop, former_leader: str | None) -> str:
         view = loop.fresh_view()
         now = self._clock.now()
         seen = sighting(view, None if loop.decision is None else loop.decision.sync_wait, now)

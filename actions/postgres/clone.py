@@ -15,9 +15,10 @@ from actions.postgres.instance import Upstream
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.rejoin import Copy
 from actions.postgres.replication import UPSTREAM_S, UpstreamFacts, ask_upstream, sends_wal_from
-from actions.postgres.restore_source import find_source
+from actions.postgres.restore_source import Search, find_source
+from actions.postgres.restore_target import Target
 from actions.postgres.session import PostgresSession, upstream_connection, words_of
-from actions.postgres.stage import Stage, Supervision, Target
+from actions.postgres.stage import Stage, Supervision
 
 log = structlog.get_logger()
 
@@ -50,7 +51,7 @@ class Clone(Copy):
             raise ActionError("the cluster has tablespaces")
         facts = await ask_upstream(self.instance, self.upstream)
         history = History(facts.timeline, facts.history)
-        source = await find_source(self._stanza, timeline=history, system_identifier=facts.system_identifier)
+        source = await find_source(self._stanza, Search(timeline=history, system_identifier=facts.system_identifier))
         replayed = await stage.restore(source, Target(lsn=max(source.backup.stop_lsn, source.last_segment * source.segment_bytes)))
         if replayed.is_promoted or await asyncio.to_thread(places.has_tablespaces, stage.instance.data_dir):
             raise ActionError("the restored copy cannot continue as a standby")

@@ -4,11 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 
 from actions.base import ActionError
-from actions.postgres.archive_history import Backup, History, coverage, segment_bytes_of, segment_number, timelines_in
+from actions.postgres.archive_history import (
+    Backup,
+    Coverage,
+    History,
+    coverage,
+    history_name,
+    segment_bytes_of,
+    segment_number,
+    timelines_in,
+)
+from actions.postgres.restore_target import Target
 from agent.toolkit.time_text import format_time
 from agent.toolkit.words import format_lsn
+
+STRAGGLER_S = 60.0
+"""How long after a promotion the previous primary's last WAL may still arrive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +44,7 @@ def highest_timeline(archived: Mapping[str, float]) -> int:
 
 
 def choose_history(backups: Sequence[Backup], archived: Mapping[str, float], histories: Sequence[History]) -> History:
-    """The history that a lost group had, going by the repository alone. `histories` are those of the timelines after the newest backup's.
+    """The history that a lost group had, going by the repository alone. `histories` are those of `candidate_timelines`.
 
     After a failover, the old timeline ends where the new one begins. Anything else may come from a test restore, so it is not guessed.
     """
@@ -41,12 +55,22 @@ def choose_history(backups: Sequence[Backup], archived: Mapping[str, float], his
     if has_ended and newest.includes(backups[-1]):
         return newest
     choices = "; ".join(f"{_describe(history)}, archived until {format_time(archived[ends[history.timeline]])}" for history in histories)
-    raise ActionError(f"several timelines continue the newest backup ({choices}). Choose one with --timeline")
+    raise ActionError(f"the archive has several branches ({choices}). Choose one with --timeline")
 
 
 def candidate_timelines(backups: Sequence[Backup], archived: Mapping[str, float]) -> tuple[int, ...]:
-    """The timelines whose histories `choose_history` needs."""
-    return tuple(timeline for timeline in timelines_in(archived) if timeline >= backups[-1].timeline)
+    """The timelines whose histories `choose_history` needs: from the newest backup's on, and earlier ones that have continued."""
+    timelines, size = timelines_in(archived), segment_bytes_of(backups)
+    earlier = (own for own, later in pairwise(timelines) if own < backups[-1].timeline and _has_continued(archived, own, later, size))
+    return (*earlier, *(own for own in timelines if own >= backups[-1].timeline))
+
+
+def _has_continued(archived: Mapping[str, float], timeline: int, later: int, segment_bytes: int) -> bool:
+    """Whether new WAL of a timeline arrived after a later one had begun. Two groups have then shared the stanza."""
+    last = max(name for name in archived if _is_segment_of(name, timeline))
+    first = min(name for name in archived if _is_segment_of(name, later))
+    began_wall_s = archived.get(history_name(later), archived[first])
+    return segment_number(last, segment_bytes) >= segment_number(first, segment_bytes) and archived[last] > began_wall_s + STRAGGLER_S
 
 
 def choose_source(
@@ -54,20 +78,21 @@ def choose_source(
     backups: Sequence[Backup],
     archived: Mapping[str, float],
     history: History,
-    target_wall_s: float | None,
+    target: Target,
     label: str | None = None,
 ) -> Source:
-    """The newest intact backup that reaches the target, or the one with this label. Without a target, that is the end of the archive."""
+    """The newest intact backup that reaches the target, or the one with this label."""
+    label = target.backup or label
     if label is not None:
         named = [backup for backup in backups if backup.label == label]
         if not named:
             raise ActionError(f"it has no backup {label}")
-        return _newest_source(repository, named, archived, history, target_wall_s)
-    newest = _newest_source(repository, backups, archived, history, target_wall_s)
+        return _newest_source(repository, named, archived, history, target)
+    newest = _newest_source(repository, backups, archived, history, target)
     if not newest.backup.has_damaged_pages:
         return newest
     try:
-        return _newest_source(repository, [each for each in backups if not each.has_damaged_pages], archived, history, target_wall_s)
+        return _newest_source(repository, [each for each in backups if not each.has_damaged_pages], archived, history, target)
     except ActionError:
         damaged = newest.backup.label
         raise ActionError(
@@ -88,33 +113,51 @@ def most_complete(sources: Sequence[tuple[Source, History]]) -> Source:
     return best
 
 
-def _newest_source(
-    repository: int, backups: Sequence[Backup], archived: Mapping[str, float], history: History, target_wall_s: float | None
-) -> Source:
+def _newest_source(repository: int, backups: Sequence[Backup], archived: Mapping[str, float], history: History, target: Target) -> Source:
     found, size = coverage(backups, archived, history), segment_bytes_of(backups)
     if not found.backups:
         raise ActionError(f"no backup with its WAL belongs to the history of timeline {history.timeline}")
-    periods = " and ".join(f"from {format_time(each.from_wall_s)} to {format_time(each.to_wall_s)}" for each in found.restorable[-3:])
-    if target_wall_s is None:
-        if found.is_broken:
-            raise ActionError(f"the WAL segment {found.missing[0]} is missing after the newest backup; it can restore only {periods}")
-        backup = found.backups[-1]
+    if target.wall_s is not None:
+        backup = _backup_before_time(found, target.wall_s)
+    elif target.lsn is not None:
+        backup = _backup_before_lsn(found, archived, history, target.lsn)
+    elif target.is_latest and found.is_broken:
+        raise ActionError(f"the WAL segment {found.missing[0]} is missing after the newest backup; it can restore only {_periods(found)}")
     else:
-        # Both kinds of time are rounded down to the second: a backup may have ended, and a segment been archived, up to a second later.
-        chosen = found.backup_for(target_wall_s - 1) or found.backup_for(target_wall_s)
-        if chosen is None:
-            is_early, is_late = target_wall_s < found.restorable[0].from_wall_s, target_wall_s > found.restorable[-1].to_wall_s
-            is_in_hole = any(hole.from_wall_s <= target_wall_s <= hole.to_wall_s for hole in found.holes)
-            where = "in a hole of the WAL archive"
-            if is_early or (is_late and not is_in_hole):
-                where = "before the end of the first backup" if is_early else "after the end of the WAL archive"
-            raise ActionError(f"{format_time(target_wall_s)} is {where}; it can restore {periods}")
-        backup = chosen
+        backup = found.backups[-1]
     numbers = ((segment_number(name, size), name) for name in archived if len(name) == 24)
     last = max((number for number, name in numbers if name == history.segment(number, size)), default=backup.start_lsn // size)
     has_history = f"{history.timeline:08X}.history" in archived or not history.ancestors
     timeline = history.timeline if has_history else int(history.segment(last, size)[:8], 16)
     return Source(repository, backup, max(timeline, backup.timeline), size, last, highest_timeline(archived))
+
+
+def _backup_before_time(found: Coverage, wall_s: float) -> Backup:
+    """Both kinds of time are rounded down to the second: a backup may have ended, and a segment been archived, up to a second later."""
+    backup = found.backup_for(wall_s - 1) or found.backup_for(wall_s)
+    if backup is not None:
+        return backup
+    where = "in a hole of the WAL archive"
+    if wall_s < found.restorable[0].from_wall_s:
+        where = "before the end of the first backup"
+    elif wall_s > found.restorable[-1].to_wall_s and not any(hole.from_wall_s <= wall_s <= hole.to_wall_s for hole in found.holes):
+        where = "after the end of the WAL archive"
+    raise ActionError(f"{format_time(wall_s)} is {where}; it can restore {_periods(found)}")
+
+
+def _backup_before_lsn(found: Coverage, archived: Mapping[str, float], history: History, lsn: int) -> Backup:
+    backup = next((each for each in reversed(found.backups) if each.stop_lsn <= lsn), None)
+    if backup is None:
+        raise ActionError(f"LSN {format_lsn(lsn)} is before the end of the first backup, at {format_lsn(found.backups[0].stop_lsn)}")
+    size = segment_bytes_of(found.backups)
+    for number in range(backup.stop_lsn // size, lsn // size + 1):
+        if history.segment(number, size) not in archived:
+            raise ActionError(f"the WAL archive does not reach LSN {format_lsn(lsn)}; it lacks the segment {history.segment(number, size)}")
+    return backup
+
+
+def _periods(found: Coverage) -> str:
+    return " and ".join(f"from {format_time(each.from_wall_s)} to {format_time(each.to_wall_s)}" for each in found.restorable[-3:])
 
 
 def _is_segment_of(name: str, timeline: int) -> bool:

@@ -4,42 +4,51 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import dataclass, field
 
 from actions.base import ActionError
-from actions.postgres.archive_history import History, history_name
+from actions.postgres.archive_history import Backup, History, history_name
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.restore_choice import Source, candidate_timelines, choose_history, choose_source, most_complete
+from actions.postgres.restore_target import Target
 
 MAX_TIMELINES = 200
 
 
-async def find_source(
-    stanza: Stanza,
-    *,
-    repository: int | None = None,
-    timeline: History | int | None = None,
-    target_wall_s: float | None = None,
-    system_identifier: str | None = None,
-    label: str | None = None,
-    on_skip: Callable[[str], None] = lambda _: None,
-) -> Source:
-    """Use the first repository that can restore the target or, without a target, the one whose archive reaches furthest.
+@dataclass(frozen=True, slots=True)
+class Search:
+    """What to restore, the operator's choices, and what earlier attempts have ruled out."""
 
-    `timeline` is the history of a running group, or the number that an operator has chosen. Raises ActionError with the reason for each
-    repository.
+    target: Target = field(default_factory=Target)
+    repository: int | None = None
+    timeline: History | int | None = None
+    """The history of a running group, or the number that an operator has chosen."""
+    label: str | None = None
+    system_identifier: str | None = None
+    damaged_backups: tuple[tuple[int, str], ...] = ()
+    """Each with the number of its repository."""
+    damaged_archives: tuple[int, ...] = ()
+    before_lsn: int | None = None
+    """Only backups that ended before this."""
+
+    def admits(self, repository: int, backup: Backup) -> bool:
+        return (repository, backup.label) not in self.damaged_backups and (self.before_lsn is None or backup.stop_lsn < self.before_lsn)
+
+
+async def find_source(stanza: Stanza, search: Search | None = None, on_skip: Callable[[str], None] = lambda _: None) -> Source:
+    """Use the first repository that can reach the target or, if its position is unknown, the one whose archive reaches furthest.
+
+    Raises ActionError with the reason for each repository.
     """
-    stanza.command()  # a missing program is the first thing to report
-    numbers = await stanza.repository_numbers()
-    if repository is not None and repository not in numbers:
-        raise ActionError(f"pgBackRest has no repository {repository}; repositories: {', '.join(map(str, numbers))}")
+    search = search or Search()
     problems: list[str] = []
     sources: list[tuple[Source, History]] = []
-    for number in numbers if repository is None else (repository,):
+    for number in await _repositories(stanza, search):
         try:
-            sources.append(await _source_in(stanza, number, timeline, target_wall_s, system_identifier, label))
+            sources.append(await _source_in(stanza, number, search))
         except ActionError as error:
             problems.append(f"repository {number}: {error}")
-        if sources and target_wall_s is not None:
+        if sources and not (search.target.is_latest or search.target.needs_search):
             break
     if not sources:
         raise ActionError("; ".join(problems))
@@ -52,22 +61,29 @@ async def find_source(
     return best
 
 
-async def _source_in(
-    stanza: Stanza,
-    number: int,
-    timeline: History | int | None,
-    target_wall_s: float | None,
-    system_identifier: str | None,
-    label: str | None,
-) -> tuple[Source, History]:
+async def _repositories(stanza: Stanza, search: Search) -> list[int]:
+    """One with a damaged backup comes last, because its other backups may share the damaged files."""
+    stanza.command()  # a missing program is the first thing to report
+    numbers = await stanza.repository_numbers()
+    if search.repository is not None and search.repository not in numbers:
+        raise ActionError(f"pgBackRest has no repository {search.repository}; repositories: {', '.join(map(str, numbers))}")
+    failures = [number for number, _ in search.damaged_backups]
+    return sorted((each for each in numbers if search.repository in (None, each)), key=failures.count)
+
+
+async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Source, History]:
+    if number in search.damaged_archives:
+        raise ActionError("its WAL does not reach the target")
     repository = await stanza.info(number)
     if repository.problem:
         raise ActionError(repository.problem)
-    if system_identifier not in (None, str(repository.system_id)):
+    if search.system_identifier not in (None, str(repository.system_id)):
         raise ActionError(f"it belongs to another cluster, with the system identifier {repository.system_id}")
-    if not repository.backups:
-        raise ActionError("it has no backup")
+    backups = [backup for backup in repository.backups if search.admits(number, backup)]
+    if not backups:
+        raise ActionError("it has no other backup" if repository.backups else "it has no backup")
     archived = await stanza.archived(repository)
+    timeline = next((backup.timeline for backup in backups if backup.label == search.target.backup), search.timeline)
     if timeline is None:
         candidates = candidate_timelines(repository.backups, archived)[-MAX_TIMELINES:]
         if not candidates:
@@ -77,5 +93,5 @@ async def _source_in(
         if timeline != 1 and history_name(timeline) not in archived:
             raise ActionError(f"it has no timeline {timeline}")
         timeline = await stanza.history(repository, timeline)
-    source = await asyncio.to_thread(choose_source, number, repository.backups, archived, timeline, target_wall_s, label)
+    source = await asyncio.to_thread(choose_source, number, backups, archived, timeline, search.target, search.label)
     return source, timeline

@@ -30,10 +30,10 @@ from actions.postgres.offline import ControlState, read_offline, read_setting
 from actions.postgres.pgbackrest import Stanza, as_damage, without_recovery_settings
 from actions.postgres.process import current_postmaster, remove_stale_locks
 from actions.postgres.restore_choice import Source
+from actions.postgres.restore_target import Target
 from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession, words_of
 from actions.relocation import delete, make_directory
-from agent.toolkit.time_text import format_time
 from agent.toolkit.words import format_lsn, size_text
 
 T = TypeVar("T")
@@ -71,29 +71,6 @@ _LAST_COMMIT = re.compile(r"last completed transaction was at log time (.*)")
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
-    """Where the replay stops. At most one field is set. Without any, it continues to the end of the archive and the server is promoted."""
-
-    wall_s: float | None = None
-    restore_point: str = ""
-    lsn: int | None = None
-    xid: int | None = None
-    is_end_of_backup: bool = False
-
-    @property
-    def settings(self) -> dict[str, str]:
-        if self.is_end_of_backup:
-            return {"recovery_target": "immediate"}
-        if self.xid is not None:
-            return {"recovery_target_xid": str(self.xid)}
-        if self.wall_s is not None:
-            return {"recovery_target_time": format_time(self.wall_s).replace("Z", "+00")}
-        if self.lsn is not None:
-            return {"recovery_target_lsn": format_lsn(self.lsn)}
-        return {"recovery_target_name": self.restore_point} if self.restore_point else {}
-
-
-@dataclass(frozen=True, slots=True)
 class Replayed:
     """How far a staged server has come. `last_commit_wall_s` is None if no commit followed the start of the backup."""
 
@@ -104,6 +81,18 @@ class Replayed:
 
 class TargetBeforeBackup(ActionError):
     """The replay has reached its target before the copy was consistent."""
+
+
+class TargetNotReached(ActionError):
+    """The WAL has ended before the target."""
+
+
+class DamagedBackup(ActionError):
+    """The files of the backup cannot be restored."""
+
+
+class DamagedArchive(ActionError):
+    """A file of the WAL archive cannot be read or replayed."""
 
 
 async def _ignore_process(_pid: int) -> None:
@@ -134,7 +123,7 @@ class Stage:
     """One staged copy. All its state is in `directory`, so another process can continue with it. Methods raise ActionError."""
 
     def __init__(self, stanza: Stanza, directory: Path, supervision: Supervision | None = None) -> None:
-        self._stanza = stanza
+        self.stanza = stanza
         self._supervision = supervision or Supervision()
         self.directory = directory
         self.instance = replace(
@@ -154,8 +143,8 @@ class Stage:
         """
         await self._restore_files(source, target.settings, maps_tablespaces=maps_tablespaces)
         replayed = await self._watched(self._replay(source))
-        if not target.settings and replayed.lsn < source.last_segment * source.segment_bytes:
-            raise ActionError(f"the replay stopped at LSN {format_lsn(replayed.lsn)}, before the end of the archive, so its WAL is damaged")
+        if target.is_latest and replayed.lsn < source.last_segment * source.segment_bytes:
+            raise DamagedArchive(f"the replay stopped at LSN {format_lsn(replayed.lsn)}, before the end of the archive; its WAL is damaged")
         return replayed
 
     async def restore_to_commit(self, source: Source, commit_wall_s: float | None, *, maps_tablespaces: bool = True) -> Replayed:
@@ -163,11 +152,11 @@ class Stage:
 
         Postgres can stop after a commit only by its transaction ID, which it logs when it stops just before that commit.
         """
-        end_of_backup = Target(is_end_of_backup=True)
+        end_of_backup = Target(backup=source.backup.label)
         if commit_wall_s is None:
             return await self.restore(source, end_of_backup, maps_tablespaces=maps_tablespaces)
-        before_commit = {**Target(commit_wall_s).settings, "recovery_target_inclusive": "off"}
-        await self._restore_files(source, before_commit, maps_tablespaces=maps_tablespaces)
+        before_commit = Target(commit_wall_s, is_inclusive=False)
+        await self._restore_files(source, before_commit.settings, maps_tablespaces=maps_tablespaces)
         try:
             replayed = await self._watched(self._replay(source))
         except TargetBeforeBackup:
@@ -231,7 +220,7 @@ class Stage:
     async def discard(self) -> None:
         """End the server and delete the directory."""
         await self.close()
-        await self._stanza.end_restore(self.instance.data_dir)
+        await self.stanza.end_restore(self.instance.data_dir)
         await asyncio.to_thread(delete, self.directory)
 
     def session(self, database: str | None = None, timeout_s: float = 30.0) -> PostgresSession:
@@ -271,7 +260,7 @@ class Stage:
         doing = f"restoring backup {source.backup.label} ({size_text(source.backup.size_bytes)}) from repository {source.repository}"
         self._supervision.progress(doing, 0.0)
         try:
-            await self._stanza.restore(
+            await self.stanza.restore(
                 source.repository,
                 source.backup.label,
                 source.timeline,
@@ -280,17 +269,17 @@ class Stage:
                 lambda fraction: self._supervision.progress(doing, fraction),
             )
         except ActionError as error:
-            raise ActionError(f"cannot restore the files of backup {source.backup.label}: {as_damage(str(error))}") from error
+            raise DamagedBackup(f"cannot restore the files of backup {source.backup.label}: {as_damage(str(error))}") from error
 
     def _refuse_new_tablespaces(self) -> None:
         """The WAL record that creates a tablespace has its location, so its replay would write into the member's own files."""
-        own, staged = (set((each.data_dir / places.TABLESPACES).glob("*")) for each in (self._stanza.instance, self.instance))
+        own, staged = (set((each.data_dir / places.TABLESPACES).glob("*")) for each in (self.stanza.instance, self.instance))
         if new := sorted({link.name for link in own} - {link.name for link in staged}):
             raise ActionError(f"the tablespace with OID {new[0]} is newer than the backup, and cannot be relocated. Take a new backup")
 
     async def _libraries(self) -> str:
         """Some extensions make their databases unusable unless they are preloaded. A new host has its configuration in the backup."""
-        member = self._stanza.instance
+        member = self.stanza.instance
         for instance in (member, replace(member, data_dir=self.instance.data_dir)):
             with contextlib.suppress(ActionError):
                 return await read_setting(instance, "shared_preload_libraries")
@@ -311,7 +300,7 @@ class Stage:
             "ident_file": str(self.directory / "pg_ident.conf"),
             "unix_socket_directories": str(self.directory) if self._is_short else "..",
             "shared_preload_libraries": libraries,
-            "restore_command": self._stanza.restore_command(source.repository, data_dir),
+            "restore_command": self.stanza.restore_command(source.repository, data_dir),
             "recovery_target_timeline": str(source.timeline),
         }
         _write_settings(self.directory / "postgresql.conf", {**SETTINGS, **own, "include": TARGET_FILE})
@@ -420,25 +409,22 @@ class Stage:
             while (await session.rows("SELECT pg_is_in_recovery()"))[0][0]:  # noqa: ASYNC110 (another process changes it)
                 await asyncio.sleep(POLL_S)
         except psycopg.Error as error:
-            raise ActionError(f"cannot promote the restored copy: {await asyncio.to_thread(self._failure)}") from error
+            raise ActionError(f"cannot promote the restored copy: {await asyncio.to_thread(self._error)}") from error
         finally:
             await session.drop()
 
     def _error(self) -> ActionError:
-        if "before consistent recovery point" in start_error(self.instance):
-            return TargetBeforeBackup("the target is before the end of the backup. Choose a later time")
-        return ActionError(self._failure())
-
-    def _failure(self) -> str:
         cause, lines = start_error(self.instance), last_lines(self.instance.log_file)
+        if "before consistent recovery point" in cause:
+            return TargetBeforeBackup("the target is before the end of the backup. Choose a later time")
         if "recovery ended before configured recovery target" in cause:
             commits = _LAST_COMMIT.findall("\n".join(lines))
             found = f"its last commit is of {commits[-1]}" if commits else "it has no commit after the backup"
-            return f"the usable WAL ends before the target; {found}"
+            return TargetNotReached(f"the usable WAL ends before the target; {found}")
         if missing := re.search(r'could not restore file "([^"]+)"', cause):
             reason = next((line.partition("ERROR: ")[2] for line in reversed(lines) if "ERROR: [" in line), cause)
-            return f"cannot read {missing[1]} from the WAL archive: {as_damage(self._stanza.explain(reason))}"
-        return f"the restored copy failed to start: {cause}"
+            return DamagedArchive(f"cannot read {missing[1]} from the WAL archive: {as_damage(self.stanza.explain(reason))}")
+        return ActionError(f"the restored copy failed to start: {cause}")
 
     async def _watched(self, work: Awaitable[T]) -> T:
         """End the work if it fills the disk or stalls, or if the caller's check raises."""

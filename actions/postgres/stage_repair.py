@@ -17,8 +17,9 @@ from actions.base import ActionError
 from actions.instance import Login
 from actions.postgres.passwords import is_stored_as, scram_verifier
 from actions.postgres.restore_choice import Source
+from actions.postgres.restore_target import Target
 from actions.postgres.session import words_of
-from actions.postgres.stage import Replayed, Stage, Target
+from actions.postgres.stage import Replayed, Stage
 
 DATABASES = "SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1"
 ROLE = "SELECT rolpassword, rolcanlogin AND coalesce(rolvaliduntil > now(), true) FROM pg_authid WHERE rolname = %s"
@@ -28,8 +29,14 @@ ROLE = "SELECT rolpassword, rolcanlogin AND coalesce(rolvaliduntil > now(), true
 class StagedCopy:
     """A promoted copy. `unreadable` has the error of each database that accepts no connection."""
 
+    source: Source
     replayed: Replayed
     unreadable: Mapping[str, str]
+
+    @property
+    def restored_wall_s(self) -> float:
+        """The time of the newest write that the copy is known to have."""
+        return self.replayed.last_commit_wall_s or self.source.backup.started_wall_s
 
 
 async def restore_readable(
@@ -37,10 +44,10 @@ async def restore_readable(
 ) -> StagedCopy:
     """Restore a copy and promote it above `highest_timeline`. If a database is then being dropped, stop at the last commit."""
     replayed = await stage.restore(source, target, maps_tablespaces=maps_tablespaces)
-    if target.wall_s is not None and await unreadable_databases(stage):
+    if not (target.is_latest or target.backup) and await unreadable_databases(stage):
         replayed = await stage.restore_to_commit(source, replayed.last_commit_wall_s, maps_tablespaces=maps_tablespaces)
     await stage.promote(highest_timeline)
-    return StagedCopy(replayed, await unreadable_databases(stage))
+    return StagedCopy(source, replayed, await unreadable_databases(stage))
 
 
 async def unreadable_databases(stage: Stage) -> dict[str, str]:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from agent.cli.options import DEFAULT_FILE, ConfigOption, GroupArgument, NodeOption, load_configuration, note, own_node, refuse_unknown, say
-from agent.cli.restore_options import BackupOption, RepoOption, TimelineOption, TimeOption, target_of
+from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, TimelineOption, target_of
 from agent.toolkit.errors import ConfigurationError, UsageError
 from agent.toolkit.words import clean
 
@@ -108,7 +108,10 @@ def create(
     from_backup: Annotated[
         bool, typer.Option("--from-backup", help="Restore the group's backup instead of creating an empty database.")
     ] = False,
-    to: TimeOption = None,
+    is_copy: Annotated[
+        bool, typer.Option("--copy", help="With --from-backup: make a copy for staging or a rehearsal, which only reads the backups.")
+    ] = False,
+    to: TargetOption = None,
     repo: RepoOption = None,
     timeline: TimelineOption = None,
     backup: BackupOption = None,
@@ -119,7 +122,7 @@ def create(
     creates a database, and only if the group was never bootstrapped and all other agents report that they have no data.
 
     After the loss of all hosts, run it with --from-backup on the first member. Without --to, everything in the WAL archive is restored.
-    For Redis, run it on one member before its agent is started, to restore a snapshot.
+    For Redis, run it on one member before its agent is started, to restore a snapshot. While the original group is alive, add --copy.
 
     Example: quorate create pg-main
     """
@@ -128,9 +131,8 @@ def create(
     from agent.configuration.engine_section import seen_from  # noqa: PLC0415 - the same
     from agent.setup import first_postgres  # noqa: PLC0415 - the same
 
-    target_wall_s = target_of(to)
-    if not from_backup and any(option is not None for option in (to, repo, timeline, backup)):
-        raise UsageError("--to, --repo, --timeline and --backup apply only with --from-backup")
+    if not from_backup and (is_copy or any(option is not None for option in (to, repo, timeline, backup))):
+        raise UsageError("--copy, --to, --repo, --timeline and --backup apply only with --from-backup")
     configuration = load_configuration(config)
     refuse_unknown("group", group, configuration.groups)
     name = own_node(configuration, node)
@@ -144,7 +146,7 @@ def create(
     else:
         from agent.setup.from_backup import create  # noqa: PLC0415 - the same
 
-    request = Request(target_wall_s, repo, timeline, backup)
+    request = Request(target_of(to, configuration.groups[group].engine), repo, timeline, backup, is_copy)
     for line in asyncio.run(create(seen_from(configuration, name), group, name, request, note)).splitlines():
         say(line)
 

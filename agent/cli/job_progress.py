@@ -103,12 +103,19 @@ def ask_operator(job: JobStatus) -> bool | None:
     return prompt(f'Type "{job.subject}" to accept this and continue') == job.subject
 
 
-def follow(client: ApiClient, job: JobStatus, answer: Callable[[JobStatus], bool | None] | None, after_event: int = 0) -> JobStatus:
-    """Print the job's progress until it has ended, or asks a question to which `answer` has none. Declining leaves it waiting."""
+def follow(
+    client: ApiClient, job: JobStatus, answer: Callable[[JobStatus], bool | None] | None, after_event: int = 0, *, detaches: bool = True
+) -> JobStatus:
+    """Print the job's progress until it has ended, or asks a question to which `answer` has none. Declining leaves it waiting.
+
+    Unless it `detaches`, Ctrl-C is left to the caller.
+    """
     follower = _Follower(client, job, after_event)
     try:
         return follower.follow(answer)
     except (KeyboardInterrupt, typer.Abort):
+        if not detaches:
+            raise
         if follower.job.question:
             note(f"\nThe job is still waiting, and no backup runs meanwhile. To continue: quorate job confirm {job.identity}")
         else:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Mapping
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -10,24 +12,29 @@ import typer
 from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption
 from agent.cli.options import Asked, GroupArgument, Refused, asking
 from agent.cli.override_commands import AcceptOption, AssumeDownOption, DryRunOption
-from agent.cli.restore_options import BackupOption, RepoOption, TimelineOption, TimeOption, target_of
+from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, TimelineOption, target_of
 from agent.toolkit.errors import UsageError
 
 app = typer.Typer()
 
 STAGE_ONLY = "Restore a read-only copy, and leave the job waiting for `quorate job confirm` or `abort`."
+DUMP = "Leave the group as it is, and write a pg_dump archive of --database at the target to this new file."
+TABLE = "With --dump: only this table, with its partitions. Can be repeated."
 
 
 @asking(app)
 def restore(
     group: GroupArgument,
-    to: TimeOption = None,
+    to: TargetOption = None,
     repo: RepoOption = None,
     timeline: TimelineOption = None,
     reason: ReasonOption = "",
     *,
     asked: Asked,
     backup: BackupOption = None,
+    dump: Annotated[Path | None, typer.Option("--dump", metavar="FILE", help=DUMP, show_default=False)] = None,
+    database: Annotated[str | None, typer.Option("--database", metavar="NAME", help="With --dump: the database to dump.")] = None,
+    tables: Annotated[list[str] | None, typer.Option("--table", metavar="NAME", help=TABLE, show_default=False)] = None,
     stage_only: Annotated[bool, typer.Option("--stage-only", help=STAGE_ONLY)] = False,
     assume_down: AssumeDownOption = None,
     dry_run: DryRunOption = False,
@@ -35,23 +42,38 @@ def restore(
     accept_data_loss: AcceptOption = False,
     detach: DetachOption = False,
 ) -> None:
-    """Restore a running group to a point in time.
+    """Restore a running group to a point in time, or get one database or table back as a dump.
 
     The backup is restored into a copy while the group keeps running. After your confirmation, the copy replaces the data of every member,
     and all later writes are discarded. The replaced data is kept in another directory. If all hosts are new, use create --from-backup.
 
+    With --dump, the copy is restored on a standby and dumped to a file here. The group is not changed.
+
     Example: quorate restore pg-main --to "2027-01-05 14:29:00+01" --dry-run
     """
     from agent.cli.job_progress import JobCommand, client_for  # noqa: PLC0415 - slow; only when a command runs
+    from agent.cli.restore_dump import run_dump  # noqa: PLC0415 - the same
 
-    target_of(to)
+    configuration = asked.configuration()
+    client = client_for(asked, configuration, group)
+    engine = configuration.groups[group].engine
+    target_of(to, engine)
+    source = {"to": to, "repo": repo, "timeline": timeline, "backup": backup}
+    if dump is not None:
+        database = _dumped_database(engine, database, has_other_options=bool(stage_only or assume_down or detach))
+        command = JobCommand(client, group, "dump", _given({**source, "database": database, "tables": tables}), asked.output)
+        if dry_run:
+            command.dry_run()
+        else:
+            run_dump(command, dump, database, reason, has_tables=bool(tables))
+        return
+    if database is not None or tables:
+        raise UsageError("--database and --table need --dump FILE. Without them, the whole group would be restored")
     is_confirmed = yes and accept_data_loss
     if stage_only and (yes or accept_data_loss):
         raise UsageError("--stage-only waits for `quorate job confirm`, so it cannot be combined with --yes or --accept-data-loss")
     down = sorted({name.strip() for names in assume_down or () for name in names.split(",")})
-    options = {"to": to, "repo": repo, "timeline": timeline, "assume_down": down, "backup": backup, "stage_only": stage_only}
-    parameters = {name: value for name, value in options.items() if value}
-    command = JobCommand(client_for(asked, asked.configuration(), group), group, "restore", parameters, asked.output)
+    command = JobCommand(client, group, "restore", _given({**source, "assume_down": down, "stage_only": stage_only}), asked.output)
     if dry_run:
         command.dry_run()
         return
@@ -63,3 +85,18 @@ def restore(
     job = command.run(reason, detach=detach, is_confirmed=is_confirmed, stops_at_question=stage_only)
     if job.outcome is None and not (stage_only or detach):
         raise Refused("the restore was not confirmed, so the group is unchanged")
+
+
+def _dumped_database(engine: str, database: str | None, *, has_other_options: bool) -> str:
+    """Raises UsageError unless the options fit --dump."""
+    if engine != "postgres":
+        raise UsageError("--dump applies only to Postgres. To read a copy of another engine, use --stage-only")
+    if not database:
+        raise UsageError("--dump needs --database")
+    if has_other_options:
+        raise UsageError("--dump cannot be combined with --stage-only, --assume-down or --detach")
+    return database
+
+
+def _given(options: Mapping[str, object]) -> dict[str, object]:
+    return {name: value for name, value in options.items() if value}

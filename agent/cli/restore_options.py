@@ -6,18 +6,22 @@ from typing import Annotated
 
 import typer
 
+from actions.postgres.restore_target import Target, parse_target
 from agent.toolkit.errors import UsageError
 from agent.toolkit.time_text import EXAMPLE, parse_time
 
-TimeOption = Annotated[
-    str | None, typer.Option("--to", metavar="TIME", help=f'Time to restore to, with a time zone, such as "{EXAMPLE}".', show_default=False)
-]
+TARGETS = (
+    f'Time to restore to, with a time zone, such as "{EXAMPLE}".'
+    " For Postgres also backup:LABEL, name:RESTORE_POINT, lsn:LSN, xid:ID or before-xid:ID."
+)
+
+TargetOption = Annotated[str | None, typer.Option("--to", metavar="TARGET", help=TARGETS, show_default=False)]
 RepoOption = Annotated[
     int | None, typer.Option("--repo", metavar="N", min=1, max=256, help="Repository to read (default: the most complete one).")
 ]
 BackupOption = Annotated[
     str | None,
-    typer.Option("--backup", metavar="LABEL", help="Postgres backup to start from (default: the newest intact one before the target)."),
+    typer.Option("--backup", metavar="LABEL", help="Backup to start from (default: the newest intact one before the target)."),
 ]
 TimelineOption = Annotated[
     int | None,
@@ -25,9 +29,11 @@ TimelineOption = Annotated[
 ]
 
 
-def target_of(to: str | None) -> float | None:
+def target_of(to: str | None, engine: str) -> Target:
     """Raises UsageError."""
     try:
-        return None if to is None else parse_time(to)
+        if to is None:
+            return Target()
+        return parse_target(to) if engine == "postgres" else Target(parse_time(to))
     except ValueError as error:
         raise UsageError(f"--to: {error}") from None

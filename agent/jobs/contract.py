@@ -114,6 +114,9 @@ class JobContext(Protocol[R]):
     async def confirmation(self, question: str) -> str:
         """Wait until an operator confirms, and return who did. A job has at most one question. The step's limit applies."""
 
+    def offer(self, file: Path) -> None:
+        """Let operators download this file from this node while the step runs. A download counts as progress."""
+
     async def wait_until(self, condition: Callable[[], bool], what: str) -> None:
         """Poll the condition, with the progress "waiting for WHAT". The step's limit applies."""
 

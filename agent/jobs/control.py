@@ -6,7 +6,7 @@ The methods raise `JobRefused`, and `CoordinationError` if the outcome is unknow
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from importlib import import_module
 from typing import Any, cast
@@ -31,6 +31,7 @@ from agent.toolkit.words import clean
 
 PLAN_S = 6.0
 WRITE_ATTEMPTS = 8
+OfferReader = Callable[[str, int, int], Awaitable[bytes | None]]
 
 
 async def kind_of(host: Host, subject: str, name: str, parameters: Mapping[str, object]) -> Kind[Any, Any]:
@@ -61,8 +62,9 @@ def note_end(audit: EventLog, report: Job) -> None:
 class JobControl:
     """Implements web.source.JobSource. `changed` tells this node's runner to read the open jobs."""
 
-    def __init__(self, host: Host, stores: JobStores, changed: Callable[[], None]) -> None:
+    def __init__(self, host: Host, stores: JobStores, changed: Callable[[], None], read_offered: OfferReader) -> None:
         self._host, self._stores, self._changed = host, stores, changed
+        self._read_offered = read_offered
         self.next_times: Mapping[tuple[str, str], float] = {}
         """The next scheduled time, by subject and kind."""
 
@@ -155,6 +157,9 @@ class JobControl:
     async def find(self, identity: str) -> JobStatus | None:
         found = await self._stores.find(identity)
         return None if found is None else job_status(found[1])
+
+    async def read_file(self, identity: str, offset: int, most_bytes: int) -> bytes | None:
+        return await self._read_offered(identity, offset, most_bytes)
 
     async def listing(self, subject: str, kind: str, limit: int) -> JobList:
         """An empty `subject` or `kind` selects all, and the kind `drill` selects all drills."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import os
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -56,6 +57,7 @@ class Execution:
         self._bell = asyncio.Event()
         self._is_lost = False
         self._is_stopping = False
+        self._offered: Path | None = None
 
     # -------------------------------------------------------------- for the step
 
@@ -95,6 +97,9 @@ class Execution:
         self.event(f"confirmed by {self.job.confirmed_by}")
         return self.job.confirmed_by
 
+    def offer(self, file: Path) -> None:
+        self._offered = file
+
     async def wait_until(self, condition: Callable[[], bool], what: str) -> None:
         if not condition():
             self.progress(f"waiting for {what}")
@@ -119,6 +124,14 @@ class Execution:
         """Take an operator's abort or confirmation from the stored record."""
         job = self.job
         self.job = replace(job, aborted_by=job.aborted_by or stored.aborted_by, confirmed_by=job.confirmed_by or stored.confirmed_by)
+
+    async def read_offered(self, offset: int, most_bytes: int) -> bytes | None:
+        """A part of the file that the step offers. None if it offers none."""
+        file = self._offered
+        if file is None or self._is_stopping:
+            return None
+        self._progressed = self._host.clock.now()
+        return await asyncio.to_thread(_read_part, file, offset, most_bytes)
 
     async def run(self) -> None:
         if not await self._write_until_known(lambda job: job):
@@ -235,6 +248,15 @@ class Execution:
             else:
                 self._is_lost = True
         return False
+
+
+def _read_part(file: Path, offset: int, most_bytes: int) -> bytes:
+    """The directory belongs to the server's user, who could otherwise make a link to a file that only the agent can read."""
+    handle = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+    try:
+        return os.pread(handle, most_bytes, offset)
+    finally:
+        os.close(handle)
 
 
 def _claim_of(job: Job) -> tuple[object, ...]:

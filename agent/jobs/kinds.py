@@ -15,6 +15,7 @@ KINDS: Mapping[tuple[str, str], str] = {
     ("backup", "postgres"): "agent.jobs.backups.job:PostgresBackup",
     # Restores
     ("restore", "postgres"): "agent.jobs.restores.postgres:PostgresRestore",
+    ("dump", "postgres"): "agent.jobs.restores.postgres_dump:PostgresDump",
     ("restore-drill", "postgres"): "agent.jobs.restores.postgres_drill:PostgresRestoreDrill",
     # Failover drills
     ("switchover-drill", "postgres"): "agent.jobs.drills.failover:SwitchoverDrill",

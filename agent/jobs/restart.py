@@ -72,7 +72,7 @@ class Restart(Kind[RestartParameters, RestartResults]):
         intent = await groups.outcome_of(self.subject, context.results.intent, lambda: context.progress(self._group().sentence))
         if intent.outcome is not IntentOutcome.DONE:
             raise JobFailed(f"the switchover failed, so nothing was restarted: {intent.sentence}")
-        if problem := await groups.verify_switchover(self.subject, self.host.node):
+        if problem := await groups.verify_clients(self.subject, self.host.node):
             raise JobFailed(f"the switchover has ended, but {problem}. See: quorate status {self.subject}")
 
     async def await_streaming(self, context: JobContext[RestartResults]) -> None:

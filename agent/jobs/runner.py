@@ -67,7 +67,7 @@ class JobRunner:
         self._stores = JobStores(host)
         self._watches = tuple(_Watch(store) for store in self._stores.all)
         self._schedules_bell = asyncio.Event()
-        self.control = JobControl(host, self._stores, self.wake)
+        self.control = JobControl(host, self._stores, self.wake, self._read_offered)
         self._scheduler = JobScheduler(host, self._stores, self.control)
         self._executions: dict[str, tuple[Execution, asyncio.Task[None]]] = {}
         self._workspaces: dict[str, Workspace] = {}
@@ -98,6 +98,10 @@ class JobRunner:
         if tasks:
             await asyncio.wait(tasks, timeout=STOP_S)
         await asyncio.gather(*(workspace.stop(STOP_S) for workspace in self._workspaces.values()))
+
+    async def _read_offered(self, identity: str, offset: int, most_bytes: int) -> bytes | None:
+        execution, _ = self._executions.get(identity, (None, None))
+        return None if execution is None else await execution.read_offered(offset, most_bytes)
 
     def _spawn(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         def done(task: asyncio.Task[None]) -> None:

@@ -7,7 +7,7 @@ import contextlib
 import fcntl
 import os
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from actions.base import ActionError
@@ -17,9 +17,11 @@ from actions.postgres import files, install, rejoin
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.lifecycle import standby_settings
 from actions.postgres.pgbackrest import Stanza
-from actions.postgres.restore_source import find_source
-from actions.postgres.stage import Stage, Supervision, Target, staged_bytes
-from actions.postgres.stage_repair import missing_roles, restore_readable, set_logins
+from actions.postgres.restore_attempts import restore_best
+from actions.postgres.restore_source import Search, find_source
+from actions.postgres.restore_target import Target
+from actions.postgres.stage import Stage, Supervision, staged_bytes
+from actions.postgres.stage_repair import missing_roles, set_logins
 from agent.configuration.model import Configuration
 from agent.coordination.values import MemberValue, decode
 from agent.decision.lease import lease_key, member_key
@@ -34,16 +36,23 @@ from agent.toolkit.time_text import format_time
 
 QUIET_S = 2.0
 """The least time between two lines of progress."""
+COPY_SETTINGS = {"archive_mode": "off", "max_logical_replication_workers": "0"}
+"""A copy must neither archive into the original's stanza, nor consume the changes that the original subscribes to."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
     """The options of the command. Without a target, everything in the archive is restored."""
 
-    target_wall_s: float | None = None
+    target: Target = field(default_factory=Target)
     repository: int | None = None
     timeline: int | None = None
     backup: str | None = None
+    is_copy: bool = False
+
+    @property
+    def target_wall_s(self) -> float | None:
+        return self.target.wall_s
 
 
 async def create(configuration: Configuration, group: str, node: str, request: Request, tell: Callable[[str], None]) -> str:
@@ -126,25 +135,20 @@ async def _restore(
 ) -> str:
     instance, data_dir = stanza.instance, stanza.instance.data_dir
     await require_no_data()
-    source = await find_source(
-        stanza,
-        repository=request.repository,
-        timeline=request.timeline,
-        target_wall_s=request.target_wall_s,
-        label=request.backup,
-        on_skip=tell,
-    )
+    search = Search(request.target, request.repository, request.timeline, request.backup)
+    source = await find_source(stanza, search, tell)
     if await asyncio.to_thread(data_dir.is_mount):
         await asyncio.to_thread(require_space, data_dir, staged_bytes(source.backup.size_bytes) + RESERVE_BYTES, "the restored data")
     stage = Stage(stanza, data_dir.with_name(f"{data_dir.name}.quorate-restore"), Supervision(progress_lines(tell)))
     try:
-        staged = await restore_readable(stage, source, Target(request.target_wall_s), source.highest_timeline, maps_tablespaces=False)
+        staged = await restore_best(stage, search, source, source.highest_timeline, tell, maps_tablespaces=False)
+        source = staged.source
         missing = await missing_roles(stage, logins)
         for role in await set_logins(stage, logins):
             tell(f"the role {role} got its present password")
         await stage.finish(source.highest_timeline)
         await require_no_data()  # again, because a restore takes long
-        await asyncio.to_thread(_install, instance, stage.instance.data_dir)
+        await asyncio.to_thread(_install, instance, stage.instance.data_dir, COPY_SETTINGS if request.is_copy else {})
     finally:
         await stage.discard()
     commit = staged.replayed.last_commit_wall_s
@@ -157,8 +161,9 @@ async def _restore(
     return "\n".join(lines)
 
 
-def _install(instance: PostgresInstance, staged: Path) -> None:
-    """The member keeps the backup's own configuration files."""
+def _install(instance: PostgresInstance, staged: Path, settings: Mapping[str, str]) -> None:
+    """The member keeps the backup's own configuration files. `settings` override them, as ALTER SYSTEM would."""
+    files.write_auto_conf(staged, [*files.read_auto_conf(staged), *(files.setting_line(*setting) for setting in settings.items())])
     files.write_role_settings(staged, {**standby_settings(instance, None), "synchronous_standby_names": ""})
     files.write_durably(install.hand_over(instance, staged) / rejoin.COMPLETE, b"")
     if instance.data_dir.stat().st_mode & 0o027:  # Postgres refuses a directory that others can use

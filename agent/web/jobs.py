@@ -1,4 +1,4 @@
-"""/api/v1/jobs: list, read, plan, start, abort and confirm jobs."""
+"""/api/v1/jobs: list, read, plan, start, abort and confirm jobs, and download their files."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ START_S = 7.5
 """Less than the command line waits for an answer."""
 DEFAULT_LIMIT = 20
 MAX_LIMIT = 500
+PART_BYTES = 1 << 20
+"""Small enough for a slow link within the time limit of a request."""
 
 
 class PlanBody(BaseModel):
@@ -89,6 +91,18 @@ async def confirm(source: StatusSource, request: web.Request) -> web.Response:
     who = who_asks(request, (await json_body(OperatorRequest, request)).who)
     async with asyncio.timeout(ASK_S):
         return _found(await (await source.jobs()).confirm(request.match_info["identity"], who))
+
+
+async def download(source: StatusSource, request: web.Request) -> web.Response:
+    """The next part of the job's file. An empty one is its end."""
+    offset = request.query.get("offset", "0")
+    if not (offset.isascii() and offset.isdecimal() and len(offset) < 16):
+        raise web.HTTPBadRequest(text="offset: expected a number of bytes")
+    async with asyncio.timeout(ASK_S):
+        part = await (await source.jobs()).read_file(request.match_info["identity"], int(offset), PART_BYTES)
+    if part is None:
+        raise web.HTTPNotFound(text="the job offers no file on this node")
+    return web.Response(body=part, content_type="application/octet-stream")
 
 
 def _refuse_unknown(source: StatusSource, subject: str) -> None:

@@ -88,6 +88,7 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
         ("POST", "/api/v1/jobs", Need.WRITE, partial(jobs.start, source)),
         ("POST", "/api/v1/jobs/plan", Need.WRITE, partial(jobs.plan, source)),
         ("GET", "/api/v1/jobs/{identity}", Need.READ, partial(jobs.read, source)),
+        ("GET", "/api/v1/jobs/{identity}/file", Need.WRITE, partial(jobs.download, source)),
         ("POST", "/api/v1/jobs/{identity}/abort", Need.WRITE, partial(jobs.abort, source)),
         ("POST", "/api/v1/jobs/{identity}/confirm", Need.WRITE, partial(jobs.confirm, source)),
         ("GET", "/api/v1/traffic", Need.READ, partial(edge.status, name="traffic")),

@@ -37,6 +37,9 @@ class JobSource(Protocol):
 
     async def confirm(self, identity: str, who: str) -> JobStatus | None: ...
 
+    async def read_file(self, identity: str, offset: int, most_bytes: int) -> bytes | None:
+        """A part of the file that the job offers on this node."""
+
 
 class SplitSource(Protocol):
     """One traffic split."""

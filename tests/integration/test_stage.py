@@ -20,8 +20,9 @@ from actions.postgres.clone import Clone
 from actions.postgres.lifecycle import Start, Stop
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.promotion import Promote
-from actions.postgres.restore_source import find_source
-from actions.postgres.stage import Stage, Supervision, Target
+from actions.postgres.restore_source import Search, find_source
+from actions.postgres.restore_target import Target
+from actions.postgres.stage import Stage, Supervision
 from tests.polling import eventually
 from tests.servers.pgbackrest import Repositories
 from tests.servers.postgres import PostgresServer, copy_new_cluster, own, processes_in
@@ -118,7 +119,7 @@ async def test_a_restore_has_the_newest_rows_despite_a_skipped_and_a_foreign_tim
     with pytest.raises(ActionError, match=r"timeline 3, which left 1 .*timeline 4, which left 3 .*--timeline"):
         await find_source(scene.stanza)
     for timeline, rows in ((scene.history, [1, 2, 3]), (4, [1, 2, 99])):
-        await scene.stage.restore(await find_source(scene.stanza, timeline=timeline), Target())
+        await scene.stage.restore(await find_source(scene.stanza, Search(timeline=timeline)), Target())
         assert await scene.staged() == rows
         assert await scene.staged("SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)") == "00000005"
 
@@ -139,7 +140,7 @@ async def test_a_stage_stays_in_its_directory(scene: Scene, elsewhere: Path) -> 
         paths = (*elsewhere.rglob("*"), *scene.repositories.path().rglob("*"))
         return {path: path.stat().st_mtime_ns for path in paths}
 
-    before, source = written(), await find_source(scene.stanza, timeline=scene.history)
+    before, source = written(), await find_source(scene.stanza, Search(timeline=scene.history))
     scene.stage = Stage(scene.stanza, scene.stage.directory.with_name(f"a name that's too long for a socket {'.' * 80}"))
     try:
         replayed = await scene.stage.restore(source, Target(restore_point="here"))
@@ -165,7 +166,7 @@ async def test_an_installation_keeps_the_replaced_data_on_any_file_system(scene:
     await scene.insert(1)
     target_wall_s = scene.now()
     await scene.insert(2)
-    source = await find_source(scene.stanza, timeline=scene.history, target_wall_s=target_wall_s)
+    source = await find_source(scene.stanza, Search(Target(target_wall_s), timeline=scene.history))
     await scene.stage.restore(source, Target(target_wall_s))
     await scene.stage.finish(6)
     scene.sql("ALTER SYSTEM SET work_mem = '5MB'")

@@ -11,8 +11,8 @@ import pytest
 from actions.base import ActionError
 from actions.instance import Login
 from actions.postgres.passwords import is_stored_as
-from actions.postgres.restore_source import find_source
-from actions.postgres.stage import Target
+from actions.postgres.restore_source import Search, find_source
+from actions.postgres.restore_target import Target
 from actions.postgres.stage_integrity import check_integrity
 from actions.postgres.stage_repair import StagedCopy, missing_roles, restore_readable, set_logins
 from tests.integration.test_stage import Scene, scene
@@ -36,7 +36,7 @@ async def create_shop(scene: Scene) -> None:
 
 async def restore_to(scene: Scene, target_wall_s: float) -> StagedCopy:
     await scene.insert(0)
-    source = await find_source(scene.stanza, timeline=scene.history, target_wall_s=target_wall_s)
+    source = await find_source(scene.stanza, Search(Target(target_wall_s), timeline=scene.history))
     return await restore_readable(scene.stage, source, Target(target_wall_s), 0)
 
 
@@ -119,7 +119,7 @@ async def test_a_damaged_page_is_found_in_any_relation(scene: Scene, relation: s
     await scene.back_up()
     await scene.stanza.check()
     label = (await scene.stanza.info(1)).backups[-1].label
-    await scene.stage.restore(await find_source(scene.stanza, label=label), Target())
+    await scene.stage.restore(await find_source(scene.stanza, Search(label=label)), Target())
     if program is None:
         assert await check_integrity(scene.stage, lambda *_: None) == ("pg_amcheck", "pg_checksums")
     else:

@@ -41,7 +41,7 @@ def last_tested(jobs: JobsStatus, group: str) -> int:
 def choose_node(
     group: str, status: GroupStatus | None, members: Collection[str], gates: Sequence[GateStatus], gate: str | None, is_scheduled: bool
 ) -> str:
-    """A streaming standby, if possible one for which commits do not wait. Raises JobRefused."""
+    """A standby, unless the group has only one member. Raises JobRefused."""
     if status is None or not has_primary(status):
         raise JobRefused(f"{group} has no primary. See: quorate status {group}")
     if is_scheduled and status.paused:
@@ -50,10 +50,16 @@ def choose_node(
         raise JobRefused(f"gate {gate} is not open. See: quorate gate {gate}")
     if len(members) == 1:
         return next(iter(members))
-    standbys = [each.name for each in status.members if each.state is ServiceState.STANDBY and each.receiving and each.healthy]
-    if not standbys:
+    standby = choose_standby(status)
+    if standby is None:
         raise JobRefused(f"{group} has no healthy standby, and the drill would slow down the primary. See: quorate status {group}")
-    return min(standbys, key=lambda name: (name in (status.sync_set or ()), name))
+    return standby
+
+
+def choose_standby(status: GroupStatus) -> str | None:
+    """A streaming standby, if possible one for which commits do not wait."""
+    standbys = [each.name for each in status.members if each.state is ServiceState.STANDBY and each.receiving and each.healthy]
+    return min(standbys, key=lambda name: (name in (status.sync_set or ()), name), default=None)
 
 
 def verdict(rto_s: float, rto_objective_s: float, rpo_s: float, rpo_objective_s: float) -> tuple[str, tuple[str, ...]]:

@@ -25,6 +25,7 @@ from agent.decision.order_checks import reachable
 from agent.decision.view import IntentKind, ServiceState, View
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, P, Plan
 from agent.jobs.record import Place, Step
+from agent.reporting.client_access import VERIFY_S
 from agent.reporting.group_status import has_primary
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.time_text import format_time, parse_time
@@ -34,7 +35,7 @@ HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
 POLL_S = 0.2
 ORDER_ATTEMPTS = 3
-SHARED_STEPS = ("confirm", "protect", "pause", "finish_staged", "swap", "recover", "rebuild", "resume", "release")
+SHARED_STEPS = ("confirm", "protect", "pause", "finish_staged", "swap", "recover", "rebuild", "verify", "resume", "release")
 
 
 def _time(text: str) -> str:
@@ -42,15 +43,21 @@ def _time(text: str) -> str:
     return text
 
 
-class RestoreParameters(Section):
-    """The options of `quorate restore`."""
+class InstallationParameters(Section):
+    """The options of `quorate restore` that concern the group."""
+
+    assume_down: Annotated[tuple[Name, ...], Field(max_length=64)] = ()
+    stage_only: Annotated[bool, Field(exclude=True)] = False
+    """Only the plan sees it. It is not stored with the job, because older agents would then refuse their steps."""
+
+
+class RestoreParameters(InstallationParameters):
+    """The options of `quorate restore` for an engine whose only target is a time."""
 
     to: Annotated[str, Field(max_length=100), AfterValidator(_time)] | None = None
     repo: Annotated[int, Field(ge=1, le=256)] | None = None
     timeline: Annotated[int, Field(ge=1, lt=1 << 32)] | None = None
-    assume_down: Annotated[tuple[Name, ...], Field(max_length=64)] = ()
-    backup: Annotated[str, Field(pattern=r"^[0-9A-Z_-]{1,64}$")] | None = None
-    stage_only: bool = False
+    backup: Annotated[str, Field(pattern=r"^[0-9A-Za-z_-]{1,64}$")] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,8 +172,8 @@ class GroupRestore(Kind[P, R]):
 
         return tuple(sorted((name for name in state.group.members if name in self.members and name != leader), key=rank))
 
-    def plan_with(self, results: R, staging: tuple[Step, ...], afterwards: tuple[Step, ...] = ()) -> Plan[R]:
-        """The engine's steps, with the shared ones between them."""
+    def plan_with(self, results: R, staging: tuple[Step, ...], afterwards: tuple[Step, ...] = (), source: str = "") -> Plan[R]:
+        """The engine's steps, with the shared ones between them. `source` is the backup that the job is expected to use."""
         group, node = self.subject, results.node
         others = self._others_by_eligibility(node)
         unchanged = "The other members still have the present data. To return to it"
@@ -185,6 +192,7 @@ class GroupRestore(Kind[P, R]):
                 for index, name in enumerate(others)
             ),
             *afterwards,
+            Step("verify", "verify that clients can use the group", Place.ANY, 2 * VERIFY_S, wait_s=MINUTE_S),
         )
         undo = (
             Step("resume", "end the pause, if the restore has begun one", Place.ANY, 2 * MINUTE_S),
@@ -193,18 +201,11 @@ class GroupRestore(Kind[P, R]):
         lines = (
             f"Plan for the restore of {group}:",
             *(f"  {number}. {step.title}" for number, step in enumerate(steps, start=1)),
+            *([f"Source: {source}."] if source else []),
             "Data loss: all writes after the target. Each member keeps its present data in another directory.",
             "Only the job itself reads the repository and checks the disk space. --stage-only does that without changing the group.",
         )
         return Plan(steps, results, undo, lines, is_disruptive=True)
-
-    def refuse_before_first_backup(self, target_wall_s: float) -> None:
-        """Going by the backup check, if it has read every repository."""
-        repositories = [each for status in self.host.status().backups if status.group == self.subject for each in status.repositories]
-        if repositories and all(each.restorable and not each.problem for each in repositories):
-            first_wall_s = min(each.restorable[0].from_wall_s for each in repositories)
-            if target_wall_s < first_wall_s:
-                raise JobRefused(f"{format_time(target_wall_s)} is before the first backup, which ended at {format_time(first_wall_s)}")
 
     def _after_rebuilds(self, waiting: tuple[str, ...]) -> str:
         commands = ", ".join(f"quorate reinit {self.subject} {name}" for name in waiting)
@@ -269,6 +270,11 @@ class GroupRestore(Kind[P, R]):
         await context.wait_until(lambda: self._is_known() and self._recovered_epoch(context.results) is not None, "the new leader")
         await self._note_kept(context)
         await self._order(context, lambda: OrderRequest(OrderKind.REINIT, self.host.node), has_joined)
+
+    async def verify(self, context: JobContext[R]) -> None:
+        await self.wait_until_known(context)
+        if problem := await self.host.groups.verify_clients(self.subject):
+            raise JobFailed(f"{self.subject} was restored, but {problem}. See: quorate status {self.subject}")
 
     # ------------------------------------------------------------------ the group
 

@@ -13,23 +13,25 @@ from actions.postgres import install, places, replaced_data
 from actions.postgres.lifecycle import Stop, flush
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.restore_choice import Source
-from actions.postgres.restore_source import find_source
+from actions.postgres.restore_source import Search
 from actions.postgres.session import PostgresSession
-from actions.postgres.stage import Stage, Target
-from actions.postgres.stage_repair import missing_roles, restore_readable, set_logins
+from actions.postgres.stage import Stage
+from actions.postgres.stage_repair import missing_roles, set_logins
 from agent.engines.postgres.adapter import FLUSH_S
 from agent.engines.postgres.backups import group_logins, stanza_of
 from agent.jobs.backups.job import LEADER_WAIT_S, STALLED_S, BackupResults, PostgresBackup
 from agent.jobs.backups.parameters import BackupParameters
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
 from agent.jobs.record import Place, Step
-from agent.jobs.restores.installation import HOUR_S, MINUTE_S, SHARED_STEPS, GroupRestore, RestoreParameters, RestoreResults, refusing
-from agent.jobs.restores.staging import history_of, job_stage, query, require_backups, wait_until_archived
-from agent.toolkit.time_text import format_time, parse_time
+from agent.jobs.restores.installation import HOUR_S, MINUTE_S, SHARED_STEPS, GroupRestore, InstallationParameters, RestoreResults, refusing
+from agent.jobs.restores.postgres_source import SourceParameters, archive_newest_wal, locate_source, plan_source, search_of, stage_copy
+from agent.jobs.restores.staging import history_of, job_stage, query, require_backups
 
-ARCHIVE_WAIT_S = 60.0
 IS_INVALID = "SELECT EXISTS (SELECT FROM pg_database WHERE datname = %s AND datconnlimit = -2)"
-NO_COMMIT = "nothing was committed between the backup and the target"
+
+
+class Parameters(SourceParameters, InstallationParameters):
+    """The options of `quorate restore`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,7 @@ class Results(RestoreResults):
     may_grow: ClassVar[bool] = True
     source: Source | None = None
     staged_s: float | None = None
+    is_stage_only: bool = False
     obstacle: str = ""
     """Why a copy that was staged only to be read cannot replace the group's data."""
     backup: BackupResults = field(default_factory=BackupResults)
@@ -47,22 +50,17 @@ class Results(RestoreResults):
 Context = JobContext[Results]
 
 
-class PostgresRestore(GroupRestore[RestoreParameters, Results]):
+class PostgresRestore(GroupRestore[Parameters, Results]):
     """The data is staged on the member that leads when the job starts."""
 
-    parameters_type = RestoreParameters
+    parameters_type = Parameters
     results_type = Results
     step_names = ("archive", "locate", "check_space", "stage", *SHARED_STEPS, "back_up")
 
     async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
         del is_scheduled
         require_backups(self.host, self.subject)
-        if self.parameters.to is None:
-            raise JobRefused("a restore of Postgres needs a target time; pass --to")
-        if self._target_wall_s > self.host.clock.wall_s():
-            raise JobRefused(f"{format_time(self._target_wall_s)} is in the future; it is now {format_time(int(self.host.clock.wall_s()))}")
-        if self.parameters.timeline is None:
-            self.refuse_before_first_backup(self._target_wall_s)
+        source = plan_source(self.host, self.subject, self.parameters)
         node = self.staging_node()
         staging = (
             Step("archive", "archive the newest WAL", Place.LEADER, 5 * MINUTE_S),
@@ -72,15 +70,11 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
         )
         way_back = f"The restore is complete. Take a full backup: quorate backup run {self.subject} --type full"
         backup = Step("back_up", "take a full backup", Place.LEADER, 2 * STALLED_S, wait_s=LEADER_WAIT_S, way_back=way_back)
-        return self.plan_with(Results(node), staging, (backup,))
+        return self.plan_with(Results(node, is_stage_only=self.parameters.stage_only), staging, (backup,), source)
 
     @property
     def assumed_down(self) -> tuple[str, ...]:
         return self.parameters.assume_down
-
-    @property
-    def _target_wall_s(self) -> float:
-        return parse_time(self.parameters.to or "")
 
     @property
     def _stanza(self) -> Stanza:
@@ -91,33 +85,18 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
         stanza = self._stanza
         return await job_stage(context, stanza, stanza.instance.data_dir.parent)
 
+    async def _search(self, context: Context) -> Search:
+        await self.wait_until_known(context)
+        return await search_of(self._stanza, self.parameters, self.record.system_identifier)
+
     async def archive(self, context: Context) -> None:
-        """Postgres recognises a target time by the first commit after it, so one is made. An older target needs no working archiver."""
-        instance = self._stanza.instance
         with refusing():
-            self._stanza.command()
-            await query(instance, "SELECT txid_current()")
-            (segment,) = await query(instance, "SELECT pg_walfile_name(pg_switch_wal())")
-        context.progress(f"waiting for WAL segment {segment} to be archived")
-        if not await wait_until_archived(instance, segment, ARCHIVE_WAIT_S):
-            context.event(f"WAL segment {segment} was not archived within {ARCHIVE_WAIT_S:.0f} s, so the newest writes cannot be restored")
+            await archive_newest_wal(context, self._stanza)
 
     async def locate(self, context: Context) -> None:
-        stanza = self._stanza
-        await self.wait_until_known(context)
         with refusing():
-            source = await find_source(
-                stanza,
-                repository=self.parameters.repo,
-                timeline=self.parameters.timeline or await history_of(stanza.instance),
-                target_wall_s=self._target_wall_s,
-                system_identifier=self.record.system_identifier,
-                label=self.parameters.backup,
-                on_skip=context.event,
-            )
+            source = await locate_source(context, self._stanza, await self._search(context))
         context.record(replace(context.results, source=source))
-        damaged = ", although it has pages with invalid checksums" if source.backup.has_damaged_pages else ""
-        context.event(f"using backup {source.backup.label} from repository {source.repository}{damaged}")
 
     async def check_space(self, context: Context) -> None:
         try:
@@ -126,7 +105,7 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
             self._refuse_installation(context, str(refusal))
 
     def _refuse_installation(self, context: Context, refusal: str) -> None:
-        if not self.parameters.stage_only:
+        if not context.results.is_stage_only:
             raise JobRefused(refusal)
         context.record(replace(context.results, obstacle=context.results.obstacle or refusal))
 
@@ -140,11 +119,11 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
             raise JobRefused(f"nothing was changed: on {node}, {error}") from error
 
     async def stage(self, context: Context) -> None:
-        source, stage, started_wall_s = context.results.source, await self._stage(context), self.host.clock.wall_s()
+        source, stage = context.results.source, await self._stage(context)
         assert source is not None
-        await self.wait_until_known(context)
         with refusing():
-            staged = await restore_readable(stage, source, Target(self._target_wall_s), self._highest_timeline())
+            search = await self._search(context)
+            staged, staged_s = await stage_copy(context, self.host, stage, search, source, self._highest_timeline())
             await self._require_databases(context, staged.unreadable)
         try:
             with refusing():
@@ -153,13 +132,7 @@ class PostgresRestore(GroupRestore[RestoreParameters, Results]):
                 await self._set_logins(context, stage)
         except JobRefused as refusal:
             self._refuse_installation(context, str(refusal))
-        replayed = staged.replayed
-        restored_wall_s, staged_s = replayed.last_commit_wall_s or source.backup.started_wall_s, self.host.clock.wall_s() - started_wall_s
-        context.record(replace(context.results, restored_wall_s=restored_wall_s, staged_s=round(staged_s, 1)))
-        context.event(f"restored backup {source.backup.label} from repository {source.repository} in {staged_s:.1f} s")
-        context.event(
-            f"the last commit before the target is of {format_time(restored_wall_s)}" if replayed.last_commit_wall_s else NO_COMMIT
-        )
+        context.record(replace(context.results, source=staged.source, restored_wall_s=staged.restored_wall_s, staged_s=staged_s))
 
     async def _require_databases(self, context: Context, unreadable: Mapping[str, str]) -> None:
         """A database that an interrupted DROP has left invalid in the group as well does not block the restore of the others."""

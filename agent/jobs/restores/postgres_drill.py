@@ -13,8 +13,9 @@ from actions.base import ActionError
 from actions.disk_space import OutOfSpace, require_space
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.restore_choice import Source
-from actions.postgres.restore_source import find_source
-from actions.postgres.stage import Stage, Target, staged_bytes
+from actions.postgres.restore_source import Search, find_source
+from actions.postgres.restore_target import Target
+from actions.postgres.stage import Stage, staged_bytes
 from actions.postgres.stage_integrity import check_integrity
 from agent.configuration.drills import Drills, RestoreDrill
 from agent.engines.postgres.backups import stanza_of
@@ -153,7 +154,7 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         backups = [backup for backup in (await stanza.info(number)).backups if history.includes(backup)]
         if backups and backups[-1].has_damaged_pages:
             raise JobFailed(f"the newest backup, {backups[-1].label}, has pages with invalid checksums. Back up an intact member")
-        source = await find_source(stanza, repository=number, timeline=history, system_identifier=system_identifier)
+        source = await find_source(stanza, Search(repository=number, timeline=history, system_identifier=system_identifier))
         context.record(replace(context.results, backup=source.backup.label, size_bytes=source.backup.size_bytes))
         return source
 

@@ -9,6 +9,7 @@ import pytest
 from actions.base import ActionError
 from actions.postgres.archive_history import Backup, History, history_name, last_restore_wall_s, segment_name
 from actions.postgres.restore_choice import choose_history, choose_source, most_complete
+from actions.postgres.restore_target import Target
 
 SIZE = 1 << 24
 
@@ -39,7 +40,7 @@ def archive(**timelines: tuple[int, ...]) -> dict[str, float]:
     ],
 )
 def test_the_backup_for_a_target(target_wall_s: float | None, expected: str) -> None:
-    arguments = (1, [backup(2), backup(6), backup(7)], archive(t1=(2, 3, 5, 6, 7, 8), t9=(8,)), History(1), target_wall_s)
+    arguments = (1, [backup(2), backup(6), backup(7)], archive(t1=(2, 3, 5, 6, 7, 8), t9=(8,)), History(1), Target(target_wall_s))
     if len(expected) > 2:
         with pytest.raises(ActionError, match=expected):
             choose_source(*arguments)
@@ -50,13 +51,13 @@ def test_the_backup_for_a_target(target_wall_s: float | None, expected: str) -> 
 
 def test_a_hole_after_the_newest_backup_allows_only_an_earlier_target() -> None:
     arguments = (1, [backup(2)], archive(t1=(2, 3, 5)), History(1))
-    assert choose_source(*arguments, 300).backup.label == "b2"
+    assert choose_source(*arguments, Target(300)).backup.label == "b2"
     with pytest.raises(ActionError, match=segment_name(1, 4, SIZE)):
-        choose_source(*arguments, None)
+        choose_source(*arguments, Target())
 
 
 def test_a_timeline_that_has_archived_nothing_is_not_named() -> None:
-    assert choose_source(1, [backup(2)], archive(t1=(2, 3)), History(2, ((1, 4 * SIZE + 99),)), 300).timeline == 1
+    assert choose_source(1, [backup(2)], archive(t1=(2, 3)), History(2, ((1, 4 * SIZE + 99),)), Target(300)).timeline == 1
 
 
 @pytest.mark.parametrize(
@@ -76,12 +77,12 @@ def test_a_lost_groups_timeline_is_not_guessed(old_segments: tuple[int, ...], fo
 def test_a_damaged_backup_is_used_only_if_it_is_named() -> None:
     backups = [backup(2), replace(backup(4), has_damaged_pages=True)]
     complete = archive(t1=(2, 3, 4, 5))
-    assert choose_source(1, backups, complete, History(1), 500).backup.label == "b2"
-    assert choose_source(1, backups, complete, History(1), 500, "b4").backup.label == "b4"
+    assert choose_source(1, backups, complete, History(1), Target(500)).backup.label == "b2"
+    assert choose_source(1, backups, complete, History(1), Target(500), "b4").backup.label == "b4"
     with pytest.raises(ActionError, match="--backup b4"):
-        choose_source(1, backups, archive(t1=(2, 4, 5)), History(1), None)
+        choose_source(1, backups, archive(t1=(2, 4, 5)), History(1), Target())
     with pytest.raises(ActionError, match="no backup b3"):
-        choose_source(1, backups, complete, History(1), 500, "b3")
+        choose_source(1, backups, complete, History(1), Target(500), "b3")
 
 
 @pytest.mark.parametrize(
@@ -97,7 +98,7 @@ def test_the_repository_that_continues_the_others_is_used(first: dict, second: d
     sources = []
     for number, timelines in enumerate((first, second), start=1):
         history = History(2, ((1, 4 * SIZE + 99),)) if "t2" in timelines else History(1)
-        sources.append((choose_source(number, [backup(2)], archive(**timelines), history, None), history))
+        sources.append((choose_source(number, [backup(2)], archive(**timelines), history, Target()), history))
     if expected is None:
         with pytest.raises(ActionError, match="--repo"):
             most_complete(sources)

@@ -1,0 +1,96 @@
+"""Write a pg_dump archive of one database of a staged copy, or of some of its tables."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from actions.base import ActionError
+from actions.disk_space import require_space
+from actions.postgres import commands
+from actions.postgres.stage import WATCH_S, Stage
+from actions.postgres.stage_repair import DATABASES
+from agent.toolkit.words import clean, size_text
+
+TIMEOUT_S = 7 * 24 * 3600.0
+MAX_NAMED = 10
+TABLES = """
+SELECT c.oid::bigint, format('%%I.%%I', n.nspname, c.relname)
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE c.relkind IN ('r', 'p', 'm', 'v', 'f', 'S') AND n.nspname !~ '^(pg_|information_schema$)'
+  AND %s IN (c.relname::text, quote_ident(c.relname), n.nspname || '.' || c.relname, format('%%I.%%I', n.nspname, c.relname))
+ORDER BY 2
+"""
+WITH_DESCENDANTS = """
+WITH RECURSIVE family(oid) AS (SELECT unnest(%s::bigint[])::oid UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = oid)
+SELECT n.nspname, c.relname FROM family JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace ORDER BY 1, 2
+"""
+UNLOGGED = """
+SELECT n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE c.relkind = 'r' AND c.relpersistence = 'u' ORDER BY 1, 2
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """What to dump. Each table is a schema and a name. Without tables, it is the whole database."""
+
+    database: str
+    tables: tuple[tuple[str, str], ...]
+    unlogged: tuple[tuple[str, str], ...]
+    """The selected tables that a restore leaves empty."""
+
+
+async def select_tables(stage: Stage, database: str, names: Sequence[str]) -> Selection:
+    """A table includes its partitions and child tables. Raises ActionError if the copy lacks something."""
+    databases = [name for (name,) in await stage.rows(DATABASES)]
+    if database not in databases:
+        known = clean(", ".join(databases[:MAX_NAMED]), 200)
+        raise ActionError(f'the database "{database}" did not exist at the target. Choose another target, or one of: {known}')
+    oids = [await _table_oid(stage, database, name) for name in names]
+    tables = tuple(map(tuple, await stage.rows(WITH_DESCENDANTS, (oids,), database=database)))
+    unlogged = (table for table in map(tuple, await stage.rows(UNLOGGED, database=database)) if not tables or table in tables)
+    return Selection(database, tables, tuple(unlogged))
+
+
+async def _table_oid(stage: Stage, database: str, name: str) -> int:
+    found = await stage.rows(TABLES, (name,), database=database) or await stage.rows(TABLES, (name.lower(),), database=database)
+    if not found:
+        raise ActionError(f'the table "{name}" did not exist in database {database} at the target. Check the name, or change --to')
+    if len(found) > 1:
+        choices = clean(", ".join(qualified for _, qualified in found[:MAX_NAMED]), 200)
+        raise ActionError(f'several schemas have a table "{name}". Name one of: {choices}')
+    return int(found[0][0])
+
+
+async def dump(stage: Stage, selection: Selection, file: Path, reserve_bytes: int, progress: Callable[[str], None]) -> None:
+    """Write an archive in the custom format. Raises ActionError, also when less than `reserve_bytes` is free."""
+    task = asyncio.ensure_future(_run_pg_dump(stage, selection, file))
+    try:
+        while not (await asyncio.wait({task}, timeout=WATCH_S))[0]:
+            await asyncio.to_thread(require_space, file.parent, reserve_bytes, "the dump to continue")
+            with contextlib.suppress(FileNotFoundError):
+                progress(f"writing the dump, {size_text((await asyncio.to_thread(file.stat)).st_size)}")
+        task.result()
+    finally:
+        task.cancel()
+        await asyncio.wait({task})
+
+
+async def _run_pg_dump(stage: Stage, selection: Selection, file: Path) -> None:
+    """The database is named in the environment, because pg_dump would read an argument as a connection string."""
+    instance = stage.instance
+    server = (f"--host={stage.socket_dir}", f"--port={instance.port}", f"--username={instance.admin.user}")
+    tables = (f"--table={_literal_pattern(schema)}.{_literal_pattern(name)}" for schema, name in selection.tables)
+    output = ("--format=custom", "--compress=1", f"--file={file}")
+    environment = {"PGDATABASE": selection.database}
+    done = await commands.run(instance, "pg_dump", *server, *output, "--strict-names", *tables, timeout_s=TIMEOUT_S, more=environment)
+    if done.code != 0:
+        raise ActionError(f"cannot dump the restored copy: {clean(done.last_words, 400)}")
+
+
+def _literal_pattern(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'

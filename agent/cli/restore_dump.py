@@ -1,0 +1,129 @@
+"""`quorate restore --dump`: runs the job `dump`, downloads its file, and says how to load it."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import shlex
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import typer
+
+from agent.cli.api_client import ApiClient
+from agent.cli.job_progress import QUIET_S, JobCommand, follow, report
+from agent.cli.main import INTERRUPTED
+from agent.cli.operator_requests import who
+from agent.cli.options import NobodyAnswered, Output, Refused, note, say
+from agent.reporting.job_status import JobOutcome, JobStatus
+from agent.toolkit.clock import SystemClock
+from agent.toolkit.errors import QuorateError, UsageError
+from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.words import reason_of, size_text
+
+DOWNLOAD_ATTEMPTS = 3
+
+
+def run_dump(command: JobCommand, file: Path, database: str, reason: str, *, has_tables: bool) -> None:
+    """The file appears only when it is complete. The job is of no use without this command, so any error or Ctrl-C aborts it."""
+    with _draft_of(file) as draft:
+        job = command.start(reason)
+        try:
+            job = follow(command.client, job, None, detaches=False)
+            if job.outcome is None:
+                _download(command.client.only(str(job.results["node"])), job, draft, file)
+        except (KeyboardInterrupt, typer.Abort):
+            _abort(command.client, job, "the command was interrupted")
+            raise typer.Exit(INTERRUPTED) from None
+        except QuorateError:
+            _abort(command.client, job, "the dump could not be downloaded")
+            raise
+    if job.outcome is JobOutcome.SUCCEEDED:
+        raise Refused(f"job {job.identity} was confirmed before its dump was downloaded. Run the command again")
+    if job.outcome is None:
+        job = command.client.post(f"/api/v1/jobs/{job.identity}/confirm", {"who": who()}, is_repeatable=True).parsed(JobStatus)
+        job = follow(command.client, job, None, after_event=job.events[-1].number + 1)
+    report(job, command.output)
+    for line in load_instructions(file, database, has_tables=has_tables):
+        (say if command.output is Output.TABLE else note)(line)
+
+
+@contextlib.contextmanager
+def _draft_of(file: Path) -> Iterator[Path]:
+    """An empty temporary file beside `file`, which only its owner can read."""
+    _require_absent(file)
+    try:
+        handle, name = tempfile.mkstemp(dir=file.parent, prefix=".quorate-dump-")
+    except OSError as error:
+        raise UsageError(f"--dump: cannot create a file in {file.parent}: {reason_of(error)}") from None
+    os.close(handle)
+    try:
+        yield Path(name)
+    finally:
+        Path(name).unlink(missing_ok=True)
+
+
+def _require_absent(file: Path) -> None:
+    if os.path.lexists(file):
+        raise UsageError(f"--dump: {file} already exists. Move it away, or choose another name")
+
+
+def _download(client: ApiClient, job: JobStatus, draft: Path, file: Path) -> None:
+    clock, digest = SystemClock(), hashlib.sha256()
+    size_bytes, printed = int(str(job.results["size_bytes"])), clock.now()
+    try:
+        with draft.open("wb") as output:
+            while output.tell() < size_bytes and (part := _part(client, job, output.tell())):
+                output.write(part)
+                digest.update(part)
+                if observer_elapsed_s(printed, clock.now()) >= QUIET_S:
+                    note(f"    downloading, {size_text(output.tell())} of {size_text(size_bytes)}")
+                    printed = clock.now()
+            output.flush()
+            os.fsync(output.fileno())
+        if digest.hexdigest() != job.results["sha256"]:
+            raise Refused("the downloaded dump has a wrong checksum. Run the command again")
+        _require_absent(file)
+        draft.rename(file)
+    except OSError as error:
+        raise Refused(f"cannot write {file} ({size_text(size_bytes)}): {reason_of(error)}") from None
+
+
+def _part(client: ApiClient, job: JobStatus, offset: int) -> bytes:
+    path = f"/api/v1/jobs/{job.identity}/file?offset={offset}"
+    for _ in range(DOWNLOAD_ATTEMPTS - 1):
+        with contextlib.suppress(NobodyAnswered):
+            return client.get(path).body
+    return client.get(path).body
+
+
+def _abort(client: ApiClient, job: JobStatus, why: str) -> None:
+    try:
+        client.post(f"/api/v1/jobs/{job.identity}/abort", {"who": who(), "why": why}, is_repeatable=True)
+    except Refused:
+        return  # it has ended by itself
+    except NobodyAnswered:
+        note(f"To delete the restored copy: quorate job abort {job.identity}")
+    else:
+        note(f"aborted job {job.identity}; the restored copy is being deleted")
+
+
+def load_instructions(file: Path, database: str, *, has_tables: bool) -> list[str]:
+    """The shell reads the file, because only its owner can."""
+    source = f"< {shlex.quote(str(file))}"
+    lines = [f"The dump is in {file}. To load it, run this on the primary:"]
+    if has_tables:
+        load = f"sudo -u postgres pg_restore --single-transaction --dbname={shlex.quote(_connection_string(database))}"
+        lines.append(f"  if it was dropped:  {load} {source}")
+        lines.append(f"  if it was emptied:  {load} --data-only {source}")
+    else:
+        lines.append(f"  if it was dropped:  sudo -u postgres pg_restore --exit-on-error --create --dbname=postgres {source}")
+    lines.append(f"  to pick out rows:   sudo -u postgres createdb restored && sudo -u postgres pg_restore --dbname=restored {source}")
+    return lines
+
+
+def _connection_string(database: str) -> str:
+    """Libpq reads an argument with an equals sign as a connection string."""
+    return "dbname='" + database.replace("\\", "\\\\").replace("'", "\\'") + "'" if "=" in database else database

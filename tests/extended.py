@@ -92,6 +92,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_restore.py::test_a_restore_that_cannot",
         "integration/test_restore.py::test_restores_",
         "integration/test_restore.py::test_the_drill",
+        "integration/test_restore_dump.py::test_a_damaged",
         "integration/test_stage.py",
         "integration/test_stage_accidents.py",
     ),

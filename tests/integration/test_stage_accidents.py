@@ -11,8 +11,9 @@ import pytest
 from actions.base import ActionError
 from actions.instance import Login
 from actions.postgres.passwords import is_stored_as
+from actions.postgres.restore_attempts import restore_best
 from actions.postgres.restore_source import Search, find_source
-from actions.postgres.restore_target import Target
+from actions.postgres.restore_target import Target, parse_target
 from actions.postgres.stage_integrity import check_integrity
 from actions.postgres.stage_repair import StagedCopy, missing_roles, restore_readable, set_logins
 from tests.integration.test_stage import Scene, scene
@@ -91,6 +92,31 @@ async def test_a_migration_that_is_open_at_the_target_is_rolled_back(scene: Scen
         await session.rows(statement)
     await restore_to(scene, target_wall_s)
     assert await scene.stage.rows("SELECT n FROM t", timeout_s=10) == [(1,)]
+
+
+async def test_each_kind_of_target_is_found_behind_a_newer_backup(scene: Scene) -> None:
+    await scene.insert(1)
+    await scene.back_up()
+    label = (await scene.stanza.info(1)).backups[-1].label
+    await scene.insert(2)
+    scene.sql("SELECT pg_create_restore_point('it''s safe')")
+    await scene.insert(3)
+    lsn = scene.sql("SELECT pg_current_wal_insert_lsn()")
+    await scene.insert(4)
+    await scene.insert(5)
+    xid = scene.sql("SELECT xmin FROM t WHERE n = 5")
+    await scene.back_up()
+    await scene.insert(6)
+
+    async def newest_row(text: str) -> object:
+        search = Search(parse_target(text), timeline=scene.history)
+        await restore_best(scene.stage, search, await find_source(scene.stanza, search), 0, lambda _: None)
+        return await scene.staged("SELECT max(n) FROM t")
+
+    targets = (label, "name:it's safe", lsn, f"before-xid:{xid}", f"xid:{xid}")
+    assert [await newest_row(text) for text in targets] == [1, 2, 3, 4, 5]
+    with pytest.raises(ActionError, match=label):
+        await newest_row("name:never created")
 
 
 async def test_roles_get_their_present_passwords(scene: Scene) -> None:

@@ -80,7 +80,7 @@ class BackedUpGroup:
 
 @asynccontextmanager
 async def backed_up_group(
-    bin_dir: Path, repositories: Repositories, backups: Mapping[str, object] | None = None, **more: object
+    bin_dir: Path, repositories: Repositories, backups: Mapping[str, object] | None = None, *, has_templates: bool = False, **more: object
 ) -> AsyncIterator[BackedUpGroup]:
     """The stanza exists, but has no backup. `backups` is added to that section, and `more` to the group's."""
 
@@ -90,7 +90,8 @@ async def backed_up_group(
         server.write_config()
 
     section = {"pgbackrest": {"config": f"{repositories.directory}/{{node}}.conf"}, "schedules": [], **(backups or {})}
-    async with running_group(ClusterOptions(bin_dir, PATIENT, {"backups": section, **more}, adjust_server=adjust)) as group:
+    options = ClusterOptions(bin_dir, PATIENT, {"backups": section, **more}, adjust_server=adjust, has_templates=has_templates)
+    async with running_group(options) as group:
         ready = BackedUpGroup(group, repositories)
         await ready.run("backup", "setup", "main", "--node", group.leader)
         await asyncio.to_thread(ready.server(group.leader).psql, "CREATE TABLE t (n int)")

@@ -38,6 +38,8 @@ class ClusterOptions:
     """Where the others reach a member's Postgres, on its own port, when not directly (a relay)."""
     adjust_server: Callable[[str, PostgresServer], None] = lambda _name, _server: None
     """Called for each member's stopped server, before the agents start."""
+    has_templates: bool = False
+    """Keep template0 and template1, which makes the start slower."""
 
 
 class Cluster(demo_cluster.Cluster):
@@ -48,7 +50,10 @@ class Cluster(demo_cluster.Cluster):
         self.options, self.environment = options, options.environment
 
     def _make_data(self, server: PostgresServer) -> None:
-        copy_new_cluster(server)
+        if self.options.has_templates:
+            super()._make_data(server)
+        else:
+            copy_new_cluster(server)
 
     def _configuration(self, secrets: Path) -> dict[str, Any]:
         tree: dict[str, Any] = super()._configuration(secrets)

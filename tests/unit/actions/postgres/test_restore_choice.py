@@ -8,7 +8,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.postgres.archive_history import Backup, History, history_name, last_restore_wall_s, segment_name
-from actions.postgres.restore_choice import choose_history, choose_source, most_complete
+from actions.postgres.restore_choice import candidate_timelines, choose_history, choose_source, most_complete
 from actions.postgres.restore_target import Target
 
 SIZE = 1 << 24
@@ -72,6 +72,35 @@ def test_a_lost_groups_timeline_is_not_guessed(old_segments: tuple[int, ...], fo
             choose_history(*arguments)
     else:
         assert choose_history(*arguments).timeline == expected
+
+
+@pytest.mark.parametrize(
+    ("old_segments", "began_wall_s", "expected"),
+    [((2, 3), 0, (2,)), ((2, 3, 4, 5), 560, (2,)), ((2, 3, 4, 5), 400, (1, 2))],
+    ids=["a failover with a repaired hole", "a restore", "a rehearsal beside production"],
+)
+def test_a_timeline_before_the_newest_backup_counts_if_it_has_continued(old_segments: tuple, began_wall_s: int, expected: tuple) -> None:
+    archived = archive(t1=old_segments, t2=(4, 5)) | {history_name(2): began_wall_s}
+    assert candidate_timelines([backup(2), backup(5, timeline=2)], archived) == expected
+
+
+@pytest.mark.parametrize(
+    ("lsn", "expected"),
+    [
+        (2 * SIZE, "before"),
+        (3 * SIZE + 8, "b2"),
+        (5 * SIZE + 8, segment_name(1, 4, SIZE)),
+        (6 * SIZE + 240, "b6"),
+        (8 * SIZE, "lack"),
+    ],
+)
+def test_the_backup_for_an_lsn(lsn: int, expected: str) -> None:
+    arguments = (1, [backup(2), backup(6)], archive(t1=(2, 3, 5, 6, 7)), History(1), Target(lsn=lsn))
+    if len(expected) > 2:
+        with pytest.raises(ActionError, match=expected):
+            choose_source(*arguments)
+    else:
+        assert choose_source(*arguments).backup.label == expected
 
 
 def test_a_damaged_backup_is_used_only_if_it_is_named() -> None:

@@ -13,6 +13,7 @@ from agent.configuration.model import Group
 from agent.configuration.schedules import zone_named
 
 DRILL_WITHIN_S = 3600.0
+LONGEST_CLOCK_CHANGE_S = 7200
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,9 +37,9 @@ class Schedule:
     def around(self, wall_s: float) -> tuple[int, float]:
         """The latest scheduled time up to `wall_s` (0 if there is none), and the first one after it."""
         zone, now_s = zone_named(self.timezone), math.floor(wall_s)
-        earlier = CronSim(self.cron, datetime.fromtimestamp(now_s + 1, zone), reverse=True)
+        earlier = CronSim(self.cron, datetime.fromtimestamp(now_s + LONGEST_CLOCK_CHANGE_S + 1, zone), reverse=True)
         later = CronSim(self.cron, datetime.fromtimestamp(now_s, zone))
-        # In the hour that repeats when daylight saving time ends, the first result can lie on the wrong side.
+        # In the hour that repeats when daylight saving time ends, a search that starts there skips times, or gives one on the wrong side.
         latest = next((int(time.timestamp()) for time in earlier if time.timestamp() <= now_s), 0)
         return latest, next((time.timestamp() for time in later if time.timestamp() > now_s), math.inf)
 

@@ -18,6 +18,8 @@ def unix(text: str) -> int:
     [
         ("30 2 * * *", "2027-03-27T12:00Z", ["2027-03-27T02:30+01", "2027-03-28T03:00+02", "2027-03-29T02:30+02"]),
         ("30 2 * * *", "2027-10-30T12:00Z", ["2027-10-30T02:30+02", "2027-10-31T02:30+02", "2027-11-01T02:30+01"]),
+        ("*/30 2 * * *", "2027-03-27T00:00Z", ["2027-03-26T02:30+01", "2027-03-27T02:00+01", "2027-03-27T02:30+01"]),
+        ("*/60 2 * * *", "2027-10-30T12:00Z", ["2027-10-30T02:00+02", "2027-10-31T02:00+02", "2027-10-31T02:00+01", "2027-11-01T02:00+01"]),
         ("0 10 * * 3#1", "2027-01-05T12:00Z", ["2026-12-02T10:00+01", "2027-01-06T10:00+01"]),
     ],
 )
@@ -28,6 +30,7 @@ def test_every_moment_belongs_to_one_scheduled_time(cron: str, start: str, times
         assert latest <= wall_s < following
         assert schedule.around(following)[0] == following
         seen.append(latest)
+    assert seen == sorted(seen)
     assert list(dict.fromkeys(seen)) == [unix(time) for time in times]
 
 

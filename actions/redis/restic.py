@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import pwd
 import re
@@ -33,6 +34,7 @@ LOCKED_DELAY_S = 3.0
 PASSWORDS = ("RESTIC_PASSWORD", "RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD_COMMAND")
 _ASSIGNMENT = re.compile(r"(?:export +)?([A-Za-z_][A-Za-z0-9_]*)=([^\0]*)")
 _SECRET_NAME = re.compile(r"(PASSWORD|SECRET|KEY|TOKEN|SAS)$")
+_CAUSE = re.compile(r"^(Fatal|ignoring error for \S+): ")
 _URL_LOGIN = re.compile(r"(?<=://)[^/\s]*@")
 
 
@@ -148,7 +150,8 @@ class Restic:
             defaults["HOME"] = pwd.getpwuid(programs.rights_of(self.instance).get("user", os.geteuid())).pw_dir
         except KeyError:
             defaults["HOME"] = "/"
-        return {**defaults, **self.variables(), "TZ": "UTC", "RESTIC_REPOSITORY": self.repositories[number - 1]}
+        repository = {"RESTIC_REPOSITORY": self.repositories[number - 1], "RESTIC_REPOSITORY_FILE": ""}
+        return {**defaults, **self.variables(), "TZ": "UTC", **repository}
 
     async def _run(
         self,
@@ -193,9 +196,20 @@ def parse_variables(text: str) -> dict[str, str]:
 
 def failure_in(output: str, environment: Mapping[str, str]) -> str:
     """The line that says what went wrong, without secrets."""
-    lines = [line for line in output[-programs.OUTPUT_BYTES :].splitlines() if line.strip()] or ["it printed nothing"]
-    line = next((each for each in lines if "Fatal: " in each or "already locked" in each), lines[-1]).removeprefix("Fatal: ")
+    text = "\n".join(map(_message_in, output[-programs.OUTPUT_BYTES :].splitlines()))
+    lines = [line for line in text.splitlines() if line.strip()] or ["it printed nothing"]
+    line = next((each for each in lines if _CAUSE.match(each) or "Fatal: " in each or "already locked" in each), lines[-1])
+    line = _CAUSE.sub("", line)
     for name, value in environment.items():
         if value and _SECRET_NAME.search(name):
             line = line.replace(value, "***")
     return clean(_URL_LOGIN.sub("***@", line), 300)
+
+
+def _message_in(line: str) -> str:
+    """With --json, newer versions of restic print an error as an object."""
+    try:
+        document = json.loads(line)
+        return str(document.get("error", document)["message"])
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        return line

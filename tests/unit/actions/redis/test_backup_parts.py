@@ -74,6 +74,19 @@ def test_a_failure_shows_no_secret() -> None:
     assert failure_in(output, {"AWS_SECRET_ACCESS_KEY": "s3cret"}) == "Head https://***@example.test/config with ***: refused"
 
 
+@pytest.mark.parametrize(
+    ("output", "failure"),
+    [
+        (json.dumps({"message_type": "exit_error", "code": 1, "message": 'Fatal: no key a"<b\nIs there a repository?'}), "no key ***"),
+        (json.dumps({"message_type": "error", "error": {"message": "disk full"}, "during": "archival"}), "disk full"),
+        ("ignoring error for /dump.rdb: bad blob\nignoring error for /dump.rdb: lchown\nFatal: There were 2 errors\n", "bad blob"),
+        ('{"message": 1', '{"message": 1'),
+    ],
+)
+def test_a_failure_is_plain_text(output: str, failure: str) -> None:
+    assert failure_in(output, {"B2_ACCOUNT_KEY": 'a"<b'}) == failure
+
+
 def test_included_files_decide_what_redis_loads(tmp_path: Path) -> None:
     (tmp_path / "local.inc").write_text('APPENDONLY yes\ndbfilename "my dump.rdb"\nrequirepass it\'s\n')
     found = persistence_of(instance_in(tmp_path, f"appendonly no\n# dbfilename old\ninclude {tmp_path}/*.inc\n"))

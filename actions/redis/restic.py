@@ -8,7 +8,8 @@ import os
 import pwd
 import re
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+import tempfile
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -16,13 +17,14 @@ from pathlib import Path
 from actions.base import ActionError, ActionTimeout
 from actions.program import Tail
 from actions.redis import programs
+from actions.redis.catalog import Catalog
 from actions.redis.instance import RedisInstance
-from actions.redis.snapshots import TAG, Snapshot, newest_until, parse_listing
+from actions.redis.snapshots import TAG, Entry, Snapshot, parse_listing, parse_unreadable
 from agent.toolkit.files import open_without_waiting
-from agent.toolkit.time_text import format_time
 from agent.toolkit.words import clean, reason_of
 
 FILE_NAME = "dump.rdb"
+NOTE_NAME = "restore.txt"
 CACHE = "quorate.restic-cache"
 READ_S = 60.0
 TRANSFER_S = 3600.0
@@ -46,6 +48,10 @@ class Locked(ActionError):
     """Another restic process holds a conflicting lock, or did when it was killed."""
 
 
+class FetchFailed(ActionError):
+    """restic could not produce a snapshot's file."""
+
+
 @dataclass(frozen=True, slots=True)
 class Restic:
     """A group's repositories, numbered from 1, as one member uses them. Every method has a deadline, and raises ActionError."""
@@ -54,6 +60,8 @@ class Restic:
     group: str
     repositories: tuple[str, ...]
     env_file: Path
+    members: frozenset[str]
+    """The `member_tag` of each member."""
 
     def numbers(self, only: int | None = None) -> tuple[int, ...]:
         numbers = tuple(range(1, len(self.repositories) + 1))
@@ -79,65 +87,72 @@ class Restic:
     async def initialise(self, number: int) -> None:
         """Create the repository, unless it exists."""
         try:
-            await self.snapshots(number)
+            await self.identity(number)
         except NoRepository:
             await self._run(number, ("init",), READ_S)
 
-    async def snapshots(self, number: int) -> tuple[Snapshot, ...]:
-        """Oldest first."""
+    async def identity(self, number: int) -> str:
+        """The random ID that the repository got when it was created."""
+        if match := re.search(r'"id": *"([0-9a-f]{64})"', await self._run(number, ("cat", "config", "--no-lock"), READ_S)):
+            return match[1]
+        raise ActionError("restic printed no ID for the repository")
+
+    async def catalog(self, number: int) -> Catalog:
         arguments = ("snapshots", "--json", "--no-lock", f"--host={self.group}", f"--tag={TAG}")
         output = await self._run(number, arguments, READ_S, output_bytes=LISTING_BYTES)
         try:
-            return await asyncio.to_thread(parse_listing, output)
+            return await asyncio.to_thread(lambda: Catalog(parse_listing(output), parse_unreadable(output)))
         except ValueError:
             raise ActionError("restic's list of snapshots is invalid or too long; delete old ones with `restic forget`") from None
 
-    async def find(self, only: int | None, target_wall_s: float | None, on_skip: Callable[[str], None]) -> tuple[int, Snapshot]:
-        """The newest snapshot at or before the target in any repository that can be read, and that repository."""
-        await asyncio.to_thread(lambda: (self.program(), self.variables()))
+    def require_lineage(self, catalog: Catalog) -> str:
+        """The lineage in which this group writes."""
+        if (lineage := catalog.lineage_of(self.members)) is not None:
+            return lineage
+        newest = (catalog.snapshots or catalog.entries)[-1].snapshot
+        raise ActionError(
+            f"it belongs to another group named {self.group}, with other members. If this group is a copy, give it repositories of its own."
+            f" If it replaces that group, run on this repository: restic tag --add member={min(self.members)} {newest.label}"
+        )
 
-        async def search(number: int) -> tuple[int, Snapshot] | str:
-            try:
-                snapshots = await self.snapshots(number)
-            except ActionError as error:
-                return f"repository {number}: {error}"
-            if (found := newest_until(snapshots, target_wall_s)) is not None:
-                return number, found
-            if not snapshots:
-                return f"repository {number} has no snapshot of {self.group}"
-            return f"repository {number} has no snapshot at or before the target; its oldest is of {format_time(snapshots[0].wall_s)}"
-
-        results = await asyncio.gather(*map(search, self.numbers(only)))
-        problems, candidates = [each for each in results if isinstance(each, str)], [each for each in results if not isinstance(each, str)]
-        if not candidates:
-            raise ActionError(". ".join(problems))
-        for problem in problems:
-            on_skip(problem)
-        return max(candidates, key=lambda each: each[1].wall_s)
-
-    async def store(self, number: int, file: Path, snapshot: Snapshot) -> Snapshot:
+    async def store(self, number: int, file: Path, entry: Entry) -> Snapshot:
         """The snapshot with its ID in this repository."""
-        time = datetime.fromtimestamp(snapshot.wall_s, UTC).strftime("%Y-%m-%d %H:%M:%S")
-        source = ("--stdin", f"--stdin-filename={FILE_NAME}", f"--host={self.group}", f"--tag={snapshot.tags}", f"--time={time}")
-        output = await self._run_with_lock(number, ("backup", "--json", "--quiet", *source), file)
+        time = datetime.fromtimestamp(entry.snapshot.wall_s, UTC).strftime("%Y-%m-%d %H:%M:%S")
+        name, timeout_s = (NOTE_NAME, READ_S) if entry.is_restore else (FILE_NAME, TRANSFER_S)
+        source = ("--stdin", f"--stdin-filename={name}", f"--host={self.group}", f"--tag={entry.tags}", f"--time={time}")
+        output = await self._run_with_lock(number, ("backup", "--json", "--quiet", *source), file, timeout_s)
         if (match := re.search(r'"snapshot_id": *"([0-9a-f]+)"', output)) is None:
             raise ActionError("restic reported success, but named no snapshot")
-        return replace(snapshot, identity=match[1])
+        return replace(entry.snapshot, identity=match[1])
+
+    async def store_restore(self, number: int, entry: Entry) -> None:
+        """The note is in the tags, but restic refuses an empty file."""
+        try:
+            with tempfile.NamedTemporaryFile(buffering=0) as file:
+                file.write(b"quorate restored this group at the time of this snapshot.\n")
+                await self.store(number, Path(file.name), entry)
+        except OSError as error:
+            raise ActionError(f"cannot write a temporary file: {reason_of(error)}") from None
 
     async def fetch(self, number: int, snapshot: Snapshot, directory: Path) -> None:
-        """Write FILE_NAME into the directory."""
-        await self._run(number, ("restore", "--no-lock", f"--target={directory}", snapshot.identity), TRANSFER_S)
+        """Write FILE_NAME into the directory. Raises FetchFailed."""
+        try:
+            await self._run(number, ("restore", "--no-lock", f"--target={directory}", snapshot.identity), TRANSFER_S)
+        except ActionError as error:
+            raise FetchFailed(str(error)) from None
 
     async def prune(self, number: int, snapshots: Sequence[Snapshot]) -> None:
         """Delete these snapshots, and the data that only they use."""
         await self._run_with_lock(number, ("forget", "--prune", "--quiet", *(each.identity for each in snapshots[:MAX_FORGOTTEN])))
 
-    async def _run_with_lock(self, number: int, arguments: tuple[str, ...], file: Path = Path(os.devnull)) -> str:
+    async def _run_with_lock(
+        self, number: int, arguments: tuple[str, ...], file: Path = Path(os.devnull), timeout_s: float = TRANSFER_S
+    ) -> str:
         """`unlock` removes only stale locks: those of a dead process on this host, and those that were not refreshed for 30 minutes."""
         for attempt in range(LOCKED_ATTEMPTS):
             with await asyncio.to_thread(file.open, "rb") as stdin:
                 try:
-                    return await self._run(number, arguments, TRANSFER_S, stdin=stdin.fileno())
+                    return await self._run(number, arguments, timeout_s, stdin=stdin.fileno())
                 except Locked as error:
                     locked = error
             await asyncio.sleep(LOCKED_DELAY_S if attempt else 0)

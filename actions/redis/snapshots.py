@@ -1,16 +1,19 @@
-"""Snapshots of Redis in a repository: their metadata, which one to restore, and which to delete. Pure."""
+"""Snapshots of Redis in a repository: their metadata, and when they expire. Pure."""
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Annotated, ClassVar
 
 DAY_S = 86400.0
 TAG = "quorate"
+FIRST_LINEAGE = "first"
+_NAME_TAG = re.compile(r"(member|lineage|parent)=([0-9a-z]{1,32})")
 _NUMBER_TAG = re.compile(r"(keys|bytes|memory)=(\d{1,19})", re.ASCII)
 _ID = re.compile(r"[0-9a-f]{64}")
 
@@ -37,20 +40,61 @@ class Snapshot:
     def tags(self) -> str:
         return f"{TAG},keys={self.keys},bytes={self.size_bytes},memory={self.memory_bytes}"
 
+    def has_content_of(self, other: Snapshot) -> bool:
+        return replace(self, identity="") == replace(other, identity="")
 
-def parse_listing(output: str) -> tuple[Snapshot, ...]:
-    """From `restic snapshots --json`, oldest first. Snapshots that quorate did not take are left out. Raises ValueError."""
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """What restic stores as a snapshot: an RDB file, or the note of a restore. Release 0.2.0 ignores a note, and the tags added here."""
+
+    snapshot: Snapshot
+    """Of a note, only the time and the ID."""
+    members: frozenset[str] = frozenset()
+    """The `member_tag` of each member of the group that stored it."""
+    lineage: str = FIRST_LINEAGE
+    is_restore: bool = False
+    parent: str | None = None
+    """On the note that begins a lineage: the lineage of the restored snapshot."""
+
+    @property
+    def is_of_successor(self) -> bool:
+        return self.lineage != FIRST_LINEAGE
+
+    @property
+    def tags(self) -> str:
+        content = f"{TAG},restore" if self.is_restore else self.snapshot.tags
+        parent = () if self.parent is None else (f"parent={self.parent}",)
+        return ",".join((content, f"lineage={self.lineage}", *parent, *(f"member={each}" for each in sorted(self.members))))
+
+
+def member_tag(name: str, address: str, port: int) -> str:
+    return hashlib.sha256(f"{name}@{address}:{port}".encode()).hexdigest()[:12]
+
+
+def parse_listing(output: str) -> tuple[Entry, ...]:
+    """From `restic snapshots --json`, oldest first. What quorate did not store is left out. Raises ValueError."""
     listing = next((line for line in reversed(output.splitlines()) if line.startswith(("[", "null"))), "")
     found = []
     try:
-        for entry in json.loads(listing) or ():
-            tags = {match[1]: int(match[2]) for tag in entry.get("tags") or () if (match := _NUMBER_TAG.fullmatch(tag))}
-            if len(tags) == 3 and _ID.fullmatch(entry["id"]):
-                wall_s = datetime.fromisoformat(entry["time"]).timestamp()
-                found.append(Snapshot(wall_s, tags["keys"], tags["bytes"], tags["memory"], entry["id"]))
+        for item in json.loads(listing) or ():
+            tags = item.get("tags") or ()
+            numbers = {match[1]: int(match[2]) for tag in tags if (match := _NUMBER_TAG.fullmatch(tag))}
+            if (len(numbers) == 3 or "restore" in tags) and _ID.fullmatch(item["id"]):
+                wall_s = datetime.fromisoformat(item["time"]).timestamp()
+                snapshot = Snapshot(wall_s, numbers.get("keys", 0), numbers.get("bytes", 0), numbers.get("memory", 0), item["id"])
+                pairs = [(match[1], match[2]) for tag in tags if (match := _NAME_TAG.fullmatch(tag))]
+                members, names = frozenset(value for name, value in pairs if name == "member"), dict(pairs)
+                found.append(Entry(snapshot, members, names.get("lineage", FIRST_LINEAGE), len(numbers) < 3, names.get("parent")))
     except (TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         raise ValueError(f"unexpected {type(error).__name__}") from None
-    return tuple(sorted(found, key=lambda each: each.wall_s))
+    return tuple(sorted(found, key=lambda each: (each.snapshot.wall_s, each.is_restore)))
+
+
+def parse_unreadable(output: str) -> tuple[str, ...]:
+    """The labels that `restic snapshots` has left out of its list, although it succeeds. A file that was just pruned does not count."""
+    found = re.findall(r'^(?:could not load snapshot |Ignoring ")([0-9a-f]{8})(.*)', output, re.MULTILINE)
+    return tuple(sorted({label for label, cause in found if not re.search(r"no such file|not exist|not found", cause, re.IGNORECASE)}))
 
 
 def parse_check(output: str, size_bytes: int) -> Snapshot:
@@ -61,10 +105,6 @@ def parse_check(output: str, size_bytes: int) -> Snapshot:
         raise ValueError("the time, the number of keys or the memory is missing")
     created_s, keys, memory_bytes = numbers
     return Snapshot(created_s + 1.0, keys, size_bytes, memory_bytes)  # Redis rounds the time down
-
-
-def newest_until(snapshots: Sequence[Snapshot], target_wall_s: float | None) -> Snapshot | None:
-    return next((each for each in reversed(snapshots) if target_wall_s is None or each.wall_s <= target_wall_s), None)
 
 
 def expired(snapshots: Sequence[Snapshot], keep_s: float, newest_wall_s: float) -> tuple[Snapshot, ...]:

@@ -5,26 +5,32 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from actions.base import ActionError
 from actions.redis.instance import Address, RedisInstance
 from actions.redis.persistence import persistence_of
 from actions.redis.process import processes_of
 from actions.redis.replaced_data import install
+from actions.redis.restic import Restic
+from actions.redis.restore_choice import Search, Source
 from actions.redis.session import RedisRefused, connected
 from actions.redis.stage import FINISHED_COPIES, Stage
 from agent.configuration.model import Configuration
 from agent.decision.lease import lease_key
 from agent.engines.redis.adapter import address_of
 from agent.engines.redis.backups import restic_of
+from agent.jobs.redis.sources import fetch_intact, find_source, note_restore, read_catalogs
 from agent.setup.first_postgres import ask_coordinator
 from agent.setup.from_backup import Request, alone, next_step, progress_lines
+from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 from agent.toolkit.mounts import missing_mount
-from agent.toolkit.time_text import format_time
 from agent.toolkit.words import counted
 
 ANSWER_S = 3.0
+AS_COPY = "This copy does not write to the repositories. Give it repositories of its own, or remove its backups section"
+AS_SUCCESSOR = "This group continues the backups. If the original group is still running, do not start this one, and use --copy instead"
 INSTEAD = "To restore a running group, use `quorate restore`"
 
 
@@ -33,8 +39,11 @@ async def create(configuration: Configuration, group: str, node: str, request: R
     members = configuration.groups[group].members
     if node not in members:
         raise UsageError(f"{node} is not a member of {group}; run this command on one of {', '.join(members)}")
-    if request.timeline is not None or request.backup is not None:
-        raise UsageError("--timeline and --backup apply only to Postgres; leave them out")
+    if request.timeline is not None:
+        raise UsageError("--timeline applies only to Postgres; leave it out")
+    if request.backup is not None and request.target_wall_s is not None:
+        raise UsageError("--backup and --to both choose the snapshot; leave one of them out")
+    search = Search(request.repository, request.target_wall_s, request.backup, is_new_group=True)
     try:
         restic = restic_of(configuration, group, node)
         instance, progress = restic.instance, progress_lines(tell)
@@ -43,19 +52,43 @@ async def create(configuration: Configuration, group: str, node: str, request: R
         key = lease_key(group)
         has_lease = bool(await ask_coordinator(configuration, group, lambda entries: key if key in entries else "", tell))
         with alone(instance.data_dir):
-            number, snapshot = await restic.find(request.repository, request.target_wall_s, tell)
+            if request.is_copy:
+                await _require_other_owner(restic)
+            source = await find_source(configuration, restic, search, tell)
             stage = Stage(restic, instance.data_dir / "quorate-restore")
             try:
-                await stage.fetch(number, snapshot, progress, copies=FINISHED_COPIES)
-                await stage.finish(snapshot, progress)
+                fetch = partial(stage.fetch, progress=progress, copies=FINISHED_COPIES)
+                source = await fetch_intact(restic, source, request.repository, fetch, tell)
+                await stage.finish(source.snapshot, progress)
                 await _require_no_data(instance, others)  # again, because a restore takes long
                 await asyncio.to_thread(install, instance, stage.finished)
             finally:
                 await stage.discard()
+            if not request.is_copy:
+                await _take_over(restic, source, tell)
     except (ActionError, OSError) as error:
         raise QuorateError(f"cannot restore {group} on {node}: {error}") from None
-    restored = f"restored snapshot {snapshot.label} of {format_time(snapshot.wall_s)} ({counted(snapshot.keys, 'key')})"
-    return f"{restored} from repository {number} into {instance.data_dir}\n{next_step(group, node, has_lease=has_lease)}"
+    role = AS_COPY if request.is_copy else AS_SUCCESSOR
+    restored = f"restored {source} into {instance.data_dir} ({counted(source.snapshot.keys, 'key')})"
+    return f"{restored}\n{role}\n{next_step(group, node, has_lease=has_lease)}"
+
+
+async def _require_other_owner(restic: Restic) -> None:
+    """Nothing marks a copy as one. Its agents stay out of a repository because that names other members."""
+    for number, catalog in (await read_catalogs(restic))[0].items():
+        if catalog.lineage_naming(restic.members) is not None:
+            cause = "it names one of these members as its owner. Give the copy other addresses or ports"
+        elif catalog.lineage_of(restic.members) is not None:
+            cause = "it names no owner yet. Take a backup of the original group with this version of quorate"
+        else:
+            continue
+        raise ActionError(f"--copy cannot keep this group from writing to repository {number}, because {cause}")
+
+
+async def _take_over(restic: Restic, source: Source, tell: Callable[[str], None]) -> None:
+    clock = SystemClock()
+    lineage = clock.nonce()
+    await note_restore(restic, lambda catalog: catalog.continuation(source.entry, restic.members, lineage, clock.wall_s()), tell)
 
 
 async def _require_no_data(instance: RedisInstance, others: Mapping[str, Address]) -> None:

@@ -6,7 +6,10 @@ import asyncio
 import json
 import signal
 import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,10 +23,12 @@ from actions.redis.instance import Address, RedisInstance
 from actions.redis.lifecycle import Start
 from actions.redis.restic import Restic
 from actions.redis.session import RedisRefused, connected
-from actions.redis.snapshots import Snapshot
+from actions.redis.snapshots import Snapshot, member_tag
 from agent.configuration.instances import Redis, RedisTls
 from agent.configuration.redis_tls import redis_context
 from agent.demo import client
+from agent.jobs.redis.sources import read_catalogs
+from agent.reporting.group_status import has_primary
 from agent.toolkit.time_text import format_time
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
@@ -43,6 +48,22 @@ async def back_up(group: RedisGroup, value: str) -> Any:
 
 async def leaves_nothing(group: RedisGroup) -> None:
     await eventually_async(lambda: not list(group.folder.glob("r?/quorate-job-*")), what="the staged copies are deleted")
+
+
+async def backup_check(group: RedisGroup, expected: str, labels: list[str]) -> None:
+    """Wait for this status, with these snapshots that the group can use in repository 1."""
+
+    async def is_reported() -> bool:
+        status = await client.ask_status(group.api["r1"])
+        found = [] if status is None else [(each.status, repository) for each in status.backups for repository in each.repositories[:1]]
+        return [(state, [b.label for b in repository.backups if b.is_usable]) for state, repository in found] == [(expected, labels)]
+
+    await eventually_async(is_reported, what=f"the backup check is {expected} with {labels}")
+
+
+async def accepts_jobs(group: RedisGroup) -> bool:
+    documents = [await client.ask_status(address) for address in group.api.values()]
+    return all(each is not None and any(map(has_primary, each.groups)) for each in documents)
 
 
 async def test_append_only(tmp_path: Path) -> None:
@@ -171,20 +192,14 @@ async def test_retention_after_a_killed_restic(tmp_path: Path) -> None:
         new = await back_up(group, "new")
         left = {each["hostname"]: each["id"] for each in reversed(json.loads(repositories.run("snapshots", "--json")))}
         assert (set(left), left["cache"][:8]) == ({"cache", "other"}, new["identity"][:8])
-
-        async def is_healthy() -> bool:
-            status = await client.ask_status(group.api["r1"])
-            found = [] if status is None else [(each.status, each.repositories) for each in status.backups]
-            return [(state, [b.label for r in repos for b in r.backups]) for state, repos in found] == [("healthy", [left["cache"][:8]])]
-
-        await eventually_async(is_healthy, what="the backup check shows the snapshot")
+        await backup_check(group, "healthy", [left["cache"][:8]])
 
 
 async def test_missing_restic(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     instance = RedisInstance(node="r1", data_dir=tmp_path, log_file=tmp_path, config_file=tmp_path, local=Address("", 0))
     with pytest.raises(ActionError, match=r"^restic is not installed on r1"):
-        await Restic(instance, "cache", (str(tmp_path),), tmp_path / "restic.env").find(None, None, print)
+        await read_catalogs(Restic(instance, "cache", (str(tmp_path),), tmp_path / "restic.env", frozenset()))
 
 
 async def test_an_empty_snapshot_then_a_failover(tmp_path: Path) -> None:
@@ -219,3 +234,124 @@ async def test_a_snapshot_over_tls(tmp_path: Path) -> None:
         await member.ask("MSET", "a", 1, "b", 2)
         snapshot = await dump(member.instance, tls.client_tls, tmp_path / "dump.rdb")
     assert (snapshot.keys, snapshot.size_bytes) == (2, (tmp_path / "dump.rdb").stat().st_size)
+
+
+async def test_a_second_restore_finds_every_snapshot(tmp_path: Path) -> None:
+    repositories = ResticRepositories(tmp_path)
+    with repositories.env_file.open("a") as file:
+        file.write(f"RESTIC_REPOSITORY_FILE={tmp_path}/absent\n")
+    async with running_redis_group(require_part("Redis"), tmp_path, keys=repositories.keys(keep="30d")) as group:
+        await quorate(group, "backup", "setup", "cache", "--node", "r1")
+        first = await back_up(group, "wanted")
+        old = repositories.store_as_first_release(repositories.run("dump", "latest", "dump.rdb"), "2020-01-01 00:00:00")
+        await replicate(group, "regretted")
+        await quorate(group, "restore", "cache", *CONFIRMED)
+        last = await back_up(group, "regretted")
+        labels = repositories.labels()
+        assert (len(labels), labels[:2]) == (4, [old, first["identity"][:8]])
+
+        await backup_check(group, "healthy", labels)
+        for words, label in (((), last["identity"][:8]), (("--backup", old), old), (("--to", "2021-01-01 00:00Z"), old)):
+            plan = await quorate(group, "restore", "cache", "--dry-run", *words)
+            assert [each for each in labels if each in plan] == [label]
+        assert (await document(group, "restore", "cache", "--backup", "0" * 8, *CONFIRMED, code=1))["outcome"] == "refused"
+        job = await document(group, "restore", "cache", "--backup", old, *CONFIRMED)
+        assert job["results"]["snapshot"]["identity"][:8] == old
+        await everybody_has(group, "wanted")
+
+
+async def test_a_damaged_snapshot(tmp_path: Path) -> None:
+    repositories = ResticRepositories(tmp_path, 2)
+    async with running_redis_group(require_part("Redis"), tmp_path, keys=repositories.keys()) as group:
+        await quorate(group, "backup", "setup", "cache", "--node", "r1")
+        await back_up(group, "older")
+        wanted = await back_up(group, "wanted")
+        await replicate(group, "present")
+        repositories.damage("data/*/*")
+        assert (await document(group, "restore", "cache", "--repo", "1", *CONFIRMED, code=1))["outcome"] == "refused"
+        assert (await document(group, "drill", "cache", "restore", code=1))["outcome"] == "failed"
+        await everybody_has(group, "present")
+
+        twin = repositories.labels(2)[-1]
+        results = (await document(group, "restore", "cache", "--backup", wanted["identity"][:8], *CONFIRMED))["results"]
+        assert (results["repo"], results["snapshot"]["identity"][:8]) == (2, twin)
+        await everybody_has(group, "wanted")
+
+
+async def test_damaged_metadata_does_not_silently_select_an_older_snapshot(tmp_path: Path) -> None:
+    """restic leaves such a snapshot out of its list, and exits with 0."""
+    repositories = ResticRepositories(tmp_path)
+    repositories.run("init")
+    labels = [repositories.store_as_first_release(b"data", f"2020-01-0{day} 00:00:00") for day in (1, 2)]
+    repositories.damage(f"snapshots/{labels[1]}*")
+    group = RedisGroup(require_part("Redis"), tmp_path, {}, repositories.keys())
+    refusal = await quorate(group, "create", "cache", "--from-backup", "--node", "r1", code=1)
+    assert (labels[1] in refusal, refusal.split()[-2:]) == (True, ["--backup", labels[0]])
+
+
+async def test_copies_leave_production_alone(tmp_path: Path) -> None:
+    """Every group has other ports. The copies keep nothing, so they would delete every snapshot that they could."""
+    repositories = ResticRepositories(tmp_path)
+
+    def hosts(name: str) -> RedisGroup:
+        (tmp_path / name).mkdir()
+        return RedisGroup(require_part("Redis"), tmp_path / name, {}, repositories.keys(keep="1s"))
+
+    @asynccontextmanager
+    async def created(group: RedisGroup, value: str, *words: str) -> AsyncIterator[RedisGroup]:
+        await quorate(group, "create", "cache", "--from-backup", "--node", "r1", *words)
+        try:
+            group.start()
+            await group.whole()
+            await everybody_has(group, value)
+            await eventually_async(partial(accepts_jobs, group), what="every agent knows the primary")
+            yield group
+        finally:
+            await group.close()
+
+    (tmp_path / "p").mkdir()
+    async with running_redis_group(require_part("Redis"), tmp_path / "p", keys=repositories.keys()) as production:
+        await quorate(production, "backup", "setup", "cache", "--node", "r1")
+        await back_up(production, "first")
+        own, files = repositories.labels(), repositories.files()
+        async with created(hosts("c"), "first", "--copy") as copy:
+            assert (await document(copy, "backup", "run", "cache", code=1))["outcome"] == "failed"
+            await backup_check(copy, "unhealthy", [])
+        assert repositories.files() == files
+
+        async with created(hosts("r"), "first") as rehearsal:
+            own.append((await back_up(production, "second"))["identity"][:8])
+            other = (await back_up(rehearsal, "rehearsed"))["identity"][:8]
+        assert repositories.labels() == [*own, other]
+        await quorate(production, "restore", "cache", "--backup", other, *CONFIRMED, code=1)
+        await quorate(production, "restore", "cache", *CONFIRMED)
+        await everybody_has(production, "second")
+        own.append(repositories.labels()[-1])
+        await backup_check(production, "degraded", own)
+
+    new = hosts("n")
+    refusal = await quorate(new, "create", "cache", "--from-backup", "--node", "r1", code=1)
+    assert [each for each in repositories.labels() if each in refusal] == [other, own[-1]]
+    async with created(new, "second", "--backup", own[-1]):
+        latest = (await back_up(new, "third"))["identity"][:8]
+    assert repositories.labels() == [*own[:2], other, own[2], latest]
+
+
+async def test_a_repository_of_the_first_release_and_new_addresses(tmp_path: Path) -> None:
+    repositories = ResticRepositories(tmp_path)
+    repositories.run("init")
+    old = repositories.store_as_first_release(b"data", "2020-01-01 00:00:00")
+    (tmp_path / "c").mkdir()
+    copy, files = RedisGroup(require_part("Redis"), tmp_path / "c", {}, repositories.keys()), repositories.files()
+    assert "--copy" in await quorate(copy, "create", "cache", "--from-backup", "--copy", "--node", "r1", code=1)
+    assert repositories.files() == files
+
+    repositories.run("tag", "--add", f"member={member_tag('r1', '192.0.2.1', 6379)}", old)
+    async with running_redis_group(require_part("Redis"), tmp_path, keys=repositories.keys()) as group:
+        await backup_check(group, "unhealthy", [])
+        await eventually_async(partial(accepts_jobs, group), what="every agent knows the primary")
+        remedy = (await document(group, "backup", "run", "cache", code=1))["sentence"].rpartition(": restic ")[2]
+        repositories.run(*remedy.split())
+        new = (await back_up(group, "continued"))["identity"][:8]
+        assert repositories.labels() == [new]  # the old snapshot has become this group's, and has expired
+        await backup_check(group, "healthy", [new])

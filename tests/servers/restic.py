@@ -49,6 +49,28 @@ class ResticRepositories:
         assert done.returncode == 0, done.stderr
         return done.stdout
 
+    def labels(self, number: int = 1) -> list[str]:
+        """Of the snapshots that contain data, oldest first."""
+        listing = json.loads(self.run("snapshots", "--json", "--no-lock", "--path=/dump.rdb", number=number))
+        return [each["id"][:8] for each in sorted(listing, key=lambda each: each["time"])]
+
+    def files(self) -> set[Path]:
+        return {file for path in self.paths for file in path.rglob("*")}
+
+    def store_as_first_release(self, content: bytes, time: str) -> str:
+        """A snapshot of one key in repository 1, with the tags of release 0.2.0. Returns its label."""
+        before, tags = self.labels(), f"--tag=quorate,keys=1,bytes={len(content)},memory=1"
+        self.run("backup", "--stdin", "--stdin-filename=dump.rdb", "--host=cache", tags, f"--time={time}", stdin=content)
+        return next(each for each in self.labels() if each not in before)
+
+    def damage(self, pattern: str, number: int = 1) -> None:
+        """Change one byte in each of these files."""
+        for file in self.paths[number - 1].glob(pattern):
+            content = bytearray(file.read_bytes())
+            content[20] ^= 1
+            file.chmod(0o600)
+            file.write_bytes(content)
+
 
 async def quorate(group: RedisGroup, *words: str, code: int = 0) -> str:
     """A command that must end with this exit code; its output."""

@@ -7,16 +7,19 @@ from collections.abc import Callable
 from functools import partial
 
 from actions.base import ActionError
+from actions.redis.catalog import Catalog
 from actions.redis.programs import companion
 from actions.redis.restic import Restic
-from actions.redis.snapshots import DAY_S, expired
+from actions.redis.snapshots import DAY_S, member_tag
 from agent.configuration.backups import Restic as ResticSection
+from agent.configuration.engine_section import redis_of
 from agent.configuration.model import Configuration
 from agent.engines.backup_tool import BackupTool, Requirement
 from agent.engines.redis.adapter import redis_instance
 from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange
 
 NOT_PRUNED = "expired snapshots have not been deleted; `quorate job show` of the last backup gives the cause"
+FOREIGN = "another group with the same name took it"
 
 
 def restic_section(configuration: Configuration, group: str) -> ResticSection:
@@ -29,8 +32,9 @@ def restic_section(configuration: Configuration, group: str) -> ResticSection:
 
 def restic_of(configuration: Configuration, group: str, node: str) -> Restic:
     """For a member. Raises ActionError."""
-    section = restic_section(configuration, group)
-    return Restic(redis_instance(configuration, group, node), group, section.repositories, section.env_file)
+    section, given = restic_section(configuration, group), configuration.groups[group]
+    members = frozenset(member_tag(name, configuration.nodes[name].address, redis_of(given, name).port) for name in given.members)
+    return Restic(redis_instance(configuration, group, node), group, section.repositories, section.env_file, members)
 
 
 class RedisBackups(BackupTool):
@@ -67,10 +71,29 @@ class RedisBackups(BackupTool):
         return self._restic.numbers()
 
     async def read(self, number: int) -> RepositoryStatus:
-        snapshots, keep_s = await self._restic.snapshots(number), restic_section(self.configuration, self.group).keep
+        catalog = await self._restic.catalog(number)
+        try:
+            lineage, problem = self._restic.require_lineage(catalog), ""
+        except ActionError as error:
+            lineage, problem = None, str(error)
+        own = dict.fromkeys(each.snapshot for each in catalog.restorable(lineage))
         return RepositoryStatus(
             number,
-            backups=tuple(BackupEntry(each.label, "full", each.wall_s, each.wall_s, each.size_bytes) for each in snapshots),
-            restorable=tuple(TimeRange(each.wall_s, each.wall_s) for each in snapshots),
-            warning=NOT_PRUNED if snapshots and expired(snapshots, keep_s + DAY_S, snapshots[-1].wall_s) else "",
+            backups=tuple(
+                BackupEntry(each.label, "full", each.wall_s, each.wall_s, each.size_bytes, "" if each in own else FOREIGN, each in own)
+                for each in (entry.snapshot for entry in catalog.snapshots)
+            ),
+            restorable=tuple(TimeRange(each.wall_s, each.wall_s) for each in own),
+            problem=problem,
+            warning="" if lineage is None else _warning(catalog, lineage, restic_section(self.configuration, self.group).keep),
         )
+
+
+def _warning(catalog: Catalog, lineage: str, keep_s: float) -> str:
+    if catalog.unreadable:
+        return f"snapshot {catalog.unreadable[0]} is damaged; run `restic check`"
+    if (rival := catalog.rival(lineage)) is not None:
+        advice = "Give that group repositories of its own, and delete its snapshots with `restic forget`"
+        return f"another group with the same name has stored snapshot {rival.snapshot.label}. {advice}"
+    own = catalog.restorable(lineage)
+    return NOT_PRUNED if own and catalog.expired(lineage, keep_s, own[-1].snapshot.wall_s - DAY_S) else ""

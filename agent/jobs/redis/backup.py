@@ -11,13 +11,14 @@ from actions.base import ActionError
 from actions.redis.dump import dump, local_info
 from actions.redis.programs import make_private
 from actions.redis.restic import FILE_NAME, TRANSFER_S, Restic
-from actions.redis.snapshots import Snapshot, expired
+from actions.redis.snapshots import Entry, Snapshot
 from agent.configuration.engine_section import redis_of
 from agent.engines.redis.backups import restic_of, restic_section
 from agent.jobs.backups.parameters import BackupParameters
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, Plan
 from agent.jobs.host import Host
 from agent.jobs.record import Place, Step
+from agent.jobs.redis.sharing import sharing_problem
 from agent.jobs.redis.staging import require_backups
 from agent.reporting.group_status import has_primary, is_streaming
 from agent.toolkit.time_text import format_time
@@ -80,7 +81,7 @@ class RedisBackup(Kind[BackupParameters, Results]):
 
 
 async def take_snapshot(
-    host: Host, group: str, context: JobContext[Any], only: int | None = None
+    host: Host, group: str, context: JobContext[Any], only: int | None = None, *, prunes: bool = True
 ) -> tuple[tuple[StoredSnapshot, ...], str]:
     """Back up this member. Returns what was stored, and why the other repositories failed."""
     restic, keep_s = restic_of(host.configuration, group, host.node), restic_section(host.configuration, group).keep
@@ -95,9 +96,14 @@ async def take_snapshot(
     for number in restic.numbers(only):
         context.progress(f"storing the snapshot in repository {number}")
         try:
-            earlier = await restic.snapshots(number)  # this also gives up early on an unreachable repository
-            stored.append(StoredSnapshot(number, await restic.store(number, file, snapshot)))
-            prunable[number] = expired(earlier, keep_s, snapshot.wall_s)
+            catalog = await restic.catalog(number)  # this also gives up early on an unreachable repository
+            lineage = restic.require_lineage(catalog)
+            stored.append(StoredSnapshot(number, await restic.store(number, file, Entry(snapshot, restic.members, lineage))))
+            if snapshot.wall_s < (until_wall_s := catalog.held_until_wall_s(lineage)):
+                context.event(f"repository {number}: because of a restore, no snapshot expires before {format_time(until_wall_s)}")
+            prunable[number] = catalog.expired(lineage, keep_s, snapshot.wall_s) if prunes else ()
+            if problem := await sharing_problem(host.configuration, group, host.node, number):
+                raise ActionError(f"the snapshot was stored, but {problem}")
         except ActionError as error:
             failures.append(f"repository {number}: {error}")
             context.event(failures[-1])

@@ -9,11 +9,13 @@ from typing import ClassVar
 
 from actions.disk_space import OutOfSpace
 from actions.memory import OutOfMemory
+from actions.redis.restore_choice import Search
 from agent.configuration.drills import Drills
 from agent.engines.redis.backups import restic_of
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
 from agent.jobs.record import Step
 from agent.jobs.redis.backup import LIMIT_S
+from agent.jobs.redis.sources import find_source
 from agent.jobs.redis.staging import job_stage, require_backups
 from agent.jobs.restores import drill_rules
 from agent.jobs.restores.drill_rules import Parameters
@@ -66,7 +68,7 @@ class RedisRestoreDrill(Kind[Parameters, Results]):
         parent = settings.dir or restic.instance.data_dir
         if not await asyncio.to_thread(parent.is_dir):
             raise JobRefused(f"the directory {parent} does not exist on {self.host.node}. Create it, or change drills.restore.dir")
-        _, snapshot = await restic.find(results.repo, None, context.event)
+        snapshot = (await find_source(self.host.configuration, restic, Search(results.repo), context.event)).snapshot
         rpo_s = round(max(0.0, started_wall_s - snapshot.wall_s), 2)
         context.record(replace(results, backup=snapshot.label, size_bytes=snapshot.size_bytes, rpo_s=rpo_s))
 

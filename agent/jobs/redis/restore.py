@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import ClassVar
 
 from actions.base import ActionError
 from actions.disk_space import RESERVE_BYTES, require_space
 from actions.redis import replaced_data
+from actions.redis.catalog import RETENTION_HOLD_S, Catalog
 from actions.redis.dump import local_info
 from actions.redis.instance import RedisInstance
 from actions.redis.programs import companion
-from actions.redis.snapshots import Snapshot
+from actions.redis.restic import Restic
+from actions.redis.restore_choice import Search, Source
+from actions.redis.snapshots import Entry, Snapshot
 from actions.redis.stage import FINISHED_COPIES, Stage
 from actions.relocation import delete
 from agent.engines.redis.adapter import redis_instance
@@ -22,8 +26,10 @@ from agent.engines.redis.backups import restic_of
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
 from agent.jobs.record import Place, Step
 from agent.jobs.redis.backup import LIMIT_S, WAIT_S, take_snapshot
+from agent.jobs.redis.sources import fetch_intact, find_source, note_restore
 from agent.jobs.redis.staging import job_stage, require_backups
 from agent.jobs.restores.installation import MINUTE_S, SHARED_STEPS, GroupRestore, RestoreParameters, RestoreResults, refusing
+from agent.reporting.backup_status import RepositoryStatus
 from agent.toolkit.time_text import format_time, parse_time
 from agent.toolkit.words import counted
 
@@ -50,9 +56,11 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
     async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
         del is_scheduled
         require_backups(self.host, self.subject, self.parameters.repo)
-        if self.parameters.timeline is not None or self.parameters.assume_down or self.parameters.backup is not None:
-            raise JobRefused("--timeline, --backup and --assume-down apply only to Postgres; leave them out")
-        if (target := self._target_wall_s) is not None and target > self.host.clock.wall_s():
+        if self.parameters.timeline is not None or self.parameters.assume_down:
+            raise JobRefused("--timeline and --assume-down apply only to Postgres; leave them out")
+        if self.parameters.backup is not None and self.parameters.to is not None:
+            raise JobRefused("--backup and --to both choose the snapshot; leave one of them out")
+        if (target := self._search.target_wall_s) is not None and target > self.host.clock.wall_s():
             raise JobRefused(f"{format_time(target)} is in the future; leave out --to for the newest snapshot")
         node = self.staging_node()
         staging = (
@@ -60,34 +68,39 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
             Step("stage", f"load a copy on {node}, while the group keeps running", node, LIMIT_S, wait_s=10 * MINUTE_S),
         )
         way_back = f"The restore is complete. Take a backup: quorate backup run {self.subject}"
-        return self.plan_with(
-            Results(node), staging, (Step("back_up", "take a backup", Place.LEADER, LIMIT_S, wait_s=WAIT_S, way_back=way_back),)
-        )
+        afterwards = (Step("back_up", "take a backup", Place.LEADER, LIMIT_S, wait_s=WAIT_S, way_back=way_back),)
+        reported = [each for status in self.host.status().backups if status.group == self.subject for each in status.repositories]
+        return self.plan_with(Results(node), staging, afterwards, source=expected_source(reported, self._search))
 
     @property
-    def _target_wall_s(self) -> float | None:
-        return None if self.parameters.to is None else parse_time(self.parameters.to)
+    def _search(self) -> Search:
+        return Search(self.parameters.repo, None if self.parameters.to is None else parse_time(self.parameters.to), self.parameters.backup)
+
+    @property
+    def _restic(self) -> Restic:
+        return restic_of(self.host.configuration, self.subject, self.host.node)
 
     @property
     def _instance(self) -> RedisInstance:
         return redis_instance(self.host.configuration, self.subject, self.host.node)
 
     async def _stage(self, context: Context) -> Stage:
-        return await job_stage(context, restic_of(self.host.configuration, self.subject, self.host.node), self._instance.data_dir)
+        return await job_stage(context, self._restic, self._instance.data_dir)
 
     async def locate(self, context: Context) -> None:
         with refusing():
-            restic = restic_of(self.host.configuration, self.subject, self.host.node)
-            number, snapshot = await restic.find(self.parameters.repo, self._target_wall_s, context.event)
-        context.record(replace(context.results, repo=number, snapshot=snapshot, restored_wall_s=snapshot.wall_s))
-        context.event(f"using snapshot {snapshot.label} of {format_time(snapshot.wall_s)} from repository {number}")
+            source = await find_source(self.host.configuration, self._restic, self._search, context.event)
+        _use(source, context)
 
     async def stage(self, context: Context) -> None:
         number, snapshot, stage = context.results.repo, _snapshot(context), await self._stage(context)
         assert number is not None
+        fetch = partial(stage.fetch, progress=context.progress, copies=FINISHED_COPIES)
         with refusing():
-            await stage.fetch(number, snapshot, context.progress, copies=FINISHED_COPIES)
-            expired = await stage.load(snapshot, context.progress)
+            source = await fetch_intact(self._restic, Source(number, Entry(snapshot)), self.parameters.repo, fetch, context.event)
+            if source.repository != number:
+                _use(source, context)
+            expired = await stage.load(source.snapshot, context.progress)
         context.event(f"loaded {counted(snapshot.keys - expired, 'key')}" + (f"; {expired} more have expired" if expired else ""))
 
     async def describe_staged(self, context: Context) -> str:
@@ -105,6 +118,20 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
             await asyncio.to_thread(require_space, instance.data_dir, needed_bytes, "the replaced and the restored data")
             await context.ensure_owner()
             await replaced_data.keep(instance, replaced_data.kept_directory(instance, context.job.identity))
+        if self.host.node == context.results.node:
+            await self._hold_retention(context)
+
+    async def _hold_retention(self, context: Context) -> None:
+        """Before the data is replaced, because the job may never reach its last step, and again then, for a repository that was down."""
+        restic, now_wall_s = self._restic, self.host.clock.wall_s()
+
+        def entry_for(catalog: Catalog) -> Entry | None:
+            lineage = catalog.lineage_of(restic.members)
+            if lineage is None or catalog.held_until_wall_s(lineage) > now_wall_s + RETENTION_HOLD_S - MINUTE_S:
+                return None
+            return catalog.restore_entry(restic.members, lineage, now_wall_s)
+
+        await note_restore(restic, entry_for, context.event)
 
     async def release(self, context: Context) -> None:
         await asyncio.to_thread(delete, replaced_data.kept_directory(self._instance, context.job.identity))
@@ -128,12 +155,38 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
     async def back_up(self, context: Context) -> None:
         """Otherwise the newest snapshot would be one of the replaced data."""
         try:
-            stored, failures = await take_snapshot(self.host, self.subject, context)
+            await self._hold_retention(context)
+            stored, failures = await take_snapshot(self.host, self.subject, context, prunes=False)
         except (ActionError, JobFailed) as error:
             stored, failures = (), str(error)
         context.conclude(context.job.sentence, (*context.job.report, *(each.line for each in stored)))
         if failures:
             raise JobFailed(f"{self.subject} was restored, but the backup that follows has failed: {failures}")
+
+
+def expected_source(repositories: Sequence[RepositoryStatus], search: Search) -> str:
+    """Going by the backup check, which reports only the newest snapshots. Empty if a better one may be among the others."""
+    found = []
+    for repository in (each for each in repositories if search.repository in (None, each.number) and not each.problem):
+        suitable = [
+            (each.ended_wall_s, -repository.number, each.label)
+            for each in repository.backups
+            if each.is_usable
+            and search.label in (None, each.label)
+            and (search.target_wall_s is None or each.ended_wall_s <= search.target_wall_s)
+        ]
+        if not suitable and repository.backups and search.label is None:
+            return ""
+        found += suitable
+    if not found:
+        return ""
+    wall_s, negated_number, label = max(found)
+    return f"snapshot {label} of {format_time(wall_s)} from repository {-negated_number}, according to the last backup check"
+
+
+def _use(source: Source, context: Context) -> None:
+    context.record(replace(context.results, repo=source.repository, snapshot=source.snapshot, restored_wall_s=source.snapshot.wall_s))
+    context.event(f"using {source}")
 
 
 def _snapshot(context: Context) -> Snapshot:

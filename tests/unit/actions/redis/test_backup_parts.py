@@ -16,7 +16,8 @@ from actions.redis.instance import Address, RedisInstance
 from actions.redis.persistence import persistence_of
 from actions.redis.replaced_data import ID_FILE, swap
 from actions.redis.restic import failure_in, parse_variables
-from actions.redis.snapshots import DAY_S, Snapshot, expired, newest_until, parse_listing
+from actions.redis.restore_choice import newest_until
+from actions.redis.snapshots import DAY_S, Entry, Snapshot, expired, parse_listing
 
 
 def on_days(*days: float) -> tuple[Snapshot, ...]:
@@ -35,7 +36,7 @@ def test_pruning_waits_for_a_day_of_expired_snapshots(days: tuple[float, ...], d
 
 @pytest.mark.parametrize(("target_s", "day"), [(None, 2), (2 * DAY_S, 2), (2 * DAY_S - 0.001, 1), (DAY_S - 1, None)])
 def test_no_snapshot_after_the_target_is_chosen(target_s: float | None, day: int | None) -> None:
-    assert newest_until(on_days(1, 2), target_s) == (day and on_days(day)[0])
+    assert newest_until([*map(Entry, on_days(1, 2))], target_s) == (day and Entry(on_days(day)[0]))
 
 
 def test_a_listing_is_sorted_and_has_only_snapshots_with_metadata() -> None:
@@ -45,7 +46,10 @@ def test_a_listing_is_sorted_and_has_only_snapshots_with_metadata() -> None:
         {"id": "b" * 64, "time": "1970-01-01T00:00:05Z", "tags": tags},
         {"id": "c" * 64, "time": "1970-01-01T00:00:07Z"},
     ]
-    assert parse_listing(f"a warning\n{json.dumps(entries)}\n") == (Snapshot(5, 1, 2, 3, "b" * 64), Snapshot(9, 1, 2, 3, "a" * 64))
+    assert parse_listing(f"a warning\n{json.dumps(entries)}\n") == (
+        Entry(Snapshot(5, 1, 2, 3, "b" * 64)),
+        Entry(Snapshot(9, 1, 2, 3, "a" * 64)),
+    )
 
 
 VALUES = st.none() | st.integers() | st.sampled_from(["a" * 64, "x", [1], on_days(0)[0].tags.split(",")])

@@ -1,0 +1,107 @@
+"""Which snapshot to restore, given what the repositories contain. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from actions.base import ActionError
+from actions.redis.catalog import Catalog
+from actions.redis.snapshots import Entry, Snapshot
+from agent.toolkit.time_text import format_time
+from agent.toolkit.words import counted
+
+
+@dataclass(frozen=True, slots=True)
+class Search:
+    """What the operator has asked for. Without a target or a label, that is the newest snapshot."""
+
+    repository: int | None = None
+    target_wall_s: float | None = None
+    label: str | None = None
+    is_new_group: bool = False
+    """The group has no data yet, so it may begin with the snapshot of any lineage."""
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A snapshot in one repository."""
+
+    repository: int
+    entry: Entry
+
+    @property
+    def snapshot(self) -> Snapshot:
+        return self.entry.snapshot
+
+    def __str__(self) -> str:
+        return f"snapshot {self.snapshot.label} of {format_time(self.snapshot.wall_s)} from repository {self.repository}"
+
+
+def choose(catalogs: Mapping[int, Catalog], members: frozenset[str], search: Search) -> tuple[Source | None, tuple[str, ...]]:
+    """The source, and why each repository without a suitable snapshot has none. Raises ActionError if the operator has to choose."""
+    found: list[Source] = []
+    problems = []
+    for number, catalog in catalogs.items():
+        result = _newest(number, catalog, members, search) if search.label is None else _labelled(number, catalog, members, search)
+        if isinstance(result, str):
+            problems.append(f"repository {number} {result}")
+        else:
+            found.append(result)
+    if not found:
+        return None, tuple(problems)
+    best = max(found, key=lambda each: each.snapshot.wall_s)
+    if search.label is not None:
+        return best, ()
+    related = frozenset().union(*(each.members for each in catalogs[best.repository].restorable(best.entry.lineage)))
+    if search.is_new_group and related and any(each.entry.members and not each.entry.members & related for each in found):
+        raise _ambiguity(found)
+    if all(catalogs[each.repository].unreadable for each in found):
+        labels = ", ".join(catalogs[best.repository].unreadable[:3])
+        damage = f"repository {best.repository} has damaged snapshots of unknown age ({labels})"
+        raise ActionError(f"{damage}. To use the intact {best}, add: --backup {best.snapshot.label}")
+    return best, tuple(problems)
+
+
+def _labelled(number: int, catalog: Catalog, members: frozenset[str], search: Search) -> Source | str:
+    """A group without a lineage is a copy, or has new addresses. It may name any snapshot."""
+    entry = next((each for each in catalog.snapshots if search.label in (each.snapshot.label, each.snapshot.identity)), None)
+    if entry is None:
+        return f"has a damaged snapshot {search.label}" if search.label in catalog.unreadable else f"has no snapshot {search.label}"
+    lineage = None if search.is_new_group else catalog.lineage_of(members)
+    if lineage is not None and entry not in catalog.restorable(lineage):
+        return f"has snapshot {search.label}, but another group with the same name took it"
+    return Source(number, entry)
+
+
+def _newest(number: int, catalog: Catalog, members: frozenset[str], search: Search) -> Source | str:
+    if not catalog.snapshots:
+        return "has no intact snapshot of this group" if catalog.unreadable else "has no snapshot of this group"
+    own = catalog.lineage_of(members)
+    if search.is_new_group:
+        lineages = catalog.current_lineages() | {each.lineage for each in catalog.snapshots if each.lineage == own}
+    elif own is None:
+        return "belongs to another group with the same name; to restore one of its snapshots, name it with --backup"
+    else:
+        lineages = {own}
+    histories = [history for lineage in sorted(lineages) if (history := catalog.restorable(lineage))]
+    choices = [newest_until(history, search.target_wall_s) for history in histories]
+    if len(set(choices)) > 1:
+        raise _ambiguity([Source(number, choice or history[0]) for choice, history in zip(choices, histories, strict=True)])
+    if not choices:
+        return "has no snapshot of this group"
+    if choices[0] is None:
+        return f"has no snapshot at or before the target; its oldest is of {format_time(histories[0][0].snapshot.wall_s)}"
+    return Source(number, choices[0])
+
+
+def newest_until(entries: Sequence[Entry], target_wall_s: float | None) -> Entry | None:
+    return next((each for each in reversed(entries) if target_wall_s is None or each.snapshot.wall_s <= target_wall_s), None)
+
+
+def _ambiguity(sources: Sequence[Source]) -> ActionError:
+    choices = (
+        f"{each} ({counted(each.snapshot.keys, 'key')}, {'a restored group' if each.entry.is_of_successor else 'the original group'})"
+        for each in sorted(sources, key=lambda each: each.snapshot.wall_s)
+    )
+    return ActionError(f"several groups with this name have stored snapshots. Choose one with --backup: {'; '.join(choices)}")

@@ -39,7 +39,7 @@ class Source:
 
 
 def choose(catalogs: Mapping[int, Catalog], members: frozenset[str], search: Search) -> tuple[Source | None, tuple[str, ...]]:
-    """The source, and why each repository without a suitable snapshot has none. Raises ActionError if the operator has to choose."""
+    """The source, and what is wrong with other repositories. Raises ActionError if the operator has to choose."""
     found: list[Source] = []
     problems = []
     for number, catalog in catalogs.items():
@@ -56,11 +56,12 @@ def choose(catalogs: Mapping[int, Catalog], members: frozenset[str], search: Sea
     related = frozenset().union(*(each.members for each in catalogs[best.repository].restorable(best.entry.lineage)))
     if search.is_new_group and related and any(each.entry.members and not each.entry.members & related for each in found):
         raise _ambiguity(found)
-    if all(catalogs[each.repository].unreadable for each in found):
+    if all(catalogs[each.repository].unreadable for each in found if each.snapshot.wall_s == best.snapshot.wall_s):
         labels = ", ".join(catalogs[best.repository].unreadable[:3])
         damage = f"repository {best.repository} has damaged snapshots of unknown age ({labels})"
         raise ActionError(f"{damage}. To use the intact {best}, add: --backup {best.snapshot.label}")
-    return best, tuple(problems)
+    damaged = (f"WARNING: repository {number} has damaged snapshots of unknown age" for number, each in catalogs.items() if each.unreadable)
+    return best, (*problems, *damaged)
 
 
 def _labelled(number: int, catalog: Catalog, members: frozenset[str], search: Search) -> Source | str:

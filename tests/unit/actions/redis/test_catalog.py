@@ -69,6 +69,7 @@ def test_a_group_may_replace_its_members_one_by_one() -> None:
         ("new", Search(), [PRODUCTION], None),
         ("new", Search(label="2"), [PRODUCTION], 2),
         ("abc", Search(), [replace(PRODUCTION, unreadable=("3",))], "ask"),
+        ("abc", Search(), [replace(PRODUCTION, unreadable=("3",)), backed_up(Catalog(), "abc", 1)], "ask"),
         ("abc", Search(), [replace(PRODUCTION, unreadable=("3",)), backed_up(PRODUCTION, "abc", 3)], 3),
     ],
 )

@@ -1,9 +1,10 @@
-"""Runs pgBackRest as the server's user. No other module knows its command line, its configuration file or its output."""
+"""Runs pgBackRest as the server's user. This module knows its command line and its output."""
 
 from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 import shlex
 import shutil
@@ -16,19 +17,20 @@ from typing import Any
 from actions.base import ActionError
 from actions.postgres import files
 from actions.postgres.archive_history import Backup, History, history_name
-from actions.postgres.commands import KEPT_BYTES, run_words
+from actions.postgres.commands import KEPT_BYTES, Finished, run_words
 from actions.postgres.instance import PostgresInstance, parse_lsn
+from actions.postgres.pgbackrest_config import Config, Problem, example, read_config
 from actions.postgres.process import end_leftovers
 from actions.program import Tail
 
 PROGRAM = "pgbackrest"
-DEFAULT_CONFIGS = (Path("/etc/pgbackrest/pgbackrest.conf"), Path("/etc/pgbackrest.conf"))
-DEFAULT_INCLUDES = Path("/etc/pgbackrest/conf.d")
 READ_TIMEOUT_S = 120.0
 WRITE_TIMEOUT_S = 300.0
 BACKUP_TIMEOUT_S = 7 * 24 * 3600.0
 MAX_LISTING_BYTES = 64 << 20
 """About 500,000 WAL segments."""
+CREATE_ATTEMPTS = 40
+CREATE_DELAY_S = 0.7
 LOCKED_CODE = 50
 NO_STANZA_CODES = (1, 3)
 READABLE_CODES = (0, 2)
@@ -54,8 +56,22 @@ _WHOLE_RESTORE = (
 _UNREACHABLE = re.compile(r"unable to (connect to|get address for) '|timeout (after|connecting)")
 
 
+class NoConfig(ActionError):
+    """The configuration file is missing or unreadable."""
+
+
 class Locked(ActionError):
     """Another backup of this stanza is running, or has only just been killed."""
+
+
+@dataclass(frozen=True, slots=True)
+class EarlierBackup:
+    """A backup of a cluster that the stanza had before a stanza-upgrade. It cannot restore the present one."""
+
+    backup: Backup
+    system_id: int
+    version: str
+    """The major version of Postgres."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +88,8 @@ class Repository:
     archive_id: str = ""
     backups: tuple[Backup, ...] = ()
     """Oldest first."""
+    earlier_backups: tuple[EarlierBackup, ...] = ()
+    """Those from before a stanza-upgrade, oldest first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,11 +100,15 @@ class Stanza:
     name: str
     config: Path | None = None
 
-    def command(self, *arguments: str) -> tuple[str, ...]:
+    @property
+    def _program(self) -> str:
         program = shutil.which(PROGRAM)
         if program is None:
             raise ActionError(f"pgBackRest is not installed on {self.instance.node}; install the package pgbackrest")
-        return (program, *(() if self.config is None else (f"--config={self.config}",)), f"--stanza={self.name}", *arguments)
+        return program
+
+    def command(self, *arguments: str) -> tuple[str, ...]:
+        return (self._program, *(() if self.config is None else (f"--config={self.config}",)), f"--stanza={self.name}", *arguments)
 
     @property
     def archive_command(self) -> str:
@@ -95,7 +117,9 @@ class Stanza:
     async def run(self, *arguments: str, timeout_s: float, output: Tail | None = None, log_level: str = "off") -> str:
         """Run a command, and return the end of its output."""
         logging = (f"--log-level-console={log_level}", "--log-level-stderr=error")
-        done = await run_words(self.instance, self.command(*logging, *arguments), timeout_s, said=output)
+        return self._output_of(await run_words(self.instance, self.command(*logging, *arguments), timeout_s, said=output))
+
+    def _output_of(self, done: Finished) -> str:
         if done.code == LOCKED_CODE:
             raise Locked(f"another pgBackRest command is using the stanza {self.name}")
         if done.code != 0:
@@ -111,52 +135,29 @@ class Stanza:
         first = "".join(each if each.isprintable() else "?" for each in first[:400]).rstrip(":")
         return f"{'a host is unreachable' if _UNREACHABLE.search(first) else 'pgBackRest failed'} ({first})"
 
-    async def options(self) -> Mapping[str, str]:
-        """The options of this stanza in the configuration files. They include secrets."""
-        return await asyncio.to_thread(self._read_options)
-
-    def _read_options(self) -> Mapping[str, str]:
+    async def read_config(self) -> Config:
         try:
-            paths = [self.config or next(filter(Path.exists, DEFAULT_CONFIGS), DEFAULT_CONFIGS[0])]
-            paths += [] if self.config else sorted(DEFAULT_INCLUDES.glob("*.conf"))
-            return parse_options("\n".join(files.read_bytes(path.resolve()).decode(errors="replace") for path in paths), self.name)
+            return await asyncio.to_thread(read_config, self.config, self.name)
         except OSError as error:
-            raise ActionError(f"cannot read pgBackRest's configuration {error.filename}: {error.strerror}") from error
+            raise NoConfig(f"cannot read pgBackRest's configuration {error.filename}: {error.strerror}") from error
 
-    async def configuration_problems(self, *, from_standby: bool) -> list[tuple[str, tuple[str, ...]]]:
-        """What the configuration file lacks, each with the lines to add."""
-        path, instance = self.config or DEFAULT_CONFIGS[0], self.instance
-        server = {"pg1-path": str(instance.data_dir), "pg1-port": str(instance.port), "pg1-socket-path": str(instance.socket_dir)}
+    async def version(self) -> tuple[int, int]:
+        output = self._output_of(await run_words(self.instance, (self._program, "version"), READ_TIMEOUT_S))
+        if (match := re.search(r"pgBackRest (\d+)\.(\d+)", output)) is None:
+            raise ActionError("cannot parse the output of pgbackrest version")
+        return int(match[1]), int(match[2])
+
+    async def configuration_problems(self, *, from_standby: bool) -> list[Problem]:
+        """What the configuration file lacks, each with the lines to set."""
         try:
-            options = await self.options()
+            config, version = await self.read_config(), await self.version()
         except ActionError as error:
-            example = ("[global]", "repo1-path=/SHARED/DIRECTORY", "repo1-retention-full-type=time", "repo1-retention-full=30")
-            return [(str(error), (*example, f"[{self.name}]", *(f"{key}={value}" for key, value in server.items())))]
-        problems: list[tuple[str, tuple[str, ...]]] = []
-        effective = {"pg1-path": "", "pg1-port": "5432", "pg1-socket-path": "/var/run/postgresql", **options}
-        agrees = await asyncio.to_thread(
-            lambda: {key: Path("/", effective[key]).resolve() == Path("/", server[key]).resolve() for key in server}
-        )
-        if wrong := [f"{key}={value}" for key, value in server.items() if not agrees[key]]:
-            problems.append((f"{path} does not describe this member's server as pg1", (f"[{self.name}]", *wrong)))
-        if "pg1-host" in options:
-            problems.append((f"{path} sets pg1-host, but pg1 must be this member's own server; renumber the servers", ()))
-        for number in await self.repository_numbers():
-            if not {f"repo{number}-retention-full", f"repo{number}-host"} & options.keys():
-                lines = ("[global]", f"repo{number}-retention-full-type=time", f"repo{number}-retention-full=30")
-                problems.append((f"{path} sets no retention for repository {number}, so it would grow without limit", lines))
-        if len(await self.repository_numbers()) > 1 and options.get("archive-async") != "y":
-            why = "so one repository that is down would stop archiving to all of them"
-            problems.append((f"{path} does not set archive-async, {why}", ("[global]", "archive-async=y")))
-        if from_standby and not any(re.fullmatch(r"pg\d+-host", key) for key in options):
-            lines = (f"[{self.name}]", "pg2-host=OTHER_MEMBER", f"pg2-path={instance.data_dir}")
-            problems.append((f"read_from is standby, but {path} names no other member", lines))
-        return problems
+            return [(str(error), example(self.instance, self.name) if isinstance(error, NoConfig) else ())]
+        return await asyncio.to_thread(config.problems, self.instance, version, from_standby=from_standby)
 
     async def repository_numbers(self) -> tuple[int, ...]:
         """From the configuration, because `info` would wait for a repository that does not answer."""
-        numbers = {int(match[1]) for key in await self.options() if (match := re.match(r"repo(\d{1,3})-", key))}
-        return tuple(sorted(numbers)) or (1,)
+        return (await self.read_config()).repository_numbers()
 
     async def info(self, number: int) -> Repository:
         """Never raises ActionError: see `Repository.problem`."""
@@ -174,14 +175,19 @@ class Stanza:
                 return Repository(number, _NO_STANZA.format(group=self.instance.group), has_stanza=False)
             if status["code"] not in READABLE_CODES:
                 return Repository(number, self.explain(status["message"]))
-            cluster = max(stanza["db"], key=lambda each: int(each["id"]))
-            backups = tuple(_backup(each) for each in stanza["backup"] if each["database"]["id"] == cluster["id"] and each.get("lsn"))
-            archive_id = next(each["id"] for each in stanza["archive"] if each["database"]["id"] == cluster["id"])
+            clusters = {int(each["id"]): (int(each["system-id"]), str(each["version"])) for each in stanza["db"]}
+            present = max(clusters)
+            listed = [(int(each["database"]["id"]), _backup(each)) for each in stanza["backup"] if each.get("lsn")]
             return Repository(
-                number, system_id=int(cluster["system-id"]), version=str(cluster["version"]), archive_id=archive_id, backups=backups
+                number,
+                system_id=clusters[present][0],
+                version=clusters[present][1],
+                archive_id=next(each["id"] for each in stanza["archive"] if each["database"]["id"] == present),
+                backups=tuple(backup for cluster, backup in listed if cluster == present),
+                earlier_backups=tuple(EarlierBackup(backup, *clusters[cluster]) for cluster, backup in listed if cluster != present),
             )
         except (ValueError, LookupError, TypeError, StopIteration) as error:
-            raise ActionError(f"cannot parse the output of pgbackrest info ({error!r}); quorate is tested with version 2.45") from error
+            raise ActionError(f"cannot parse the output of pgbackrest info ({error!r}); quorate is tested with 2.45 and 2.59") from error
 
     async def archived(self, repository: Repository) -> dict[str, float]:
         """The complete WAL segments and the history files in a repository, each with the time at which it was archived."""
@@ -204,16 +210,34 @@ class Stanza:
         return f"archive/{self.name}/{repository.archive_id}"
 
     async def create(self) -> None:
-        """Create the stanza in every repository that lacks it. Run this on the primary."""
-        await self.run("stanza-create", timeout_s=WRITE_TIMEOUT_S)
+        """Create the stanza in every repository that lacks it. Run this on the primary.
+
+        Until then the archiver fails, and holds a lock that this needs during each of its attempts.
+        """
+        for attempts_left in reversed(range(CREATE_ATTEMPTS)):
+            try:
+                await self.run("stanza-create", timeout_s=WRITE_TIMEOUT_S)
+            except Locked:
+                if not attempts_left:
+                    raise
+                await asyncio.sleep(CREATE_DELAY_S)
+            else:
+                return
 
     async def check(self) -> None:
         """Switch to a new WAL segment, and wait until the old one is in every repository. Run this on the primary."""
         await self.run("check", "--no-backup-standby", timeout_s=WRITE_TIMEOUT_S)
 
-    async def push(self, segment: Path) -> None:
-        """Archive a file in every repository. It is harmless if a repository already has it with the same content."""
-        await self.run("archive-push", "--no-archive-async", str(segment), timeout_s=WRITE_TIMEOUT_S)
+    async def push(self, segment: Path, number: int | None = None, wrapper: tuple[str, ...] = ()) -> None:
+        """Archive a file in one repository, or in all. It is harmless if a repository already has it with the same content.
+
+        archive-push has no option that selects a repository, so it gets its configuration from the environment, without the others.
+        """
+        inherited = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET" and not name.startswith("PG")}
+        environment = inherited | (await self.read_config()).push_variables(number) | {"LC_ALL": "C"}
+        options = ("--no-config", f"--stanza={self.name}", "--no-archive-async", "--log-level-console=off", "--log-level-stderr=error")
+        command = (*wrapper, self._program, *options, "archive-push", str(segment))
+        self._output_of(await run_words(self.instance, command, WRITE_TIMEOUT_S, environment))
 
     async def back_up(
         self, number: int, backup_type: str, *, from_standby: bool, on_progress: Callable[[float], None], expires: bool = True
@@ -273,19 +297,6 @@ def _progress_output(on_progress: Callable[[float], None]) -> Tail:
 
     output = Tail(KEPT_BYTES, on_output)
     return output
-
-
-def parse_options(text: str, stanza: str) -> dict[str, str]:
-    """The options in the sections `global` and `stanza`. The stanza's take precedence."""
-    sections: dict[str, dict[str, str]] = {}
-    section: dict[str, str] = {}
-    for line in map(str.strip, text.splitlines()):
-        if line.startswith("[") and line.endswith("]"):
-            section = sections.setdefault(line[1:-1], {})
-        elif "=" in line and not line.startswith("#"):
-            key, _, value = line.partition("=")
-            section[key.strip()] = value.strip()
-    return sections.get("global", {}) | sections.get(stanza, {})
 
 
 def _json_in(output: str, object_hook: Callable[[dict[str, Any]], object] | None = None) -> Any:

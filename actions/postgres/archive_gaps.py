@@ -65,7 +65,7 @@ async def close_gaps(instance: PostgresInstance, session: PostgresSession, timel
         audit.gaps.lost = await asyncio.to_thread(_remember, instance.data_dir, timeline, audit.gaps.lost)
     except OSError as error:
         raise ActionError(f"cannot check the WAL archive: {error}") from error
-    await asyncio.to_thread(_wake_archiver, instance.data_dir)
+    await asyncio.to_thread(wake_archiver, instance.data_dir)
     return audit.gaps
 
 
@@ -184,7 +184,7 @@ def send_again(data_dir: Path, names: Iterable[str]) -> tuple[str, ...]:
     except OSError as error:
         raise ActionError(f"cannot repair the WAL archive: {error}") from error
     if is_changed:
-        _wake_archiver(data_dir)
+        wake_archiver(data_dir)
     return tuple(absent)
 
 
@@ -226,7 +226,7 @@ def _mark_ready(data_dir: Path, name: str) -> None:
         _status_file(data_dir, name, "done").unlink(missing_ok=True)
 
 
-def _wake_archiver(data_dir: Path) -> None:
+def wake_archiver(data_dir: Path) -> None:
     """It would notice the changed status files only after a minute."""
     for pid in processes_of(data_dir):
         if "archiver" in title_of(pid):

@@ -217,17 +217,20 @@ def _show(repository: RepositoryStatus, output: Output) -> None:
 def repository_lines(repository: RepositoryStatus) -> Iterator[str]:
     yield f"Repository {repository.number}"
     yield from (f"  ! {text}" for text in (repository.problem, repository.warning) if text)
-    width = max((len(backup.label) for backup in repository.backups), default=0)
-    for backup in repository.backups:
+    backups = (*repository.earlier_backups, *repository.backups)
+    width = max((len(backup.label) for backup in backups), default=0)
+    for backup in backups:
         size = "" if backup.size_bytes is None else size_text(backup.size_bytes)
         yield f"  {utc_text(backup.ended_wall_s)}  {backup.type:<4}  {backup.label:<{width}}  {size:>10}  {backup.problem}".rstrip()
     if not repository.backups and not repository.problem:
-        yield "  no backups"
+        yield "  no backups of the present cluster" if backups else "  no backups"
     periods = [(each, "Restorable:") for each in repository.restorable if each.from_wall_s < each.to_wall_s]
     periods += [(each, "HOLE:      ") for each in repository.holes]
     for period, title in sorted(periods, key=lambda pair: pair[0].from_wall_s):
         is_open = repository.is_broken and period is repository.holes[-1] if repository.holes else False
         yield f"  {title} {utc_text(period.from_wall_s)} to {'the next backup' if is_open else utc_text(period.to_wall_s)}"
+    if repository.earlier_backups:
+        yield '  To restore an earlier cluster, see "After pg_upgrade" in docs/backups.md'
 
 
 def _refuse_unconfigured(configuration: Configuration, group: str) -> None:

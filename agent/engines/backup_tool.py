@@ -77,6 +77,9 @@ class BackupTool(ABC):
     async def archive_now(self) -> None:  # noqa: B027 - optional
         """On a new leader: archive the writes that the previous one had not, without waiting for the usual interval."""
 
+    async def keep_archiving(self) -> None:  # noqa: B027 - optional
+        """On the leader, until it is cancelled: keep the other repositories up to date while one of them fails. It raises nothing."""
+
     async def repair(self, number: int) -> Repair:  # noqa: ARG002 - for subclasses
         """On the leader: start to send the files that the last `read` of this repository found missing."""
         return Repair()

@@ -51,6 +51,8 @@ class RepositoryStatus:
     """The newest backup is older than two scheduled periods."""
     newest_timeline: int = 0
     """Postgres: the highest timeline in the archive."""
+    earlier_backups: tuple[BackupEntry, ...] = ()
+    """Postgres: those of the clusters before a stanza-upgrade, oldest first. None of them is usable."""
 
     @property
     def newest(self) -> BackupEntry | None:

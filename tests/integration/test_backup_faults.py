@@ -6,17 +6,16 @@ import asyncio
 import fcntl
 import json
 import signal
-import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 import pytest
-import trustme
 
+from actions.postgres.files import waiting_for_archive
 from agent.demo.cluster import MEMBERS
-from agent.demo.throwaway_postgres import _as_os_user, free_port, own
+from agent.demo.throwaway_postgres import own
 from agent.reporting.backup_status import BackupStatus
 from tests.polling import eventually_async
 from tests.servers.backed_up_group import BackedUpGroup, backed_up_group
@@ -124,7 +123,7 @@ async def test_each_scheduled_time_has_one_backup_per_repository_across_a_failov
 
 async def test_a_frozen_repository_holds_up_neither_a_failover_nor_the_other_repository(postgres_bin: Path) -> None:
     with SeaweedFS() as s3, Repositories(count=2) as repositories:
-        repositories.options |= s3.repository_options(2) | {"io-timeout": "3600"}
+        repositories.options |= s3.repository_options(2) | {"io-timeout": "3600", "archive-timeout": "30"}
         async with backed_up_group(postgres_bin, repositories, objectives={"restore": {"rpo": "60s"}}) as main:
             await main.run("backup", "run", "main")
             old = main.group.leader
@@ -134,9 +133,11 @@ async def test_a_frozen_repository_holds_up_neither_a_failover_nor_the_other_rep
             await main.write(old, 1)
             main.group.cluster.kill_service(old)
             new = await main.group.new_leader()
-            await main.write(new, 2)
+            last = await main.write(new, 2)
             await main.group.whole()
             assert main.group.sampler.overlap_s() <= 0
+            await eventually_async(lambda: repositories.archived(last), what="the other repository has the new primary's WAL")
+            assert await asyncio.to_thread(main.restored_rows) == "1,2"
             (first,) = (await json_of(main, "backup", "list", "main", "--repo", "1", "--node", new))["repositories"]
             assert len(first["backups"]) == 1
             await main.check(old, lambda status: status.status == "unhealthy" and (status.archive_lag_s or 0) > 60)
@@ -145,6 +146,26 @@ async def test_a_frozen_repository_holds_up_neither_a_failover_nor_the_other_rep
             s3.send_signal(signal.SIGCONT)
             await main.check(old, lambda status: is_healthy(status) and len(status.repositories[1].backups) == 2)
             assert await asyncio.to_thread(main.restored_rows, 2) == "1,2"
+
+
+@pytest.mark.parametrize("fault", ["down", "read-only", "frozen"])
+async def test_the_other_repository_receives_wal_and_backups_during_an_outage(postgres_bin: Path, fault: str) -> None:
+    with Repositories(count=2) as repositories:
+        repositories.options |= {"repo2-cipher-type": "aes-256-cbc", "repo2-cipher-pass": "right", "repo2-bundle": "y"}
+        repositories.options |= {"archive-timeout": "20", "job-retry": "0"}
+        async with backed_up_group(postgres_bin, repositories) as main:
+            leader = main.group.leader
+            await main.run("backup", "run", "main")
+            with repositories.outage(1, fault):
+                segments = [await main.write(leader, row) for row in (1, 2, 3)]
+                await eventually_async(lambda: all(repositories.archived(name, 2) for name in segments), what="repository 2 has the WAL")
+                await main.run("backup", "run", "main", "--repo", "2", "--type", "diff")
+                segments.append(await main.write(leader, 4))
+                await eventually_async(lambda: repositories.archived(segments[-1], 2), what="repository 2 has the later WAL")
+                assert await asyncio.to_thread(main.restored_rows, 2) == "1,2,3,4"
+                assert set(segments) <= waiting_for_archive(main.server(leader).data_dir)
+            await eventually_async(lambda: not waiting_for_archive(main.server(leader).data_dir), what="the archiver has caught up")
+            assert await asyncio.to_thread(main.restored_rows, 1) == "1,2,3,4"
 
 
 async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the_other(postgres_bin: Path) -> None:
@@ -160,7 +181,8 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
             # Only `backup` gets the wrong key, so that archiving continues.
             right = main.config(leader).read_text()
             main.config(leader).write_text(f"{right}[global:backup]\nrepo1-cipher-pass=wrong\n[global:info]\nrepo1-cipher-pass=wrong\n")
-            with (repositories.directory / f"{leader}.lock" / "main-backup.lock").open("w") as lock:
+            name = "main-backup.lock" if repositories.version < (2, 53) else "main-backup-1.lock"
+            with (repositories.directory / f"{leader}.lock" / name).open("w") as lock:
                 own(Path(lock.name))
                 fcntl.flock(lock, fcntl.LOCK_EX)
                 started = await json_of(main, "backup", "run", "main", "--detach")
@@ -195,7 +217,7 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
             server.psql("SELECT pg_reload_conf()")
             output = await main.run("backup", "setup", "main", "--node", standby, code=1)
             lines = [line.strip() for line in output.splitlines() if line.startswith(" ")]
-            assert lines == ["[main]", f"pg1-port={server.port}", "archive_timeout = 60"]
+            assert lines == ["[main]", f"pg1-port={server.port}", "ALTER SYSTEM RESET archive_timeout;", "archive_timeout = 60"]
             await main.check(
                 leader, lambda status: f"{standby}: " in status.sentence and f"{other}: cannot use repository 2" in status.sentence
             )
@@ -224,25 +246,12 @@ async def test_a_promotion_goes_above_a_foreign_timeline_and_fills_the_skipped_n
 async def test_a_backup_reads_a_standby_and_falls_back_to_the_primary(postgres_bin: Path) -> None:
     with Repositories() as repositories, ExitStack() as stack:
         async with backed_up_group(postgres_bin, repositories) as main:
-            leader, standby, directory, port = main.group.leader, main.group.others[0], repositories.directory, free_port()
-            authority = trustme.CA()
-            issued = authority.issue_cert("localhost", common_name="member")
-            for name, pem in (("ca", authority.cert_pem), ("cert", issued.cert_chain_pems[0]), ("key", issued.private_key_pem)):
-                (directory / name).write_bytes(pem.bytes())
-                (directory / name).chmod(0o600)
-                own(directory / name)
-            files = {f"{name}-file": directory / name for name in ("ca", "cert", "key")}
+            leader, standby = main.group.leader, main.group.others[0]
+            process, remote = stack.enter_context(repositories.tls_server(main.config(standby)))
             server = main.server(standby)
-            remote = {"host": "localhost", "host-type": "tls", "host-port": port, "host-config": main.config(standby), "user": "postgres"}
-            remote |= {"path": server.data_dir, "port": server.port, "socket-path": server.socket_dir}
-            remote |= {f"host-{name}": path for name, path in files.items()}
+            remote |= {"path": server.data_dir, "port": server.port, "socket-path": server.socket_dir, "user": "postgres"}
             with main.config(leader).open("a") as config:
                 config.writelines(f"pg2-{key}={value}\n" for key, value in remote.items())
-            serving = {"address": "127.0.0.1", "port": port, "auth": "member=main", **files}
-            command = [str(repositories.program), f"--config={main.config(standby)}", "server"]
-            command += [f"--tls-server-{key}={value}" for key, value in serving.items()]
-            process = stack.enter_context(subprocess.Popen(command, **_as_os_user()))  # noqa: ASYNC220 (it does not wait)
-            stack.callback(process.kill)
 
             config_file = main.group.cluster.config_file
             config_file.write_text(config_file.read_text().replace("schedules: []", "schedules: []\n      read_from: standby"))

@@ -3,17 +3,27 @@
 from __future__ import annotations
 
 import asyncio
+import fcntl
 import json
 import os
+import re
+import subprocess
 import sys
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from actions.base import ActionError
+from actions.postgres import archive_relay
 from actions.postgres.archive_history import History, coverage
+from actions.postgres.files import waiting_for_archive
 from actions.postgres.pgbackrest import Stanza
+from actions.postgres.pgbackrest_config import read_config
+from actions.postgres.process import leftovers
+from agent.demo.throwaway_postgres import _as_os_user, own
 from tests.plugins.left_out import left_out
+from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.pgbackrest import Repositories
 from tests.servers.postgres import PostgresServer, copy_new_cluster
 from tests.servers.postgres_member import member
@@ -34,7 +44,13 @@ async def test_a_backup_is_listed_and_each_failure_names_its_cause(monkeypatch):
             with pytest.raises(ActionError, match="quorate backup setup"):
                 await stanza.back_up(2, "full", from_standby=False, on_progress=print)
 
-            await stanza.create()
+            name = "main-archive.lock" if repositories.version < (2, 53) else "main-archive-1.lock"
+            with (config.with_suffix(".lock") / name).open("w") as lock:  # as by the archiver, which fails without a stanza
+                own(Path(lock.name))
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                creation = asyncio.create_task(stanza.create())
+                assert not (await asyncio.wait({creation}, timeout=2))[0]
+            await creation
             fractions: list[float] = []
             await stanza.back_up(2, "diff", from_standby=False, on_progress=fractions.append)
             history = server.data_dir / "pg_wal" / "00000002.history"
@@ -75,13 +91,195 @@ async def test_root_can_set_up_backups_although_peer_authentication_rejects_it(t
         (server.config_dir / "pg_hba.conf").write_text("local all all peer map=own\n")
         (server.config_dir / "pg_ident.conf").write_text(f"own {server.os_user} postgres\n")
         server.start()
-        instance = {"data_dir": server.data_dir, "socket_dir": server.socket_dir, "bin_dir": server.bin_dir}
-        members = {"n1": {"port": server.port, **instance}}
-        group = {"engine": "postgres", "members": members, "backups": {"pgbackrest": {"config": config}}}
-        tree = {"coordination": {"local": {"path": tmp_path / "db"}}, "nodes": {"n1": {}}, "groups": {"main": group}}
-        (tmp_path / "quorate.yaml").write_text(json.dumps(tree, default=str))
-        command = (sys.executable, "-m", "agent", "backup", "setup", "main", "--config", tmp_path / "quorate.yaml")
-        process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT)
-        output, _ = await process.communicate()
-        assert process.returncode == 0, output.decode()
+        assert (await backup_command(server, config, tmp_path, "setup"))[0] == 0
         assert (repositories.path() / "backup" / "main" / "backup.info").owner() == server.os_user
+
+
+async def backup_command(server: PostgresServer, config: Path, directory: Path, *words: str) -> tuple[int | None, str]:
+    """`quorate backup ...` on a group of this one server, which has no agent."""
+    instance = {"data_dir": server.data_dir, "socket_dir": server.socket_dir, "bin_dir": server.bin_dir}
+    members = {"n1": {"port": server.port, **instance}}
+    group = {"engine": "postgres", "members": members, "backups": {"pgbackrest": {"config": config}}}
+    tree = {"coordination": {"local": {"path": directory / "db"}}, "nodes": {"n1": {}}, "groups": {"main": group}}
+    (directory / "quorate.yaml").write_text(json.dumps(tree, default=str))
+    command = (sys.executable, "-m", "agent", "backup", *words, "main", "--config", directory / "quorate.yaml")
+    process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+    output, _ = await process.communicate()
+    return process.returncode, output.decode()
+
+
+def test_sections_and_old_names_are_read_as_pgbackrest_reads_them():
+    text = """
+        [main:backup]
+        db-port=1
+        [main]
+        pg1-port=2
+        db-path=/data
+        db2-path=/other
+        db2-host=localhost
+        db2-user=login
+        db2-ssh-port=3
+        retention-diff=4
+        [global:backup]
+        repo1-retention-diff=5
+        retention-full=6
+        pg1-socket-path=/ignored
+        [global]
+        repo1-retention-full=7
+        repo-path=/one
+        [other]
+        repo1-path=/ignored
+    """
+    with Repositories() as repositories:
+        (config := repositories.directory / "old.conf").write_text(text)
+        config.chmod(0o644)
+        command = (repositories.program, f"--config={config}", "--stanza=main", "--log-level-console=info", "--log-level-file=off")
+        stop_file = repositories.directory / "main.stop"  # the command logs its options, and then ends without contacting a host
+        stop_file.touch()
+        more = (f"--lock-path={stop_file.parent}", "--cmd-ssh=/bin/false", "backup")
+        done = subprocess.run((*command, *more), check=False, capture_output=True, text=True, timeout=PATIENCE_S, **_as_os_user())
+        logged = dict(re.findall(r"--((?:pg|repo)\d-[\w-]+)=(\S+)", done.stdout))
+        assert (len(logged), read_config(config, "main").options("backup")) == (9, logged), done.stdout
+
+
+async def test_the_archiver_cannot_run_while_a_file_is_sent_to_one_repository():
+    with Repositories(count=2) as repositories, PostgresServer() as server:
+        repositories.options |= {"archive-timeout": "2"}
+        config = repositories.configure(server)
+        copy_new_cluster(server)
+        server.start()
+
+        def runs() -> set[int]:
+            return set(leftovers("pgbackrest", "archive-push:async")) & set(leftovers("pgbackrest", server.data_dir / "pg_wal"))
+
+        def failures() -> int:
+            return int(server.psql("SELECT failed_count FROM pg_stat_archiver"))
+
+        async with member(server, "n1") as node:
+            stanza = Stanza(node.instance, "main", config)
+            await stanza.create()
+            await stanza.check()
+            with repositories.outage(1, "frozen"):
+                name = server.psql("SELECT pg_walfile_name(pg_switch_wal()) FROM pg_create_restore_point('test')")
+                frozen = await eventually_async(runs, what="the archiver waits for repository 1")
+                path, options = server.data_dir / "pg_wal" / name, await stanza.read_config()
+                sender = asyncio.create_task(archive_relay.send(stanza, options, 1, path))
+                await eventually_async(lambda: leftovers("pgbackrest", path), what="the sender waits for repository 1")
+                before = failures()
+                server.psql("SELECT pg_reload_conf()")  # it wakes the archiver
+                await eventually_async(lambda: failures() > before, what="the archiver has tried again")
+                assert (bool(frozen), runs()) == (True, set())
+
+                with pytest.raises(ActionError):  # as by the next agent
+                    await archive_relay.send(stanza, options, 1, path)
+                await archive_relay.send(stanza, options, 2, path)
+                assert [len(repositories.archived(name, number)) for number in (1, 2)] == [0, 1]
+            await sender
+            await eventually_async(lambda: not waiting_for_archive(server.data_dir), what="the archiver continues")
+            assert [len(repositories.archived(name, number)) for number in (1, 2)] == [1, 1]
+
+
+async def test_the_archiver_still_discards_wal_above_its_queue_limit():
+    with Repositories(count=2) as repositories, PostgresServer() as server:
+        config = repositories.configure(server)
+        copy_new_cluster(server)
+        server.start()
+        segment_bytes = int(server.psql("SELECT setting FROM pg_settings WHERE name = 'wal_segment_size'"))
+        repositories.options |= {"archive-push-queue-max": f"{3 * segment_bytes >> 10}KiB"}
+        repositories.configure(server)
+        async with member(server, "n1") as node:
+            stanza = Stanza(node.instance, "main", config)
+            await stanza.create()
+            await stanza.check()
+            with repositories.outage(1, "frozen"):
+                switch = "SELECT pg_walfile_name(pg_switch_wal()) FROM pg_create_restore_point('test')"
+                first = server.psql(switch)
+                assert first in waiting_for_archive(server.data_dir)
+                relay = asyncio.create_task(archive_relay.relay(stanza, first))
+                await eventually_async(lambda: repositories.archived(first, 2), what="repository 2 has the first segment")
+                for _ in range(3):
+                    server.psql(switch)
+                await asyncio.wait_for(relay, archive_relay.HANDOVER_S)
+                assert first not in waiting_for_archive(server.data_dir)
+
+
+async def test_a_repository_host_is_refused_or_takes_backups(tmp_path):
+    with Repositories() as repositories, PostgresServer() as server:
+        repositories.options |= {"repo1-cipher-type": "aes-256-cbc", "repo1-cipher-pass": "only on the host"}
+        with repositories.tls_server(repositories.write_config("host", tmp_path, tmp_path, 1)) as (_, remote):
+            repositories.options = {"start-fast": "y", "log-level-file": "off", "repo1-retention-full": "1"}
+            repositories.options |= {f"repo1-{name}": str(value) for name, value in remote.items()}
+            config = repositories.configure(server)
+            copy_new_cluster(server)
+            server.start()
+            code, output = await backup_command(server, config, tmp_path, "setup")
+            async with member(server, "n1") as node:
+                stanza = Stanza(node.instance, "main", config)
+                if repositories.version < (2, 55):
+                    assert (code, "repo1-host" in output) == (1, True)
+                    with pytest.raises(ActionError, match="repository host"):
+                        await stanza.back_up(1, "full", from_standby=False, on_progress=print)
+                    return
+                assert code == 0, output
+                for _ in range(2):
+                    await stanza.back_up(1, "full", from_standby=False, on_progress=print)
+                (history := server.data_dir / "pg_wal" / "00000002.history").write_text("1\t0/9000000\treason\n")
+                await stanza.push(history, 1)
+                repository = await stanza.info(1)
+                (kept,) = repository.backups
+                assert coverage(repository.backups, await stanza.archived(repository), History(1)).backups == (kept,)
+                assert await stanza.history(repository, 2) == History(2, ((1, 0x9000000),))
+
+
+async def test_a_backup_from_before_a_stanza_upgrade_is_listed_apart_and_restores_as_the_manual_says(tmp_path):
+    with Repositories() as repositories, PostgresServer() as old, PostgresServer() as new, PostgresServer() as copy:
+        config = repositories.configure(old)
+        copy_new_cluster(old)
+        old.start()
+        old.psql("CREATE TABLE t AS SELECT 7 AS n")
+        repositories.run(config, "stanza-create")
+        repositories.run(config, "backup")
+        old_id = int(old.psql("SELECT system_identifier FROM pg_control_system()"))
+        config = repositories.configure(new)
+        new.initdb()
+        new.start()
+        repositories.run(config, "stanza-upgrade")
+        async with member(new, "n1") as node:
+            stanza = Stanza(node.instance, "main", config)
+            (earlier,) = (await stanza.info(1)).earlier_backups
+            assert earlier.system_id == old_id
+            for count in (0, 1):
+                code, output = await backup_command(new, config, tmp_path, "list", "--output=json")
+                (listed,) = json.loads(output)["repositories"]
+                assert (code, len(listed["backups"]), len(listed["restorable"])) == (0, count, count)
+                assert [(each["label"], each["is_usable"]) for each in listed["earlier_backups"]] == [(earlier.backup.label, False)]
+                if not count:
+                    await stanza.back_up(1, "diff", from_standby=False, on_progress=print)
+        assert earlier.backup.label in (await backup_command(new, config, tmp_path, "list"))[1]
+
+        options = (f"--set={earlier.backup.label}", f"--pg1-path={copy.data_dir}", "--archive-mode=off", "--target-timeline=current")
+        repositories.run(config, "restore", "--repo=1", *options)
+        copy.write_config()
+        copy.start()
+        await eventually_async(lambda: copy.psql("SELECT pg_is_in_recovery()") == "f", what="the restore ends")
+        assert copy.psql("SELECT n FROM t") == "7"
+
+
+async def test_setup_names_the_statement_that_resets_a_value_from_alter_system(tmp_path):
+    with Repositories(count=2) as repositories, PostgresServer() as server:
+        config = repositories.configure(server)
+        copy_new_cluster(server)
+        server.start()
+        right = repositories.settings(config)["archive_command"]
+
+        async def apply(statement: str, expected: str) -> None:
+            server.psql(statement)
+            server.psql("SELECT pg_reload_conf()")
+            await eventually_async(lambda: server.psql("SHOW archive_command") == expected, what="Postgres has reloaded")
+
+        await apply(f"ALTER SYSTEM SET archive_command = '{right} --no-archive-async'", f"{right} --no-archive-async")
+        code, output = await backup_command(server, config, tmp_path, "setup")
+        lines = [line.strip() for line in output.splitlines() if line.startswith(" ")]
+        assert (code, lines) == (1, ["ALTER SYSTEM RESET archive_command;", f"archive_command = '{right}'"])
+        await apply(lines[0], right)
+        assert (await backup_command(server, config, tmp_path, "setup"))[0] == 0

@@ -13,12 +13,14 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Self
 
+import trustme
+
 from actions.postgres.process import leftovers
-from agent.demo.throwaway_postgres import PostgresServer, _as_os_user, own
+from agent.demo.throwaway_postgres import PostgresServer, _as_os_user, free_port, own
 from tests.install import debian
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S
@@ -44,6 +46,12 @@ class Repositories:
         self.options |= {"archive-async": "y"} if count > 1 else {}
         for number in range(1, count + 1):
             self.options |= {f"repo{number}-path": str(self.path(number)), f"repo{number}-retention-full": "2"}
+
+    @property
+    def version(self) -> tuple[int, ...]:
+        """The tests use another release than Debian's if it is first on PATH."""
+        output = subprocess.run([self.program, "version"], check=True, capture_output=True, text=True, timeout=PATIENCE_S).stdout
+        return tuple(map(int, output.split()[1].split(".")[:2]))
 
     def path(self, number: int = 1) -> Path:
         return self.directory / f"repo{number}"
@@ -81,13 +89,61 @@ class Repositories:
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
+    @contextlib.contextmanager
+    def outage(self, number: int, fault: str) -> Iterator[None]:
+        """A directory repository is `down`, `read-only`, or `frozen`: its first file is then a pipe without a writer."""
+        archive = self.path(number) / "archive" / self.stanza
+        if fault == "frozen":
+            info, kept, pipe = archive / "archive.info", self.directory / "archive.info", self.directory / "pipe"
+            os.mkfifo(pipe)
+            pipe.chmod(0o644)
+            kept.hardlink_to(info)
+            (self.directory / "link").hardlink_to(pipe)
+            (self.directory / "link").rename(info)
+            try:
+                yield
+            finally:
+                kept.rename(info)
+                os.close(os.open(pipe, os.O_RDWR))  # those that wait read an empty file, and then its copy
+            return
+        directories = [archive, *(path for path in archive.rglob("*") if path.is_dir())]
+        for directory in reversed(directories):
+            directory.chmod({"down": 0o000, "read-only": 0o500}[fault])
+        try:
+            yield
+        finally:
+            for directory in directories:
+                directory.chmod(0o750)
+
+    @contextlib.contextmanager
+    def tls_server(self, config: Path) -> Iterator[tuple[subprocess.Popen[bytes], dict[str, object]]]:
+        """pgBackRest's server on loopback, and the options for reaching it, without their prefix (`repo1-` or `pg2-`)."""
+        authority, port = trustme.CA(), free_port()
+        issued = authority.issue_cert("localhost", common_name="member")
+        files = {}
+        for name, pem in (("ca", authority.cert_pem), ("cert", issued.cert_chain_pems[0]), ("key", issued.private_key_pem)):
+            path = files[f"{name}-file"] = self.directory / name
+            path.write_bytes(pem.bytes())
+            path.chmod(0o600)
+            own(path)
+        serving = {"address": "127.0.0.1", "port": port, "auth": f"member={self.stanza}", **files}
+        command = [str(self.program), f"--config={config}", "server", *(f"--tls-server-{key}={value}" for key, value in serving.items())]
+        remote: dict[str, object] = {"host": "localhost", "host-type": "tls", "host-port": port, "host-config": config}
+        with subprocess.Popen(command, **_as_os_user()) as process:
+            try:
+                yield process, remote | {f"host-{name}": path for name, path in files.items()}
+            finally:
+                process.kill()
+
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         """pgBackRest outlives a killed agent or server while it waits for a repository."""
         for config in self.directory.glob("*.conf"):
-            for pid in leftovers("pgbackrest", Path(f"--config={config}")):
+            for pid in leftovers("pgbackrest", f"--config={config}") + leftovers(
+                "pgbackrest", f"--lock-path={config.with_suffix('.lock')}"
+            ):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
         shutil.rmtree(self.directory, ignore_errors=True)

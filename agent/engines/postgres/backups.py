@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -15,11 +16,11 @@ from psycopg.rows import TupleRow
 
 from actions.base import ActionError
 from actions.instance import Login
-from actions.postgres import archive_gaps, files
+from actions.postgres import archive_gaps, archive_relay, files
 from actions.postgres.archive_history import Backup, History, coverage, history_name, timelines_in
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.lifecycle import flush
-from actions.postgres.pgbackrest import OTHER_CLUSTER, Repository, Stanza
+from actions.postgres.pgbackrest import OTHER_CLUSTER, EarlierBackup, Repository, Stanza
 from actions.postgres.session import PostgresSession, words_of
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
@@ -37,7 +38,9 @@ SELECT pg_is_in_recovery(), (SELECT system_identifier FROM pg_control_system()),
 FROM pg_stat_archiver
 """
 TIMELINES = "SELECT timeline_id, pg_walfile_name(pg_current_wal_lsn()) FROM pg_control_checkpoint()"
+LAST_FAILURE = "SELECT coalesce(last_failed_wal, ''), current_setting('archive_command') FROM pg_stat_archiver"
 CHECKPOINT_S = 1800.0
+WATCH_ARCHIVER_S = 2.0
 MAX_TIMELINES_TRIED = 16
 DAMAGED = "it contains pages with invalid checksums"
 
@@ -133,11 +136,30 @@ class PostgresBackups(BackupTool):
             if unmet:
                 return tuple(unmet)
             raise
-        if lines := tuple(missing_settings(settings, archive_command, self._stanza.name, group.objectives.restore.rpo)):
-            apply = "reload Postgres" if settings["archive_mode"] == "on" else f"run: quorate restart {self.group}"
-            names = ", ".join(line.partition(" ")[0] for line in lines)
-            unmet.append(Requirement(f"Postgres is not set up for archiving ({names}); change postgresql.conf, then {apply}", lines))
+        unmet += await self._unmet_settings(settings, archive_command, has_config=not unmet)
         return tuple(unmet)
+
+    async def _unmet_settings(self, settings: Mapping[str, str], archive_command: str, *, has_config: bool) -> list[Requirement]:
+        if has_config and archive_relay.bypasses_lock(settings["archive_command"]) and len(await self.repository_numbers()) > 1:
+            settings = {**settings, "archive_command": ""}
+        rpo_s = self.configuration.groups[self.group].objectives.restore.rpo
+        lines = {line.partition(" ")[0]: line for line in missing_settings(settings, archive_command, self._stanza.name, rpo_s)}
+        if not lines:
+            return []
+        try:
+            auto_conf = await asyncio.to_thread(files.read_auto_conf, self._instance.data_dir)
+        except OSError as error:
+            raise ActionError(f"cannot read {files.AUTO_CONF} on {self.node}: {words_of(error)}") from error
+        overridden = [name for name in lines if any(re.match(rf"\s*{name}[\s=]", line, re.IGNORECASE) for line in auto_conf)]
+        problem = f"Postgres is not set up for archiving ({', '.join(lines)})"
+        apply = "reload Postgres" if settings["archive_mode"] == "on" else f"run: quorate restart {self.group}"
+        if not overridden:
+            return [Requirement(f"{problem}; change postgresql.conf, then {apply}", tuple(lines.values()))]
+        resets = tuple(f"ALTER SYSTEM RESET {name};" for name in overridden)
+        return [
+            Requirement(f"{problem}, and ALTER SYSTEM overrides postgresql.conf; run this in psql on {self.node}", resets),
+            Requirement(f"Make sure that postgresql.conf has these lines, then {apply}", tuple(lines.values())),
+        ]
 
     async def prepare(self) -> bool:
         if (await self._server()).is_standby:
@@ -198,6 +220,19 @@ class PostgresBackups(BackupTool):
         """A promotion restarts the timer of archive_timeout, so the writes just before it would wait up to twice as long."""
         await self._query("SELECT pg_switch_wal()")
 
+    async def keep_archiving(self) -> None:
+        """Postgres is queried only about a file that has waited for a whole interval, so a working archiver costs no connection."""
+        before: frozenset[str] = frozenset()
+        while True:
+            await asyncio.sleep(WATCH_ARCHIVER_S)
+            with contextlib.suppress(ActionError, OSError):  # the check reports a bad configuration, and WAL that waits
+                waiting = await asyncio.to_thread(files.waiting_for_archive, self._instance.data_dir)
+                overdue, before = waiting & before, waiting
+                if overdue and len(await self.repository_numbers()) > 1:
+                    failed, archive_command = await self._query(LAST_FAILURE)
+                    if failed in overdue and not archive_relay.bypasses_lock(archive_command):
+                        await archive_relay.relay(self._stanza, failed)
+
     async def repair(self, number: int) -> Repair:
         if (missing := self._missing.get(number)) is None:
             raise ActionError("cannot check the WAL archive, because Postgres did not respond")
@@ -211,8 +246,14 @@ class PostgresBackups(BackupTool):
         except ActionError:
             history, replayed_lsn = History(0), 0
         found = await asyncio.to_thread(archive_gaps.complete_files, self._instance.data_dir, wanted, history, replayed_lsn)
-        for path in found:
-            await self._stanza.push(path)
+
+        async def send(number: int) -> None:
+            for path in found:
+                await self._stanza.push(path, number)
+
+        # Each repository separately, so that one that is down keeps nothing from the others.
+        for error in filter(None, await asyncio.gather(*map(send, await self.repository_numbers()), return_exceptions=True)):
+            raise error
         return len(found)
 
 
@@ -254,6 +295,7 @@ def _status(
         warning=foreign if newest_timeline > history.timeline and found.backups else "",
         is_broken=found.is_broken,
         newest_timeline=newest_timeline,
+        earlier_backups=tuple(map(_earlier_entry, repository.earlier_backups)),
     )
     return status, (*histories, *found.missing)
 
@@ -262,3 +304,8 @@ def _entry(backup: Backup, history: History, *, is_usable: bool) -> BackupEntry:
     unusable = "its WAL is missing" if history.includes(backup) else f"it is not in the history of timeline {history.timeline}"
     problem = unusable if not is_usable else DAMAGED if backup.has_damaged_pages else ""
     return BackupEntry(backup.label, backup.type, backup.started_wall_s, backup.ended_wall_s, backup.size_bytes, problem, is_usable)
+
+
+def _earlier_entry(earlier: EarlierBackup) -> BackupEntry:
+    backup, problem = earlier.backup, f"it belongs to an earlier cluster (Postgres {earlier.version})"
+    return BackupEntry(backup.label, backup.type, backup.started_wall_s, backup.ended_wall_s, backup.size_bytes, problem, is_usable=False)

@@ -93,4 +93,5 @@ def abridged(repository: RepositoryStatus) -> RepositoryStatus:
     older = [each for each in repository.backups[:-KEPT_BACKUPS] if each is repository.newest]
     restorable = (*repository.restorable[:1], *repository.restorable[1:][1 - KEPT_PERIODS :])
     backups = (*older, *repository.backups[-KEPT_BACKUPS:])
-    return replace(repository, backups=backups, restorable=restorable, holes=repository.holes[-KEPT_PERIODS:])
+    earlier = repository.earlier_backups[-KEPT_BACKUPS:]
+    return replace(repository, backups=backups, restorable=restorable, holes=repository.holes[-KEPT_PERIODS:], earlier_backups=earlier)

@@ -1,0 +1,172 @@
+"""Keeps WAL flowing to the other repositories while one of them is down or frozen.
+
+Postgres retries a file until every repository has it. pgBackRest 2.59 sends no later file meanwhile, and every version waits for a frozen
+repository. So while the archiver fails, the primary's agent sends the waiting files to each repository separately. It never marks a file
+as archived: that remains the archiver's decision.
+
+Two senders of one file would write to the same temporary file in a repository. The asynchronous archiver works only under pgBackRest's
+archive lock, so a file is sent only while that lock is held here. A run of the archiver that holds it is killed, which loses nothing. The
+lock is released after each file, because stanza-create and stanza-upgrade need it too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import re
+import signal
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import structlog
+
+from actions.base import ActionError
+from actions.instance_process import is_owners
+from actions.ownership import created
+from actions.postgres import files
+from actions.postgres.archive_gaps import wake_archiver
+from actions.postgres.pgbackrest import PROGRAM, Stanza
+from actions.postgres.pgbackrest_config import Config
+from actions.postgres.process import leftovers, signal_member
+
+log = structlog.get_logger()
+
+POLL_S = 0.5
+RETRY_S = 15.0
+"""Between two attempts with a repository that fails."""
+LOCK_S = 10.0
+LOCK_POLL_S = 0.02
+HANDOVER_S = 60.0
+"""How long the archiver is left alone once it should be able to continue."""
+DEFAULT_LOCK_PATH = "/tmp/pgbackrest"  # noqa: S108 - pgBackRest's default
+
+
+def bypasses_lock(archive_command: str) -> bool:
+    """Whether the command overrides the configuration file, so that the archiver does not take the lock that is known here."""
+    return re.search(r"--(no-archive-async|archive-async=n|lock-path)\b", archive_command) is not None
+
+
+async def relay(stanza: Stanza, failed: str) -> None:
+    """Send the primary's waiting files until the archiver can get past the file `failed`. Raises ActionError."""
+    config, data_dir = await stanza.read_config(), stanza.instance.data_dir
+    options, numbers = config.options("archive-push"), config.repository_numbers("archive-push")
+    if len(numbers) < 2 or options.get("archive-async") != "y":
+        return
+    stored: dict[int, set[str]] = {number: set() for number in numbers}
+    limit_bytes = size_bytes(options.get("archive-push-queue-max", ""))
+    async with asyncio.TaskGroup() as tasks:
+        senders = [tasks.create_task(_keep_sending(stanza, config, number, stored[number])) for number in numbers]
+        while await asyncio.to_thread(_is_stuck, data_dir, failed, limit_bytes):
+            if all(failed in each for each in stored.values()):
+                break
+            await asyncio.sleep(POLL_S)
+        for sender in senders:
+            sender.cancel()
+    await asyncio.to_thread(_restart_archiving, data_dir, failed)
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(HANDOVER_S):
+            while await asyncio.to_thread(_is_stuck, data_dir, failed):  # noqa: ASYNC110 - another process changes it
+                await asyncio.sleep(POLL_S)
+
+
+def size_bytes(text: str) -> int | None:
+    """A size in pgBackRest's notation."""
+    match = re.fullmatch(r"(\d+)(?:([kmgtp])i?)?b?", text.lower())
+    return None if match is None else int(match[1]) << 10 * " kmgtp".index(match[2] or " ")
+
+
+def _is_stuck(data_dir: Path, failed: str, limit_bytes: int | None = None) -> bool:
+    """Above archive-push-queue-max it is not: the archiver then discards WAL to save the disk, and must not be kept from it."""
+    waiting = files.waiting_for_archive(data_dir)
+    with contextlib.suppress(OSError):
+        if limit_bytes is not None and (data_dir / "pg_wal" / failed).stat().st_size * len(waiting) > limit_bytes:
+            return False
+    return failed in waiting
+
+
+def _restart_archiving(data_dir: Path, failed: str) -> None:
+    """An archive_command whose asynchronous run was killed would wait for it until archive-timeout."""
+    if _is_stuck(data_dir, failed):
+        for pid in leftovers(PROGRAM, "archive-push"):
+            signal_member(pid, data_dir, signal.SIGTERM)
+        wake_archiver(data_dir)
+
+
+async def _keep_sending(stanza: Stanza, config: Config, number: int, stored: set[str]) -> None:
+    """Send the waiting files to one repository in order, and note them in `stored`. One that does not answer never gets the lock."""
+    logged, is_listed = "", False
+    while True:
+        try:
+            repository = await stanza.info(number)
+            if repository.problem:
+                raise ActionError(repository.problem)
+            if not is_listed:
+                with contextlib.suppress(ActionError):  # the listing only saves work
+                    stored.update(await stanza.archived(repository))
+                is_listed = True
+            await _send_waiting(stanza, config, number, stored)
+        except (ActionError, OSError) as error:
+            if logged != (logged := str(error)):
+                log.warning("archive.relay_failed", group=stanza.instance.group, repository=number, reason=logged)
+        await asyncio.sleep(RETRY_S)
+
+
+async def _send_waiting(stanza: Stanza, config: Config, number: int, stored: set[str]) -> None:
+    """Until a file fails."""
+    wal = stanza.instance.data_dir / "pg_wal"
+    while True:
+        for name in sorted(await asyncio.to_thread(files.waiting_for_archive, stanza.instance.data_dir) - stored):
+            if await asyncio.to_thread((wal / name).is_file):
+                await send(stanza, config, number, wal / name)
+                stored.add(name)
+        await asyncio.sleep(POLL_S)
+
+
+async def send(stanza: Stanza, config: Config, number: int, path: Path) -> None:
+    """Archive a file in one repository, while the archiver cannot. Raises ActionError and OSError.
+
+    The sender takes the locks too, in case it outlives the agent. One more lock keeps a later agent from that repository until it ends.
+    """
+    directory = Path(config.options("archive-push").get("lock-path", DEFAULT_LOCK_PATH))
+    suffixes = ("", *(f"-{each}" for each in config.repository_numbers("archive-push")))  # later versions have one for each repository
+    locks = [directory / f"{stanza.name}-archive{suffix}.lock" for suffix in suffixes]
+    wrapper = [word for lock in locks for word in ("flock", "-n", "-s", str(lock))]
+    async with _archiver_excluded(stanza, config, locks):
+        await stanza.push(path, number, (*wrapper, "flock", "-n", str(directory / f"quorate-{stanza.name}-{number}")))
+
+
+@contextlib.asynccontextmanager
+async def _archiver_excluded(stanza: Stanza, config: Config, locks: list[Path]) -> AsyncIterator[None]:
+    """The locks are shared here, so that no repository waits for another."""
+    pg_path = Path(config.options("archive-push").get("pg1-path", stanza.instance.data_dir))
+    for _ in range(int(LOCK_S / LOCK_POLL_S)):
+        with contextlib.ExitStack() as held:
+            is_locked = all(_lock(held, lock, stanza.instance.data_dir) for lock in locks)
+            if not await asyncio.to_thread(_kill_runs, pg_path) and is_locked:
+                yield
+                return
+        await asyncio.sleep(LOCK_POLL_S)
+    raise ActionError(f"another pgBackRest command is using the stanza {stanza.name}")
+
+
+def _lock(held: contextlib.ExitStack, path: Path, data_dir: Path) -> bool:
+    file = held.enter_context(created(path, data_dir.stat(), anew=False))
+    try:
+        fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        if not os.path.samestat(os.fstat(file.fileno()), path.stat()):  # pgBackRest deletes the file before it releases the lock
+            return False
+    except (BlockingIOError, FileNotFoundError):
+        return False
+    file.truncate()  # it names its last holder, whose processes would regard the lock as theirs
+    return True
+
+
+def _kill_runs(pg_path: Path) -> bool:
+    """Whether this server's asynchronous archiver was still alive. It shares a process group of its own with its workers."""
+    runs = [pid for pid in leftovers(PROGRAM, pg_path / "pg_wal") if is_owners(pid, pg_path)]
+    for pid in set(runs).intersection(leftovers(PROGRAM, "archive-push:async") if runs else ()):
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(os.getpgid(pid), signal.SIGKILL)
+    return bool(runs)

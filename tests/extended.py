@@ -94,6 +94,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_restore.py::test_the_drill",
         "integration/test_restore_dump.py::test_a_damaged",
         "integration/test_stage.py",
+        "integration/test_stanza_owner.py",
         "integration/test_stage_accidents.py",
     ),
     "Redis backups: refusals, faults, TLS, Valkey and new hosts": ("integration/test_redis_backup_cases.py",),

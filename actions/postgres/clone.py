@@ -17,7 +17,7 @@ from actions.postgres.rejoin import Copy
 from actions.postgres.replication import UPSTREAM_S, UpstreamFacts, ask_upstream, sends_wal_from
 from actions.postgres.restore_source import Search, find_source
 from actions.postgres.restore_target import Target
-from actions.postgres.session import PostgresSession, upstream_connection, words_of
+from actions.postgres.session import PostgresSession, fetch, upstream_connection, within, words_of
 from actions.postgres.stage import Stage, Supervision
 
 log = structlog.get_logger()
@@ -49,6 +49,7 @@ class Clone(Copy):
         self._begin("restoring")
         if (await self._places())[0]:
             raise ActionError("the cluster has tablespaces")
+        await self._require_archiving()
         facts = await ask_upstream(self.instance, self.upstream)
         history = History(facts.timeline, facts.history)
         source = await find_source(self._stanza, Search(timeline=history, system_identifier=facts.system_identifier))
@@ -59,6 +60,13 @@ class Clone(Copy):
         await stage.stop()
         await asyncio.to_thread(install.hand_over, self.instance, stage.instance.data_dir)
         log.info("clone.restored", backup=source.backup.label, repository=source.repository)
+
+    async def _require_archiving(self) -> None:
+        """The member of a copy would otherwise get the original's configuration from the backup, and archive into its stanza."""
+        async with upstream_connection(self.instance, self.upstream, self.instance.replication, UPSTREAM_S, replication=True) as connection:
+            ((mode,),) = await within(connection, fetch(connection, "SHOW archive_mode"), UPSTREAM_S)
+        if mode in ("off", b"off"):
+            raise ActionError(f"{self.upstream.node} does not archive")
 
     async def _require_wal(self, facts: UpstreamFacts, lsn: int) -> None:
         timeline = next((number for number, switch_lsn in facts.history if lsn < switch_lsn), facts.timeline)

@@ -31,7 +31,9 @@ MAX_LISTING_BYTES = 64 << 20
 """About 500,000 WAL segments."""
 CREATE_ATTEMPTS = 40
 CREATE_DELAY_S = 0.7
+MISSING_CODE = 1
 LOCKED_CODE = 50
+CRYPTO_ERROR_CODE = 95
 NO_STANZA_CODES = (1, 3)
 READABLE_CODES = (0, 2)
 
@@ -116,8 +118,11 @@ class Stanza:
 
     async def run(self, *arguments: str, timeout_s: float, output: Tail | None = None, log_level: str = "off") -> str:
         """Run a command, and return the end of its output."""
+        return self._output_of(await self._finish(arguments, timeout_s, output, log_level))
+
+    async def _finish(self, arguments: tuple[str, ...], timeout_s: float, output: Tail | None = None, log_level: str = "off") -> Finished:
         logging = (f"--log-level-console={log_level}", "--log-level-stderr=error")
-        return self._output_of(await run_words(self.instance, self.command(*logging, *arguments), timeout_s, said=output))
+        return await run_words(self.instance, self.command(*logging, *arguments), timeout_s, said=output)
 
     def _output_of(self, done: Finished) -> str:
         if done.code == LOCKED_CODE:
@@ -205,6 +210,22 @@ class Stanza:
         path = f"{self._archive(repository)}/{history_name(timeline)}"
         output = await self.run("repo-get", path, f"--repo={repository.number}", timeout_s=READ_TIMEOUT_S, output=Tail(1 << 20))
         return History(timeline, files.parse_history(output.encode()))
+
+    async def archived_text(self, repository: Repository, name: str) -> str | None:
+        """A small file in the WAL archive. None if it is missing, or cannot be decrypted although the repository's key is right."""
+        arguments = ("repo-get", f"{self._archive(repository)}/{name}", "--ignore-missing", f"--repo={repository.number}")
+        done = await self._finish(arguments, READ_TIMEOUT_S)
+        return None if done.code in (MISSING_CODE, CRYPTO_ERROR_CODE) else self._output_of(done)
+
+    async def wal_directory(self, number: int, label: str) -> str:
+        """Where pg_wal pointed when this backup was taken. Empty if it was no link."""
+        arguments = ("info", "--output=json", f"--repo={number}", f"--set={label}")
+        output = await self.run(*arguments, timeout_s=READ_TIMEOUT_S, output=Tail(8 << 20))
+        try:
+            links = (link for backup in _json_in(output)[0]["backup"] for link in backup.get("link") or ())
+            return next((str(link["destination"]) for link in links if link["name"] == "pg_wal"), "")
+        except (ValueError, LookupError, TypeError) as error:
+            raise ActionError(f"cannot parse the output of pgbackrest info ({error!r})") from error
 
     def _archive(self, repository: Repository) -> str:
         return f"archive/{self.name}/{repository.archive_id}"

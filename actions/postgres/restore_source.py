@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from actions.base import ActionError
 from actions.postgres.archive_history import Backup, History, history_name
-from actions.postgres.pgbackrest import Stanza
+from actions.postgres.pgbackrest import Repository, Stanza
 from actions.postgres.restore_choice import Source, candidate_timelines, choose_history, choose_source, most_complete
 from actions.postgres.restore_target import Target
 
@@ -79,6 +80,7 @@ async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Sourc
         raise ActionError(repository.problem)
     if search.system_identifier not in (None, str(repository.system_id)):
         raise ActionError(f"it belongs to another cluster, with the system identifier {repository.system_id}")
+    _refuse_earlier_cluster(repository, search)
     backups = [backup for backup in repository.backups if search.admits(number, backup)]
     if not backups:
         raise ActionError("it has no other backup" if repository.backups else "it has no backup")
@@ -95,3 +97,15 @@ async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Sourc
         timeline = await stanza.history(repository, timeline)
     source = await asyncio.to_thread(choose_source, number, backups, archived, timeline, search.target, search.label)
     return source, timeline
+
+
+def _refuse_earlier_cluster(repository: Repository, search: Search) -> None:
+    """A time between the upgrade and the first backup after it is refused here too, since nothing can restore it."""
+    wall_s, first_wall_s = search.target.wall_s, min((backup.ended_wall_s for backup in repository.backups), default=math.inf)
+    for earlier in reversed(repository.earlier_backups):
+        is_named = earlier.backup.label in (search.label, search.target.backup)
+        if is_named or (wall_s is not None and earlier.backup.ended_wall_s <= wall_s < first_wall_s):
+            raise ActionError(
+                f"backup {earlier.backup.label} belongs to the cluster before an upgrade (Postgres {earlier.version}), which only"
+                ' pgBackRest itself can restore. See "After pg_upgrade" in docs/backups.md'
+            )

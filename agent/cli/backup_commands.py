@@ -76,6 +76,8 @@ def setup(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: NodeO
 
 async def _set_up(tool: BackupTool) -> bool:
     await tool.begin_command()
+    for notice in await tool.require_ownership():
+        note(notice)
     unmet = await tool.unmet_requirements()
     for requirement in unmet:
         say(f"{requirement.problem}{':' if requirement.lines else ''}")

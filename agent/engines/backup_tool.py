@@ -12,7 +12,7 @@ from agent.reporting.backup_status import RepositoryStatus
 
 TOOLS = {
     "postgres": "agent.engines.postgres.backups:PostgresBackups",
-    "redis": "agent.engines.redis.backups:RedisBackups",
+    "redis": "agent.jobs.redis.sharing:SharedRedisBackups",
 }
 """The class for each engine."""
 
@@ -65,6 +65,13 @@ class BackupTool(ABC):
         """A command calls this first, while nothing else runs in its process."""
 
     # The rest is for engines with a continuous archive.
+
+    async def require_ownership(self) -> tuple[str, ...]:
+        """Before a setup: refuse a repository that another living group owns. Returns a notice for each that `prepare` takes over."""
+        return ()
+
+    async def keep_ownership(self, number: int) -> None:  # noqa: B027 - optional
+        """On the leader, until it is cancelled: show other groups that this repository is in use. It raises nothing."""
 
     async def access_problem(self, number: int) -> str:  # noqa: ARG002 - for subclasses
         """On another member: why it could not use this repository after a failover. Empty if it could."""

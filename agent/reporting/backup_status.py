@@ -53,6 +53,8 @@ class RepositoryStatus:
     """Postgres: the highest timeline in the archive."""
     earlier_backups: tuple[BackupEntry, ...] = ()
     """Postgres: those of the clusters before a stanza-upgrade, oldest first. None of them is usable."""
+    owner: str = ""
+    """Postgres: the group that owns the stanza, if that is another one. This group then only reads it."""
 
     @property
     def newest(self) -> BackupEntry | None:

@@ -13,7 +13,7 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.disk_space import RESERVE_BYTES, require_space
 from actions.instance import Login
-from actions.postgres import files, install, rejoin
+from actions.postgres import files, install, places, rejoin
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.lifecycle import standby_settings
 from actions.postgres.pgbackrest import Stanza
@@ -26,8 +26,9 @@ from agent.configuration.model import Configuration
 from agent.coordination.values import MemberValue, decode
 from agent.decision.lease import lease_key, member_key
 from agent.decision.transaction import Entry
-from agent.engines.postgres.backups import group_logins, stanza_of
+from agent.engines.postgres.backups import claim_of, group_logins, stanza_of
 from agent.setup.first_postgres import ask_coordinator, first_member, why_not_new
+from agent.setup.stanza_takeover import Takeover
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
 from agent.toolkit.instant import observer_elapsed_s
@@ -38,6 +39,10 @@ QUIET_S = 2.0
 """The least time between two lines of progress."""
 COPY_SETTINGS = {"archive_mode": "off", "max_logical_replication_workers": "0"}
 """A copy must neither archive into the original's stanza, nor consume the changes that the original subscribes to."""
+COPY_NOTE = (
+    "This is a copy: archiving and logical subscriptions are turned off in postgresql.auto.conf."
+    " Remove the backups section from its quorate.yaml, or name another stanza there"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,15 +62,8 @@ class Request:
 
 async def create(configuration: Configuration, group: str, node: str, request: Request, tell: Callable[[str], None]) -> str:
     """Returns what was restored, and what to do next. Raises QuorateError."""
+    _check_usage(configuration, group, node, request)
     section = configuration.groups[group]
-    if section.engine != "postgres" or node not in section.members:
-        raise UsageError(f"{node} is not a Postgres member of group {group}")
-    if section.backups is None or section.backups.pgbackrest is None:
-        raise UsageError(f"{group} has no backups. Set groups.{group}.backups.pgbackrest as it was on the lost hosts")
-    if node != (first := first_member(section, node)):
-        raise UsageError(f"run this on {first}; {node} then copies the data from it")
-    if request.target_wall_s is not None and request.target_wall_s > SystemClock().wall_s():
-        raise UsageError(f"--to: {format_time(request.target_wall_s)} is in the future; leave it out to restore everything")
     stanza, has_lease = stanza_of(configuration, group, node), False
 
     def why_not(entries: Mapping[str, Entry]) -> str:
@@ -79,13 +77,33 @@ async def create(configuration: Configuration, group: str, node: str, request: R
         if why := await ask_coordinator(configuration, group, why_not, tell):
             raise ActionError(f"{why}. To restore a running group, use `quorate restore`")
 
+    takeover = None if request.is_copy else Takeover(stanza, claim_of(configuration, group, SystemClock().wall_s()), tell)
     try:
         await asyncio.to_thread(_require_empty, stanza.instance)
         with alone(stanza.instance.data_dir.parent):
-            restored = await _restore(stanza, request, group_logins(configuration, group, node), require_no_data, tell)
+            await require_no_data()
+            if takeover is not None:
+                await takeover.begin(is_known_lost=has_lease)
+            restored, faults = await _restore(stanza, request, group_logins(configuration, group, node), require_no_data, takeover, tell)
     except (ActionError, OSError) as error:
         raise QuorateError(f"cannot restore {group} into {stanza.instance.data_dir}: {error}") from None
-    return f"{restored}\n{next_step(group, node, has_lease=has_lease)}"
+    lines = (*restored, *([COPY_NOTE] if request.is_copy else []), next_step(group, node, has_lease=has_lease))
+    if faults:
+        tell("\n".join(lines))
+        raise QuorateError(f"the data was installed, but {'; '.join(faults)}")
+    return "\n".join(lines)
+
+
+def _check_usage(configuration: Configuration, group: str, node: str, request: Request) -> None:
+    section = configuration.groups[group]
+    if section.engine != "postgres" or node not in section.members:
+        raise UsageError(f"{node} is not a Postgres member of group {group}")
+    if section.backups is None or section.backups.pgbackrest is None:
+        raise UsageError(f"{group} has no backups. Set groups.{group}.backups.pgbackrest as it was on the lost hosts")
+    if node != (first := first_member(section, node)):
+        raise UsageError(f"run this on {first}; {node} then copies the data from it")
+    if request.target_wall_s is not None and request.target_wall_s > SystemClock().wall_s():
+        raise UsageError(f"--to: {format_time(request.target_wall_s)} is in the future; leave it out to restore everything")
 
 
 def next_step(group: str, node: str, *, has_lease: bool) -> str:
@@ -131,10 +149,15 @@ def _require_empty(instance: PostgresInstance) -> None:
 
 
 async def _restore(
-    stanza: Stanza, request: Request, logins: Sequence[Login], require_no_data: Callable[[], Awaitable[None]], tell: Callable[[str], None]
-) -> str:
+    stanza: Stanza,
+    request: Request,
+    logins: Sequence[Login],
+    require_no_data: Callable[[], Awaitable[None]],
+    takeover: Takeover | None,
+    tell: Callable[[str], None],
+) -> tuple[list[str], list[str]]:
+    """What was restored, and what is wrong with it. After the loss of everything, incomplete data is better than none."""
     instance, data_dir = stanza.instance, stanza.instance.data_dir
-    await require_no_data()
     search = Search(request.target, request.repository, request.timeline, request.backup)
     source = await find_source(stanza, search, tell)
     if await asyncio.to_thread(data_dir.is_mount):
@@ -143,22 +166,27 @@ async def _restore(
     try:
         staged = await restore_best(stage, search, source, source.highest_timeline, tell, maps_tablespaces=False)
         source = staged.source
+        wal_dir = await stanza.wal_directory(source.repository, source.backup.label)
         missing = await missing_roles(stage, logins)
         for role in await set_logins(stage, logins):
             tell(f"the role {role} got its present password")
         await stage.finish(source.highest_timeline)
         await require_no_data()  # again, because a restore takes long
+        if takeover is not None:
+            await takeover.confirm()
         await asyncio.to_thread(_install, instance, stage.instance.data_dir, COPY_SETTINGS if request.is_copy else {})
     finally:
         await stage.discard()
+    if takeover is not None:
+        await takeover.complete()
     commit = staged.replayed.last_commit_wall_s
     last = "nothing was committed after it" if commit is None else f"the last commit is of {format_time(commit)}"
-    lines = (
-        f"restored backup {source.backup.label} from repository {source.repository} into {data_dir}; {last}",
-        *(f"WARNING: {error}. If it was being dropped, restore to an earlier time with --to" for error in staged.unreadable.values()),
-        *(f"WARNING: the role {role} is not in the backup. Create it, because quorate needs it" for role in missing),
-    )
-    return "\n".join(lines)
+    lines = [f"restored backup {source.backup.label} from repository {source.repository} into {data_dir}; {last}"]
+    if wal_dir and not await asyncio.to_thread((data_dir / places.WAL).is_symlink):
+        lines.append(f"WARNING: pg_wal was a link to {wal_dir}, and is now in the data directory. See docs/restore.md to move it back")
+    faults = [f"{error}. If it was being dropped, restore again with an earlier --to" for error in staged.unreadable.values()]
+    faults += [f"the role {role} is not in the backup. Create it, because quorate needs it" for role in missing]
+    return lines, faults
 
 
 def _install(instance: PostgresInstance, staged: Path, settings: Mapping[str, str]) -> None:

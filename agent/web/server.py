@@ -48,6 +48,7 @@ _HEADERS = {
 }
 
 RouteHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+Route = tuple[str, str, Need, RouteHandler]
 
 
 def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: PeerEdge | None = None) -> web.Application:
@@ -57,7 +58,7 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
     live = Live(source, edge.streams)
     peers = PeerEdge(None, {}) if peers is None else peers
     health = partial(probes.health, source, edge.together)
-    routes: tuple[tuple[str, str, Need, RouteHandler], ...] = (
+    routes: tuple[Route, ...] = (
         ("GET", "/livez", Need.PROBE, probes.livez),
         ("GET", "/readyz", Need.PROBE, partial(probes.readyz, source)),
         ("GET", "/groups/{group}/{role}", Need.PROBE, partial(probes.group_role, source)),
@@ -84,13 +85,7 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
         ("POST", "/api/v1/groups/{group}/orders", Need.WRITE, partial(orders.submit, source)),
         ("GET", "/api/v1/groups/{group}/orders/{identity}", Need.READ, partial(orders.read, source)),
         ("POST", "/api/v1/groups/{group}/orders/{identity}/withdraw", Need.WRITE, partial(orders.withdraw, source)),
-        ("GET", "/api/v1/jobs", Need.READ, partial(jobs.listing, source)),
-        ("POST", "/api/v1/jobs", Need.WRITE, partial(jobs.start, source)),
-        ("POST", "/api/v1/jobs/plan", Need.WRITE, partial(jobs.plan, source)),
-        ("GET", "/api/v1/jobs/{identity}", Need.READ, partial(jobs.read, source)),
-        ("GET", "/api/v1/jobs/{identity}/file", Need.WRITE, partial(jobs.download, source)),
-        ("POST", "/api/v1/jobs/{identity}/abort", Need.WRITE, partial(jobs.abort, source)),
-        ("POST", "/api/v1/jobs/{identity}/confirm", Need.WRITE, partial(jobs.confirm, source)),
+        *_job_routes(source),
         ("GET", "/api/v1/traffic", Need.READ, partial(edge.status, name="traffic")),
         ("GET", "/api/v1/traffic/{name}", Need.READ, partial(traffic.read, source)),
         ("POST", "/api/v1/traffic/{name}", Need.WRITE, partial(traffic.set_weights, source)),
@@ -112,6 +107,18 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
     app.on_response_prepare.append(_add_headers)
     app.on_shutdown.append(edge.streams.end)
     return app
+
+
+def _job_routes(source: StatusSource) -> tuple[Route, ...]:
+    return (
+        ("GET", "/api/v1/jobs", Need.READ, partial(jobs.listing, source)),
+        ("POST", "/api/v1/jobs", Need.WRITE, partial(jobs.start, source)),
+        ("POST", "/api/v1/jobs/plan", Need.WRITE, partial(jobs.plan, source)),
+        ("GET", "/api/v1/jobs/{identity}", Need.READ, partial(jobs.read, source)),
+        ("GET", "/api/v1/jobs/{identity}/file", Need.WRITE, partial(jobs.download, source)),
+        ("POST", "/api/v1/jobs/{identity}/abort", Need.WRITE, partial(jobs.abort, source)),
+        ("POST", "/api/v1/jobs/{identity}/confirm", Need.WRITE, partial(jobs.confirm, source)),
+    )
 
 
 def _guarded(access: Access, need: Need, answer: RouteHandler) -> Handler:

@@ -91,7 +91,14 @@ LAYERS = (
     Layer("agent.jobs.rules", PURE, ("agent.jobs.record", "agent.reporting.job_status", "agent.toolkit.words")),
     Layer("agent.jobs.schedules", PURE | {"cronsim", "datetime"}, ("agent.configuration",)),
     Layer("agent.toolkit.time_text", PURE | {"datetime"}, ("agent.toolkit.words",)),
-    Layer("actions.postgres.restore_choice", PURE, ("actions.base", "actions.postgres.archive_history", "agent.toolkit")),
+    Layer("actions.postgres.restore_target", PURE, ("agent.toolkit",)),
+    Layer(
+        "actions.postgres.restore_choice",
+        PURE,
+        ("actions.base", "actions.postgres.archive_history", "actions.postgres.restore_target", "agent.toolkit"),
+    ),
+    Layer("actions.redis.catalog", PURE, ("actions.redis.snapshots",)),
+    Layer("actions.redis.restore_choice", PURE, ("actions.base", "actions.redis.catalog", "actions.redis.snapshots", "agent.toolkit")),
     Layer("actions.workload.ledger", PURE),
     Layer("agent.jobs.drills.verdict", PURE, ("agent.toolkit.words",)),
     Layer(

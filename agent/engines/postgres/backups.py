@@ -22,13 +22,15 @@ from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.lifecycle import flush
 from actions.postgres.pgbackrest import OTHER_CLUSTER, EarlierBackup, Repository, Stanza
 from actions.postgres.session import PostgresSession, words_of
+from actions.postgres.stanza_owner import RENEW_S, SILENCE_S, Claim, other_owner, readable_repositories, write_claim
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.engines.backup_tool import BackupTool, Repair, Requirement
 from agent.engines.instances import login_of
 from agent.engines.postgres.configured import instance_and_upstreams
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected, with_owner
-from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange
+from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange, utc_text
+from agent.toolkit.clock import SystemClock
 
 SERVER = """
 SELECT pg_is_in_recovery(), (SELECT system_identifier FROM pg_control_system()), coalesce(last_archived_wal, ''),
@@ -70,6 +72,19 @@ def stanza_of(configuration: Configuration, group: str, node: str) -> Stanza:
     config = backups.pgbackrest.config
     own = None if config is None else Path(str(config).replace("{node}", node))
     return Stanza(with_owner(instance_and_upstreams(configuration, group, node)[0]), backups.pgbackrest.stanza or group, own)
+
+
+def claim_of(configuration: Configuration, group: str, wall_s: float) -> Claim:
+    section = configuration.groups[group]
+    members = (f"{name}@{configuration.nodes[name].address}:{postgres_of(section, name).port}" for name in section.members)
+    return Claim(group, tuple(sorted(members)), wall_s)
+
+
+def not_owner_text(group: str, owner: Claim) -> str:
+    return (
+        f"the stanza belongs to {owner.text}, which last wrote at {utc_text(owner.wall_s)}. If this is a copy, keep archive_mode off, or"
+        f" name another stanza. If that group is gone, run: quorate backup setup {group}"
+    )
 
 
 async def finish_promotion(instance: PostgresInstance) -> None:
@@ -171,7 +186,45 @@ class PostgresBackups(BackupTool):
             return True
         await self._stanza.create()
         await self._stanza.check()
+        for number in await self.repository_numbers():
+            await write_claim(self._stanza, number, self._claim)
         return True
+
+    @property
+    def _claim(self) -> Claim:
+        return claim_of(self.configuration, self.group, SystemClock().wall_s())
+
+    async def require_ownership(self) -> tuple[str, ...]:
+        try:
+            repositories = await readable_repositories(self._stanza)
+        except ActionError:
+            return ()  # the configuration is incomplete, which `unmet_requirements` explains
+        notices = []
+        for repository in repositories:
+            if (owner := await other_owner(self._stanza, repository, self._claim)) is None:
+                continue
+            where = f"the stanza in repository {repository.number}"
+            if owner.wall_s > self._claim.wall_s - SILENCE_S:
+                raise ActionError(
+                    f"{where} belongs to {owner.text}, which is running. Name another stanza, or stop that group and wait {SILENCE_S:.0f} s"
+                )
+            notices.append(f"{owner.text} has not written since {utc_text(owner.wall_s)}, so a setup on the primary takes over {where}")
+        return tuple(notices)
+
+    async def keep_ownership(self, number: int) -> None:
+        """A server that does not archive claims nothing, so a copy stays out even of a stanza without an owner."""
+        repository = None
+        while True:
+            try:
+                repository = repository or await self._stanza.info(number)
+                server = await self._server()
+                if repository.system_id != server.system_id:
+                    repository = None
+                elif server.settings["archive_mode"] != "off" and await other_owner(self._stanza, repository, self._claim) is None:
+                    await write_claim(self._stanza, number, self._claim)
+            except ActionError:  # the check reports a repository that fails
+                repository = None
+            await asyncio.sleep(RENEW_S)
 
     async def repository_numbers(self) -> tuple[int, ...]:
         return await self._stanza.repository_numbers()
@@ -195,6 +248,8 @@ class PostgresBackups(BackupTool):
             return replace(status, problem=OTHER_CLUSTER, is_broken=True)
         if server is None:  # without the group's history, no timeline is known to be foreign
             return replace(status, warning="")
+        if (owner := await other_owner(self._stanza, repository, self._claim)) is not None:
+            return replace(status, problem=not_owner_text(self.group, owner), owner=owner.text, warning="")
         self._missing[number] = missing
         return status
 

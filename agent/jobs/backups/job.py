@@ -8,8 +8,9 @@ from typing import ClassVar
 
 from actions.base import ActionError
 from actions.postgres.archive_history import last_restore_wall_s, segment_bytes_of
-from actions.postgres.pgbackrest import Locked, Stanza
-from agent.engines.postgres.backups import DAMAGED, finish_promotion, stanza_of
+from actions.postgres.pgbackrest import Locked, Repository, Stanza
+from actions.postgres.stanza_owner import other_owner
+from agent.engines.postgres.backups import DAMAGED, claim_of, finish_promotion, not_owner_text, stanza_of
 from agent.jobs.backups.parameters import BackupParameters
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, Plan
 from agent.jobs.record import Place, Step
@@ -57,12 +58,9 @@ class BackupResults:
     backups: tuple[StoredBackup, ...] = ()
 
 
-async def _last_restore_wall_s(number: int, stanza: Stanza) -> float | None:
+async def _last_restore_wall_s(repository: Repository, stanza: Stanza) -> float | None:
     history = await history_of(stanza.instance)
-    if not history.ancestors:
-        return None
-    repository = await stanza.info(number)
-    if not repository.backups:
+    if not history.ancestors or not repository.backups:
         return None
     try:
         archived = await stanza.archived(repository)
@@ -129,8 +127,14 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
         return [number for number in numbers if wanted in (None, number) and all(each.repo != number for each in results.backups)]
 
     async def _back_up_to(self, number: int, stanza: Stanza, context: JobContext[BackupResults]) -> StoredBackup:
+        repository = await stanza.info(number)
+        if repository.problem:
+            raise ActionError(repository.problem)
+        own = claim_of(self.host.configuration, self.subject, self.host.clock.wall_s())
+        if (owner := await other_owner(stanza, repository, own)) is not None:
+            raise ActionError(not_owner_text(self.subject, owner))
         from_standby = self._reads_from_standby(context)
-        expires = not await self._holds_retention(number, stanza, context)
+        expires = not await self._holds_retention(repository, stanza, context)
         if from_standby:
             try:
                 await self._run(number, stanza, context, from_standby=True, expires=expires)
@@ -145,18 +149,18 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
         new = repository.backups[-1]
         return StoredBackup(number, new.label, new.type, new.size_bytes, new.ended_wall_s - new.started_wall_s, new.has_damaged_pages)
 
-    async def _holds_retention(self, number: int, stanza: Stanza, context: JobContext[BackupResults]) -> bool:
+    async def _holds_retention(self, repository: Repository, stanza: Stanza, context: JobContext[BackupResults]) -> bool:
         """Whether a restore was recent. pgBackRest counts the backups of abandoned timelines, and would expire those of a second attempt.
 
         The repository itself shows a restore, so the hold survives the loss of the coordinator. If it cannot be listed, the retention
         applies, because an archive that is too large to list would otherwise never shrink.
         """
         now_wall_s = self.host.clock.wall_s()
-        restored_wall_s = now_wall_s if self.follows_restore else await _last_restore_wall_s(number, stanza)
+        restored_wall_s = now_wall_s if self.follows_restore else await _last_restore_wall_s(repository, stanza)
         if restored_wall_s is None or now_wall_s >= restored_wall_s + RETENTION_HOLD_S:
             return False
         until = format_time(int(restored_wall_s + RETENTION_HOLD_S))
-        context.event(f"repository {number}: because of a restore, no backup expires before {until}")
+        context.event(f"repository {repository.number}: because of a restore, no backup expires before {until}")
         return True
 
     def _reads_from_standby(self, context: JobContext[BackupResults]) -> bool:

@@ -88,6 +88,7 @@ class Survey:
         self._repositories = [_Repository(n, known.get(n), before.read_wall_s if before and n in known else None) for n in numbers]
         async with asyncio.TaskGroup() as tasks:
             running = [tasks.create_task(self._keep(each)) for each in self._repositories]
+            running += [tasks.create_task(self._tool.keep_ownership(number)) for number in numbers]
             running += [tasks.create_task(self._publish()), tasks.create_task(self._tool.keep_archiving())]
             while await self._numbers() == numbers:  # noqa: ASYNC110 - the tool's configuration file can change at any time
                 await asyncio.sleep(RETRY_S if numbers else MEASURE_S)

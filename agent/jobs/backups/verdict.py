@@ -48,6 +48,9 @@ def _findings(evidence: Evidence) -> Iterator[tuple[Status, str]]:
     if evidence.problem:
         yield Status.UNHEALTHY, f"{evidence.leader}: {evidence.problem}"
         return
+    if foreign := next((each for each in evidence.repositories if each.owner), None):  # other advice could make a copy write there
+        yield Status.UNHEALTHY, f"repository {foreign.number}: {foreign.problem}"
+        return
     for problem in sorted(set(evidence.member_problems.values())):
         yield Status.DEGRADED, f"{', '.join(sorted(node for node, own in evidence.member_problems.items() if own == problem))}: {problem}"
     if evidence.archive_lag_s is not None and evidence.archive_lag_s > evidence.rpo_s:

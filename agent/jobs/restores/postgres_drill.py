@@ -99,11 +99,11 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         instance, name, started = self._stanza.instance, f"quorate-{context.job.identity}-{context.job.attempt}", self.host.clock.now()
         segment, system_identifier = await query(instance, RESTORE_POINT, (name,))
         context.progress(f"waiting for WAL segment {segment} to be archived")
-        is_archived = await wait_until_archived(instance, segment, 2 * context.results.rpo_objective_s)
+        is_archived = await wait_until_archived(self._stanza, segment, 2 * context.results.rpo_objective_s)
         if not is_archived:
             context.event(f"WAL segment {segment} was not archived within twice the objective, so it is switched now")
             await query(instance, "SELECT pg_switch_wal()")
-            is_archived = await wait_until_archived(instance, segment, ARCHIVE_WAIT_S)
+            is_archived = await wait_until_archived(self._stanza, segment, ARCHIVE_WAIT_S)
         rpo_s = round(observer_elapsed_s(started, self.host.clock.now()), 2)
         context.record(replace(context.results, restore_point=name, system_identifier=system_identifier, rpo_s=rpo_s))
         if not is_archived:

@@ -53,7 +53,7 @@ def plan_source(host: Host, group: str, parameters: SourceParameters) -> str:
     repositories = [each for status in host.status().backups if status.group == group for each in status.repositories]
     if target_wall_s is not None and target_wall_s > now_wall_s:
         raise JobRefused(f"{format_time(target_wall_s)} is in the future; it is now {utc_text(now_wall_s)}")
-    is_known = bool(repositories) and all(each.restorable and not each.problem for each in repositories)
+    is_known = bool(repositories) and all(each.restorable and not each.problem and not each.earlier_backups for each in repositories)
     if target_wall_s is not None and parameters.timeline is None and is_known:
         first_wall_s = min(each.restorable[0].from_wall_s for each in repositories)
         if target_wall_s < first_wall_s:
@@ -90,7 +90,7 @@ async def archive_newest_wal(context: JobContext[Any], stanza: Stanza) -> None:
     await query(stanza.instance, "SELECT txid_current()")
     (segment,) = await query(stanza.instance, "SELECT pg_walfile_name(pg_switch_wal())")
     context.progress(f"waiting for WAL segment {segment} to be archived")
-    if not await wait_until_archived(stanza.instance, segment, ARCHIVE_WAIT_S):
+    if not await wait_until_archived(stanza, segment, ARCHIVE_WAIT_S):
         context.event(f"WAL segment {segment} was not archived within {ARCHIVE_WAIT_S:.0f} s, so the newest writes cannot be restored")
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -24,6 +25,7 @@ from agent.jobs.host import Host
 
 QUERY_TIMEOUT_S = 30.0
 POLL_S = 0.1
+LIST_S = 5.0
 
 
 def require_backups(host: Host, group: str) -> None:
@@ -48,20 +50,38 @@ async def history_of(instance: PostgresInstance) -> History:
     return History(timeline, await asyncio.to_thread(files.read_history, instance.data_dir, timeline))
 
 
-async def wait_until_archived(instance: PostgresInstance, segment: str, timeout_s: float) -> bool:
-    """Whether the primary's archiver has sent this segment within the time."""
-    marker = instance.data_dir / "pg_wal" / "archive_status" / f"{segment}.done"
+async def wait_until_archived(stanza: Stanza, segment: str, timeout_s: float) -> bool:
+    """On the primary: whether this segment has reached a repository within the time."""
+    wal = stanza.instance.data_dir / "pg_wal"
 
     def is_archived() -> bool:
-        return marker.exists() or not (instance.data_dir / "pg_wal" / segment).exists()  # only an archived segment is recycled
+        return (wal / "archive_status" / f"{segment}.done").exists() or not (wal / segment).exists()  # only then is it recycled
 
+    async def wait_for_archiver() -> None:
+        while not await asyncio.to_thread(is_archived):  # noqa: ASYNC110 (another process changes it)
+            await asyncio.sleep(POLL_S)
+
+    async def wait_for_repository(number: int) -> None:
+        """While another repository is down, the archiver never reports success."""
+        while True:
+            await asyncio.sleep(LIST_S)
+            if await asyncio.to_thread((wal / "archive_status" / f"{segment}.ready").exists):
+                repository = await stanza.info(number)
+                with contextlib.suppress(ActionError):
+                    if not repository.problem and segment in await stanza.archived(repository):
+                        return
+
+    numbers = await stanza.repository_numbers()
+    tasks = [asyncio.ensure_future(wait) for wait in (wait_for_archiver(), *map(wait_for_repository, numbers))]
     try:
-        async with asyncio.timeout(timeout_s):
-            while not await asyncio.to_thread(is_archived):  # noqa: ASYNC110 (another process changes it)
-                await asyncio.sleep(POLL_S)
-    except TimeoutError:
-        return False
-    return True
+        done, _ = await asyncio.wait(tasks, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+        for task in done:
+            task.result()
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+    return bool(done)
 
 
 async def job_stage(

@@ -58,6 +58,7 @@ ROUTES = {
         "POST /api/v1/groups/{group}/orders/{identity}/withdraw",
         "POST /api/v1/jobs",
         "POST /api/v1/jobs/plan",
+        "GET /api/v1/jobs/{identity}/file",
         "POST /api/v1/jobs/{identity}/abort",
         "POST /api/v1/jobs/{identity}/confirm",
         "POST /api/v1/traffic/{name}",

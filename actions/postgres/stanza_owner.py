@@ -1,0 +1,91 @@
+"""Which group may write to a stanza, in each repository.
+
+The owner's leader regularly archives a small file that names its members. pgBackRest stores it like a timeline history file, and ignores
+it otherwise. The file also shows that the group is alive while its database is idle. A stanza without one belongs to the next claimant.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import tempfile
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import ClassVar
+
+from actions.base import ActionError
+from actions.ownership import give_path
+from actions.postgres.pgbackrest import Repository, Stanza
+from agent.toolkit.codec import CodecError, dumps, loads
+from agent.toolkit.words import clean
+
+OWNER_FILE = "quorate.owner"
+RENEW_S = 30.0
+SILENCE_S = 3 * RENEW_S
+"""A group that has written nothing for this long is taken to be lost."""
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """The content of the file. Each member is NAME@ADDRESS:PORT."""
+
+    may_grow: ClassVar[bool] = True
+    group: str
+    members: tuple[str, ...]
+    wall_s: float
+
+    def is_same_group(self, other: Claim) -> bool:
+        """A group stays the same while its members are replaced one at a time, and when it loses its coordinator."""
+        return not set(self.members).isdisjoint(other.members)
+
+    @property
+    def text(self) -> str:
+        return clean(f"the group {self.group} of {', '.join(self.members)}", 200)
+
+
+async def readable_repositories(stanza: Stanza) -> list[Repository]:
+    repositories = await asyncio.gather(*map(stanza.info, await stanza.repository_numbers()))
+    return [repository for repository in repositories if not repository.problem]
+
+
+async def read_claim(stanza: Stanza, repository: Repository) -> Claim | None:
+    """A file that makes no sense counts as none, so that its owner replaces it. pgBackRest may print warnings before it."""
+    content = await stanza.archived_text(repository, OWNER_FILE)
+    try:
+        return loads(Claim, content.splitlines()[-1].encode()) if content else None
+    except CodecError:
+        return None
+
+
+async def other_owner(stanza: Stanza, repository: Repository, own: Claim) -> Claim | None:
+    claim = await read_claim(stanza, repository)
+    return None if claim is None or claim.is_same_group(own) else claim
+
+
+async def write_claim(stanza: Stanza, number: int, claim: Claim) -> None:
+    """The member's data directory must hold the stanza's cluster. Raises ActionError."""
+    try:
+        with tempfile.TemporaryDirectory(prefix="quorate-") as directory:
+            file = Path(directory, OWNER_FILE)
+            await asyncio.to_thread(_write, file, claim, stanza.instance.owner_uid)
+            await stanza.push(file, number)
+    except OSError as error:
+        raise ActionError(f"cannot create a temporary file: {error}") from error
+
+
+def _write(file: Path, claim: Claim, owner_uid: int) -> None:
+    file.write_bytes(dumps(claim))
+    if os.geteuid() == 0:
+        for path in (file, file.parent):
+            give_path(path, owner_uid)
+
+
+async def last_write_wall_s(stanza: Stanza, repositories: Sequence[Repository]) -> float:
+    """When anybody last archived WAL or a claim. Versions before 0.3 write no claims."""
+    times = [0.0]
+    for repository in repositories:
+        times += (await stanza.archived(repository)).values()
+        if (claim := await read_claim(stanza, repository)) is not None:
+            times.append(claim.wall_s)
+    return max(times)

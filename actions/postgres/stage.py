@@ -49,6 +49,7 @@ SETTINGS: Mapping[str, str] = {
     "listen_addresses": "",
     "port": str(PORT),
     "archive_mode": "off",
+    "wal_keep_size": "1GB",  # reading a promoted copy writes WAL, which has to reach the archive if the copy is installed
     "hot_standby": "on",
     "autovacuum": "off",
     "max_logical_replication_workers": "0",

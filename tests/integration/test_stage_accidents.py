@@ -119,6 +119,18 @@ async def test_each_kind_of_target_is_found_behind_a_newer_backup(scene: Scene) 
         await newest_row("name:never created")
 
 
+async def test_a_copy_that_was_read_keeps_the_wal_of_its_new_timeline(scene: Scene) -> None:
+    """Reading sets hint bits, which writes WAL. The copy does not archive, so the installed server has to send all of it."""
+    scene.sql("INSERT INTO t SELECT generate_series(1, 700000)")
+    await scene.back_up()
+    await restore_to(scene, scene.now())
+    ((first,),) = await scene.stage.rows("SELECT pg_walfile_name(pg_current_wal_insert_lsn())")
+    await scene.stage.rows("SELECT count(*) FROM t")
+    assert await scene.stage.rows("SELECT pg_walfile_name(pg_current_wal_insert_lsn())") != [(first,)]
+    await scene.stage.finish(0)
+    assert (scene.stage.instance.data_dir / "pg_wal" / first).exists()
+
+
 async def test_roles_get_their_present_passwords(scene: Scene) -> None:
     scene.sql("CREATE ROLE same LOGIN PASSWORD 'new'; CREATE ROLE rotated LOGIN PASSWORD 'old'")
     scene.sql("CREATE ROLE expired LOGIN PASSWORD 'new' VALID UNTIL '2001-01-01'")

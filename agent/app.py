@@ -39,8 +39,6 @@ from agent.decision.command import Resource
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.engines.parts import follow_sentinel
-from agent.followers.vips import Vips
-from agent.followers.vips_of_groups import build_vips
 from agent.group.commands.lease import farewell
 from agent.group.crash_points import CrashPoint
 from agent.group.disk.decision_record import RecordRing
@@ -60,6 +58,8 @@ from agent.reporting.events import EventLog
 from agent.reporting.group_reporter import GroupReporter
 from agent.reporting.log_setup import configure_logging
 from agent.reporting.metrics import Metrics
+from agent.routing.vips import Vips
+from agent.routing.vips_of_groups import build_vips
 from agent.shutdown import Scope, shut_down
 from agent.toolkit import sd_notify
 from agent.toolkit.capabilities import keep_to_ourselves

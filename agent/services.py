@@ -14,12 +14,10 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from agent.alerts.remediations import Remediations
 from agent.configuration.address import host_and_port
 from agent.configuration.group_spec import is_in_a_group
 from agent.coordination.peers.signing import PeerVerifier
 from agent.engines.contract import SupportsHealthChecks
-from agent.followers.endpoints_of_groups import signposts_here
 from agent.groups import Groups
 from agent.jobs.host import Host
 from agent.jobs.service import Jobs
@@ -32,8 +30,10 @@ from agent.notifications.notifications import Notifications
 from agent.parts import Parts
 from agent.reload_result import ReloadResult, write_result
 from agent.reloading import FileReader, begins_anew
+from agent.remediation.remediations import Remediations
 from agent.reporting.group_reporter import tell_signpost
 from agent.reporting.metrics import CheckKey
+from agent.routing.endpoints_of_groups import signposts_here
 from agent.status_service import StatusService
 from agent.toolkit.errors import ConfigurationError
 from agent.traffic.service import Tools, Traffic

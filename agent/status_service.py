@@ -11,13 +11,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import agent
-from agent.alerts.remediations import Remediations
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.history import HistoryEntry
 from agent.coordination.intents import StoredIntent
 from agent.coordination.reading import LONG_AGO_S
-from agent.decision.alert_calls import MatchedAlerts
-from agent.decision.alert_message import AlertMessage
 from agent.decision.context import BLIND_PERIODS
 from agent.decision.order import OrderRequest
 from agent.decision.order_advice import advice
@@ -33,6 +30,9 @@ from agent.monitoring.gates import GateKeeper
 from agent.monitoring.overview import NodeOverview, Overview, node_overview
 from agent.monitoring.scheduler import CheckState, Scheduler
 from agent.notifications.notifications import Notifications
+from agent.policies.alert_calls import MatchedAlerts
+from agent.policies.alert_message import AlertMessage
+from agent.remediation.remediations import Remediations
 from agent.reporting.check_verdicts import check_verdicts
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation

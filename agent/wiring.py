@@ -8,8 +8,8 @@ from agent.configuration.followers import commands_of
 from agent.configuration.model import Configuration, Group, RemoteFence
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.peers.keys import KnownKeys
-from agent.followers.hooks import HookSpec
 from agent.group.tools import RemoteFence as Means
+from agent.routing.hooks import HookSpec
 from agent.toolkit.clock import Clock
 
 if TYPE_CHECKING:

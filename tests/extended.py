@@ -157,7 +157,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_rollouts.py::test_without_",
         "unit/actions/weights/test_nginx.py",
         "unit/actions/weights/test_traefik.py",
-        "unit/agent/decision/test_rollout.py::test_simulated",
+        "unit/agent/policies/test_rollout.py::test_simulated",
     ),
     "groups in two sites": (
         "integration/test_site_drill.py",

@@ -17,7 +17,7 @@ from agent.toolkit.errors import UsageError
 if TYPE_CHECKING:
     from agent.cli.api_client import ApiClient
     from agent.configuration.model import Configuration
-    from agent.decision.alert_message import AlertMessage
+    from agent.policies.alert_message import AlertMessage
     from agent.reporting.status import RemediationStatus
 
 app = typer.Typer(help="Manage automatic remediation of alerts.", no_args_is_help=True)
@@ -167,9 +167,9 @@ def try_message(
     """
     import asyncio  # noqa: PLC0415 - only this command needs these
 
-    from agent.alerts.intake import calls_in_turns  # noqa: PLC0415
     from agent.configuration.remediations import places_of, remediation_specs  # noqa: PLC0415
-    from agent.decision.alert_message import TRUNCATED  # noqa: PLC0415
+    from agent.policies.alert_message import TRUNCATED  # noqa: PLC0415
+    from agent.remediation.intake import calls_in_turns  # noqa: PLC0415
     from agent.toolkit.clock import SystemClock  # noqa: PLC0415
 
     configuration, message = load_configuration(config), _message(file)
@@ -186,7 +186,7 @@ def try_message(
 
 
 def _message(file: Path) -> AlertMessage:
-    from agent.decision.alert_message import MAX_BYTES, BadMessage, parse_message  # noqa: PLC0415 - beside its one use
+    from agent.policies.alert_message import MAX_BYTES, BadMessage, parse_message  # noqa: PLC0415 - beside its one use
 
     try:
         if str(file) == "-":

@@ -12,13 +12,15 @@ from rich.table import Table
 from rich.text import Text
 
 from agent.cli.options import Output, console, note, say, say_json
-from agent.simulation import hunting, interleavings, run, trace
+from agent.simulation import run, trace
 from agent.simulation.engines import EngineName
-from agent.simulation.interleavings import Explored
+from agent.simulation.mutants import hunting
 from agent.simulation.plan import Plan
 from agent.simulation.report import Bar, Failed, Healing, MutantResult, Tally
 from agent.simulation.search import Found, search, shrink_plan, shrink_seed
 from agent.simulation.shrink import Shrunk
+from agent.simulation.stepped import interleavings
+from agent.simulation.stepped.interleavings import Explored
 from agent.simulation.trace import Tone
 from agent.simulation.world import Ending, Line, World
 from agent.toolkit import codec

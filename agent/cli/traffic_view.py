@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.decision.traffic import weights_text
+from agent.policies.traffic import weights_text
 from agent.reporting.traffic_status import SideStatus, TrafficStatus
 from agent.reporting.traffic_verdict import traffic_verdict
 

@@ -11,7 +11,7 @@ from pydantic import BeforeValidator, Field, WithJsonSchema
 from agent.configuration.document import Document, Path, Problem
 from agent.configuration.section import Name, Section
 from agent.configuration.wording import nearest
-from agent.decision.gates import Component, GateSpec, Needs
+from agent.policies.gates import Component, GateSpec, Needs
 from agent.toolkit.option_types import Duration
 
 if TYPE_CHECKING:

@@ -15,9 +15,9 @@ from agent.configuration.document import Document, Problem
 from agent.configuration.document import Path as Place
 from agent.configuration.section import NAME_PATTERN, Name, Section
 from agent.configuration.wording import nearest
-from agent.decision.matchers import parse_matcher
-from agent.decision.remediation import THERE, Budget, Limits, Mode, RemediationSpec
-from agent.decision.remediation_turn import StepKind
+from agent.policies.matchers import parse_matcher
+from agent.policies.remediation import THERE, Budget, Limits, Mode, RemediationSpec
+from agent.policies.remediation_turn import StepKind
 from agent.toolkit.option_types import AbsolutePath, Duration
 from agent.toolkit.tls_options import TlsOptions
 from checks.network import as_written

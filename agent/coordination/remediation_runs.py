@@ -11,8 +11,8 @@ from typing import ClassVar
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode, encode
-from agent.decision.remediation import Verdict
 from agent.decision.transaction import Operation, Verb
+from agent.policies.remediation import Verdict
 
 FOLDER = "_remediation/"
 """Beside the groups' folders; no group's name begins with `_`."""

@@ -9,9 +9,9 @@ from typing import ClassVar
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.job_marker import TRAFFIC_FOLDER, JobMarker, marker_key
 from agent.coordination.values import decode, encode
-from agent.decision.canary import Counts
-from agent.decision.traffic import Shared, TrafficRecord, Weights
 from agent.decision.transaction import Operation, Verb
+from agent.policies.canary import Counts
+from agent.policies.traffic import Shared, TrafficRecord, Weights
 
 TIMEOUT_S = 3.0
 

@@ -12,7 +12,7 @@ from agent.reporting.backup_status import RepositoryStatus
 
 TOOLS = {
     "postgres": "agent.engines.postgres.backups:PostgresBackups",
-    "redis": "agent.jobs.redis.sharing:SharedRedisBackups",
+    "redis": "agent.jobs.backups.redis_sharing:SharedRedisBackups",
 }
 """The class for each engine."""
 

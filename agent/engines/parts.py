@@ -15,9 +15,9 @@ from agent.toolkit.errors import ConfigurationError
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
-    from agent.followers.hooks import HookMemory, HookSpec
-    from agent.followers.vips import VipDriver
     from agent.reporting.events import EventLog
+    from agent.routing.hooks import HookMemory, HookSpec
+    from agent.routing.vips import VipDriver
     from agent.toolkit.clock import Clock
 
 
@@ -91,7 +91,7 @@ def follow_sentinel(
     is_member = node in configuration.groups[group].members
     loop = SentinelLoop(configuration, group, node, clock, audit, remembered, hooks if is_member else ())
     if routes:
-        from agent.followers.vips import Vips  # noqa: PLC0415 - it writes to the log, and whoever judges a file writes none
+        from agent.routing.vips import Vips  # noqa: PLC0415 - it writes to the log, and whoever judges a file writes none
 
         loop.follower.vips = Vips(routes, clock, loop.vips_changed)
     return loop

@@ -16,14 +16,14 @@ from agent.decision.group import FenceLayer
 from agent.decision.order import OrderRequest
 from agent.decision.sites import is_move
 from agent.engines.contract import Service
-from agent.followers.endpoints import LeaderEndpoints
-from agent.followers.hooks import HookSpec
-from agent.followers.vips import Vips
 from agent.group.disk.journal import JournalOutcome
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.fences.kernel_lease import KernelLease
 from agent.group.fences.watchdog_client import Armed
 from agent.group.runtime_state import GroupRuntimeState
+from agent.routing.endpoints import LeaderEndpoints
+from agent.routing.hooks import HookSpec
+from agent.routing.vips import Vips
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused, WatchdogError
 from agent.toolkit.files import StorageError

@@ -12,7 +12,7 @@ KINDS: Mapping[tuple[str, str], str] = {
     ("restart", "service"): "agent.jobs.restart:Restart",
     ("rollout", TRAFFIC): "agent.jobs.rollouts.job:Rollout",
     # Backups
-    ("backup", "postgres"): "agent.jobs.backups.job:PostgresBackup",
+    ("backup", "postgres"): "agent.jobs.backups.postgres:PostgresBackup",
     # Restores
     ("restore", "postgres"): "agent.jobs.restores.postgres:PostgresRestore",
     ("dump", "postgres"): "agent.jobs.restores.postgres_dump:PostgresDump",
@@ -29,8 +29,8 @@ KINDS: Mapping[tuple[str, str], str] = {
     ("site-drill", "redis"): "agent.jobs.drills.site:SiteDrill",
     ("site-drill", "service"): "agent.jobs.drills.site:SiteDrill",
     # Redis
-    ("backup", "redis"): "agent.jobs.redis.backup:RedisBackup",
-    ("restore", "redis"): "agent.jobs.redis.restore:RedisRestore",
-    ("restore-drill", "redis"): "agent.jobs.redis.drill:RedisRestoreDrill",
+    ("backup", "redis"): "agent.jobs.backups.redis:RedisBackup",
+    ("restore", "redis"): "agent.jobs.restores.redis:RedisRestore",
+    ("restore-drill", "redis"): "agent.jobs.restores.redis_drill:RedisRestoreDrill",
 }
 """The class for a kind's name and an engine."""

@@ -25,11 +25,11 @@ from agent.coordination.health_report import (
 )
 from agent.coordination.health_report_exchange import SILENT_AFTER_S, HealthReportExchange, is_current
 from agent.decision.event_kind import EventKind
-from agent.decision.gates import ComponentHealth, GateDecision, GateSpec, Needs, components_of, decide_gate, reported_health
 from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.monitoring.cloudspaces import cloudspace_of
 from agent.monitoring.overview_exchange import OverviewExchange
 from agent.monitoring.scheduler import CheckState, Scheduler
+from agent.policies.gates import ComponentHealth, GateDecision, GateSpec, Needs, components_of, decide_gate, reported_health
 from agent.reporting.events import EventLog
 from agent.reporting.gate_status import NO_PART, gate_status, ha_status
 from agent.reporting.other_nodes import with_report

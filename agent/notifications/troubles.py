@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
 from agent.decision.event_kind import ConditionKind, EventKind
-from agent.decision.remediation import Verdict as Outcome
 from agent.decision.severity import Severity
 from agent.notifications.notices import Notice, Stage
+from agent.policies.remediation import Verdict as Outcome
 from agent.reporting.check_verdicts import backup_verdict, check_problems, gate_verdict, silence_verdict
 from agent.reporting.events import Event
 from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict, lasting

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from agent.coordination.health_report import ReportedCheck, ReportedCloudspace, ReportedPool
-from agent.decision.gates import Component, ComponentHealth, GateDecision, GateSpec, GateState, components_of
+from agent.policies.gates import Component, ComponentHealth, GateDecision, GateSpec, GateState, components_of
 from agent.reporting.status import CloudspacePlace, GateStatus, HaStatus, NeedStatus, lasting
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.base import Status

@@ -11,10 +11,10 @@ from functools import partial
 from itertools import permutations
 
 from agent.decision.explain import Blocker
-from agent.decision.gates import GateState
 from agent.decision.group import FenceLayer
 from agent.decision.situation import SentinelSituation, Situation
 from agent.decision.view import CircuitState, EndpointView, RefusalCause
+from agent.policies.gates import GateState
 from agent.reporting import job_metrics
 from agent.reporting.backup_status import BackupStatus, RepositoryStatus
 from agent.reporting.exposition import MetricType

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.coordination.remediation_runs import KeptRun, StoredPause, StoredRun
-from agent.decision.remediation import Verdict
+from agent.policies.remediation import Verdict
 from agent.reporting.status import RemediationsStatus, RemediationStatus
 
 ENDS: Mapping[Verdict, str] = {Verdict.HELPED: "helped", Verdict.OVER: "not needed", Verdict.GIVE_UP: "gave up", Verdict.TELL: "dry run"}

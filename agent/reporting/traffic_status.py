@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from agent.decision.traffic import LastRollout
+from agent.policies.traffic import LastRollout
 
 CONFIRM_S = 15.0
 """How long a rollout or an operator's change waits for every proxy to confirm the weights."""

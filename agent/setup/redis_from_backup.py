@@ -20,7 +20,7 @@ from agent.configuration.model import Configuration
 from agent.decision.lease import lease_key
 from agent.engines.redis.adapter import address_of
 from agent.engines.redis.backups import restic_of
-from agent.jobs.redis.sources import fetch_intact, find_source, note_restore, read_catalogs
+from agent.jobs.restores.redis_source import fetch_intact, find_source, note_restore, read_catalogs
 from agent.setup.first_postgres import ask_coordinator
 from agent.setup.from_backup import Request, alone, next_step, progress_lines
 from agent.toolkit.clock import SystemClock

@@ -108,7 +108,7 @@ class Address:
 
 
 class VipFollower:
-    """The `agent.followers.vips.VipDriver` of one agent process."""
+    """The `agent.routing.vips.VipDriver` of one agent process."""
 
     name = "vip 192.0.2.100"
     address = VIP

@@ -15,7 +15,6 @@ from agent.decision.decide import Decision
 from agent.decision.failsafe import PromiseReply, Question
 from agent.decision.group import FenceLayer
 from agent.decision.view import View
-from agent.followers.vips import Vips
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import Writer
 from agent.group.failsafe_voter import FailsafeVoter, recall
@@ -23,6 +22,7 @@ from agent.group.fences.kernel_lease import KernelLease
 from agent.group.loop import GroupLoop, Reports
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
+from agent.routing.vips import Vips
 from agent.simulation.clocks import SimulatedClock
 from agent.simulation.consul import SimulatedCoordinator
 from agent.simulation.disk import JournalOfLife, StateFolderOfLife

@@ -9,8 +9,8 @@ from typing import Any
 from actions.base import ActionError
 from actions.weights.base import ProxyState, WeightedProxy
 from agent.coordination.traffic import ProxyReport
-from agent.decision.canary import Counts
-from agent.decision.traffic import SplitState, Weights, routable
+from agent.policies.canary import Counts
+from agent.policies.traffic import SplitState, Weights, routable
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.words import clean

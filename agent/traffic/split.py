@@ -16,10 +16,10 @@ from agent.configuration.model import Configuration
 from agent.configuration.traffic_references import cloudspace_check, proxy_nodes
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.traffic import ProxyReport, SplitKeys, SplitStore, keys_in
-from agent.decision import traffic
-from agent.decision.balance import SideState
 from agent.decision.event_kind import EventKind
-from agent.decision.traffic import ALL, SplitSpec, SplitState, TrafficRecord, Weights, weights_text
+from agent.policies import traffic
+from agent.policies.balance import SideState
+from agent.policies.traffic import ALL, SplitSpec, SplitState, TrafficRecord, Weights, weights_text
 from agent.reporting.traffic_status import ProxyStatus, SideStatus, TrafficStatus
 from agent.toolkit.errors import CoordinationError, RequestRefused
 from agent.toolkit.instant import Instant, observer_elapsed_s

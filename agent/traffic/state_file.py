@@ -6,7 +6,7 @@ from pathlib import Path
 
 import structlog
 
-from agent.decision.traffic import SplitState
+from agent.policies.traffic import SplitState
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.files import StorageError, private_folder, replace_file
 from agent.toolkit.threads import LateAnswer, Worker

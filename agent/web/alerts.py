@@ -10,7 +10,7 @@ import asyncio
 from aiohttp import web
 from pydantic import BaseModel, ConfigDict, Field
 
-from agent.decision.alert_message import MAX_BYTES, TOO_LONG, BadMessage, parse_message
+from agent.policies.alert_message import MAX_BYTES, TOO_LONG, BadMessage, parse_message
 from agent.toolkit.errors import CoordinationError
 from agent.web.api import ASK_S, MAX_WHO, OperatorRequest, answer, body_as, one_line, who_asks
 from agent.web.source import StatusSource

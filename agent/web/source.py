@@ -7,12 +7,12 @@ from typing import Protocol
 
 from agent.coordination.history import HistoryEntry
 from agent.coordination.intents import StoredIntent
-from agent.decision.alert_calls import MatchedAlerts
-from agent.decision.alert_message import AlertMessage
 from agent.decision.order import OrderRequest
 from agent.decision.view import IntentKind
 from agent.monitoring.check_report import CheckReport
 from agent.monitoring.overview import Overview
+from agent.policies.alert_calls import MatchedAlerts
+from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
 from agent.reporting.job_status import JobList, JobPlanStatus, JobRequest, JobStatus

@@ -16,8 +16,8 @@ from actions.base import ActionError, ActionTooLate, Guard
 from actions.vip import exec as vip_exec
 from actions.vip import external as vip_moved
 from agent.configuration.model import Group
-from agent.followers.vips import VipDriver
-from agent.followers.vips_of_groups import build_vips
+from agent.routing.vips import VipDriver
+from agent.routing.vips_of_groups import build_vips
 from tests.guards import GUARD, no_step
 from tests.plugins.left_out import require_part
 from tests.servers.keepalived import Keepalived

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 AGENT = Path(__file__).parent / "agents" / "import_logging_agent.py"
 LATER = (
-    *("agent.alerts", "agent.groups", "agent.jobs", "agent.monitoring", "agent.notifications", "agent.reloading", "agent.services"),
+    *("agent.remediation", "agent.groups", "agent.jobs", "agent.monitoring", "agent.notifications", "agent.reloading", "agent.services"),
     *("agent.status_service", "agent.traffic", "agent.web.server", "aiohttp.web"),
 )
 """What a lease does not need."""

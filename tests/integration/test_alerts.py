@@ -16,15 +16,15 @@ from pathlib import Path
 import pytest
 import yaml
 
-from agent.alerts.alertmanagers import OpenAlerts, ask_open_alerts
 from agent.configuration.remediations import Alerts
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.remediation_runs import FOLDER, StoredRun, runs_in
-from agent.decision.matchers import match_all, parse_matcher
-from agent.decision.remediation import Verdict
 from agent.demo import client
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
+from agent.policies.matchers import match_all, parse_matcher
+from agent.policies.remediation import Verdict
+from agent.remediation.alertmanagers import OpenAlerts, ask_open_alerts
 from agent.toolkit.clock import SystemClock
 from tests.plugins.left_out import require_part
 from tests.polling import eventually, eventually_async

@@ -27,7 +27,7 @@ from actions.redis.snapshots import Snapshot, member_tag
 from agent.configuration.instances import Redis, RedisTls
 from agent.configuration.redis_tls import redis_context
 from agent.demo import client
-from agent.jobs.redis.sources import read_catalogs
+from agent.jobs.restores.redis_source import read_catalogs
 from agent.reporting.group_status import has_primary
 from agent.toolkit.time_text import format_time
 from tests.plugins.left_out import require_part

@@ -7,8 +7,8 @@ import os
 import pytest
 
 from actions.base import ActionError
-from agent.alerts.steps import take_step
 from agent.configuration.remediations import Restart, Step
+from agent.remediation.steps import take_step
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 from tests.servers.docker import DockerServer

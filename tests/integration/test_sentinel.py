@@ -25,10 +25,10 @@ from agent.decision.view import IntentKind
 from agent.engines.parts import follow_sentinel
 from agent.engines.sentinel import watch
 from agent.engines.sentinel.loop import SentinelLoop
-from agent.followers.hooks import HookSpec
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder, Writer
 from agent.reporting.events import EventLog
+from agent.routing.hooks import HookSpec
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationRefused
 from tests.polling import PATIENCE_S, eventually_async, holds_async

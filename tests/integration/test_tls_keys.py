@@ -13,12 +13,12 @@ from aiohttp import web
 
 from actions.base import ActionError, Guard
 from actions.endpoint import Leader
-from agent.alerts.alertmanagers import ask_open_alerts
-from agent.alerts.steps import take_step
 from agent.configuration.check_kinds import build_check
 from agent.configuration.loader import parse
-from agent.followers.endpoints_of_groups import signposts_of
 from agent.notifications.transports import way_of
+from agent.remediation.alertmanagers import ask_open_alerts
+from agent.remediation.steps import take_step
+from agent.routing.endpoints_of_groups import signposts_of
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.tls import server_context
 from agent.wiring import build_remote_fencer, open_coordinator

@@ -10,7 +10,9 @@ import json
 import sys
 from pathlib import Path
 
-from agent.simulation import hunting, mutants, run
+from agent.simulation import run
+from agent.simulation.mutants import catalogue as mutants
+from agent.simulation.mutants import hunting
 from agent.simulation.pool import cores
 from agent.simulation.report import MutantResult
 

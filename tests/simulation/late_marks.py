@@ -16,7 +16,7 @@ from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import SentVote
 from agent.group.failsafe_voter import FailsafeVoter, standing_of
 from agent.group.tools import ExecutorContext
-from agent.simulation.patching import everywhere, member
+from agent.simulation.mutants.patching import everywhere, member
 
 
 def promise_marked_after_its_disk() -> AbstractContextManager[None]:

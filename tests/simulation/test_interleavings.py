@@ -8,9 +8,10 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from agent.simulation import mutants_lease, mutants_promises
-from agent.simulation.beginning import BY_NAME
-from agent.simulation.interleavings import CONFIGURATIONS, Configuration, Explored, explore
+from agent.simulation.mutants import lease as mutants_lease
+from agent.simulation.mutants import promises as mutants_promises
+from agent.simulation.stepped.beginning import BY_NAME
+from agent.simulation.stepped.interleavings import CONFIGURATIONS, Configuration, Explored, explore
 from tests.simulation import late_marks
 
 STATES = 12_000

@@ -10,9 +10,12 @@ import json
 
 import pytest
 
-from agent.simulation import directed, hunting, mutants, run, trace
-from agent.simulation.mutant import Mutant
-from agent.simulation.schedule import Directed
+from agent.simulation import run, trace
+from agent.simulation.directed import catalogue as directed
+from agent.simulation.directed.schedule import Directed
+from agent.simulation.mutants import catalogue as mutants
+from agent.simulation.mutants import hunting
+from agent.simulation.mutants.mutant import Mutant
 from tests.simulation.caught import FILE
 
 KNOWN: dict[str, int] = json.loads(FILE.read_text(encoding="utf-8"))

@@ -14,7 +14,9 @@ from contextlib import closing
 from agent.decision import lease
 from agent.decision.lease import CountedVote, Entry, LeaseRecord
 from agent.decision.transaction import Operation, Transaction, Verb
-from agent.simulation import directed, patching, run, trace
+from agent.simulation import run, trace
+from agent.simulation.directed import catalogue as directed
+from agent.simulation.mutants import patching
 from agent.simulation.pool import cores, spread
 from tests.simulation.failing import LAST_LINES, complaint
 

@@ -66,7 +66,7 @@ CORE = (
 ENGINE_RULES = ("agent.decision", "agent.toolkit.instant", *(f"agent.engines.{name}.rules" for name in ("postgres", "redis", "service")))
 
 SIMULATED = (
-    *("actions.base", "actions.port", "agent.coordination", "agent.decision", "agent.followers", "agent.group", "agent.toolkit"),
+    *("actions.base", "actions.port", "agent.coordination", "agent.decision", "agent.routing", "agent.group", "agent.toolkit"),
     *("agent.engines.postgres.rules", "agent.engines.redis.rules", "agent.engines.service.rules", "agent.engines.rules"),
     "agent.watchdog.deadline",
 )
@@ -83,6 +83,7 @@ LAYERS = (
     Layer("agent.decision.failsafe", PURE, CORE),
     Layer("agent.monitoring.rise_fall", PURE, ("checks.base", "agent.toolkit.instant")),
     Layer("agent.decision", PURE, (*CORE, "agent.toolkit.words")),
+    Layer("agent.policies", PURE, ("agent.toolkit.instant", "agent.toolkit.words")),
     Layer("agent.engines.rules", PURE, ENGINE_RULES),
     *(Layer(f"agent.engines.{name}.rules", PURE, ENGINE_RULES) for name in ("postgres", "redis", "service", "sentinel")),
     Layer("actions.postgres.archive_history", PURE),
@@ -128,19 +129,24 @@ FLOORS: Mapping[str, str] = {
     "checks": "toolkit",
     "actions": "toolkit watchdog",
     "decision": "toolkit",
-    "configuration": "toolkit checks actions decision",
-    "coordination": "toolkit checks decision",
-    "followers": "toolkit actions decision configuration",
-    "monitoring": "toolkit checks decision configuration coordination reporting",
-    "reporting": "toolkit checks actions decision coordination",
-    "engines": "watchdog toolkit checks actions decision configuration coordination followers reporting",
-    "web": "toolkit checks decision configuration coordination monitoring reporting",
+    "policies": "toolkit",
+    "configuration": "toolkit checks actions decision policies",
+    "coordination": "toolkit checks decision policies",
+    "routing": "toolkit actions decision configuration",
+    "monitoring": "toolkit checks decision policies configuration coordination reporting",
+    "reporting": "toolkit checks actions decision policies coordination",
+    "engines": "watchdog toolkit checks actions decision configuration coordination routing reporting",
+    "web": "toolkit checks decision policies configuration coordination monitoring reporting",
     "demo": "toolkit actions reporting",
-    "traffic": "toolkit actions decision configuration coordination monitoring reporting",
-    "group": "toolkit watchdog actions decision configuration coordination followers engines",
-    "simulation": "toolkit watchdog actions decision coordination followers engines group",
+    "traffic": "toolkit actions decision policies configuration coordination monitoring reporting",
+    "group": "toolkit watchdog actions decision configuration coordination routing engines",
+    "simulation": "toolkit watchdog actions decision coordination routing engines group",
+    "notifications": "toolkit checks actions decision policies configuration coordination monitoring reporting",
+    "remediation": "toolkit checks actions decision policies configuration coordination monitoring reporting engines group groups",
+    "jobs": "watchdog toolkit checks actions decision policies configuration coordination reporting engines traffic group groups wiring",
+    "setup": "watchdog toolkit actions decision configuration coordination engines jobs wiring",
 }
-"""What each folder may import beside itself: lower floors only. The others wire these: alerts, notifications, cli, app."""
+"""What each directory may import besides itself. The command line and the modules directly in agent/ connect them all."""
 RISING: Mapping[str, frozenset[str]] = {
     "checks/docker.py": frozenset({"actions.base", "actions.docker_engine"}),
 }

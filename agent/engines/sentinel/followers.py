@@ -17,9 +17,9 @@ from actions.base import ActionError, ActionTooLate, Guard
 from actions.hook import Occasion, Role, run_hook
 from agent.decision.command import HookRole
 from agent.engines.sentinel.rules import Choice, Verdict
-from agent.followers.endpoints import LeaderEndpoints
-from agent.followers.hooks import HookMemory, HookSpec
-from agent.followers.vips import Vips
+from agent.routing.endpoints import LeaderEndpoints
+from agent.routing.hooks import HookMemory, HookSpec
+from agent.routing.vips import Vips
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import holder_elapsed_s

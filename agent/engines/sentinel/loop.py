@@ -28,12 +28,12 @@ from agent.engines.sentinel.servers import RedisServers
 from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, status_of, writes_of
 from agent.engines.sentinel.switchover import Switchover
 from agent.engines.sentinel.watch import SentinelWatch
-from agent.followers.hooks import HookMemory, HookSpec
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
 from agent.reporting.serving import ServesAs
 from agent.reporting.status import GroupStatus
 from agent.reporting.writes import Writes, step
+from agent.routing.hooks import HookMemory, HookSpec
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.instant import Instant, holder_elapsed_s

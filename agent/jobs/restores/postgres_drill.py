@@ -23,7 +23,7 @@ from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided,
 from agent.jobs.record import Place, Step
 from agent.jobs.restores import drill_rules
 from agent.jobs.restores.drill_rules import Parameters
-from agent.jobs.restores.staging import history_of, job_stage, query, require_backups, wait_until_archived
+from agent.jobs.restores.postgres_staging import history_of, job_stage, query, require_backups, wait_until_archived
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.words import clean, counted, size_text

@@ -21,7 +21,7 @@ from agent.jobs.record import Place, Step
 from agent.jobs.restores import drill_rules
 from agent.jobs.restores.installation import HOUR_S, MINUTE_S, refusing
 from agent.jobs.restores.postgres_source import SourceParameters, archive_newest_wal, locate_source, plan_source, search_of, stage_copy
-from agent.jobs.restores.staging import job_stage, query, require_backups
+from agent.jobs.restores.postgres_staging import job_stage, query, require_backups
 from agent.reporting.group_status import has_primary
 from agent.toolkit.time_text import format_time
 from agent.toolkit.words import clean, size_text

@@ -17,7 +17,7 @@ from actions.postgres.stage_repair import StagedCopy
 from agent.configuration.section import Section
 from agent.jobs.contract import JobContext, JobRefused
 from agent.jobs.host import Host
-from agent.jobs.restores.staging import history_of, query, wait_until_archived
+from agent.jobs.restores.postgres_staging import history_of, query, wait_until_archived
 from agent.reporting.backup_status import RepositoryStatus, utc_text
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.time_text import format_time

@@ -13,14 +13,14 @@ from dataclasses import replace
 from agent.configuration.section import Name, Section
 from agent.configuration.traffic import Split, Steps
 from agent.coordination.traffic import SplitKeys
-from agent.decision.canary import Counts, Margins
-from agent.decision.rollout import Judgement, Outcome, StepRules, StepView, judge_drain, judge_step
-from agent.decision.traffic import ALL, LastRollout, TrafficRecord, stored_record
 from agent.jobs.contract import JobAborted, JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
 from agent.jobs.record import Place, Step
 from agent.jobs.rollouts.observer import StepObserver, reports_for, unconfirmed
 from agent.jobs.rollouts.results import RolloutResults, StepResult, counts_text, limitations, success_text
 from agent.jobs.rules import BEAT_S
+from agent.policies.canary import Counts, Margins
+from agent.policies.rollout import Judgement, Outcome, StepRules, StepView, judge_drain, judge_step
+from agent.policies.traffic import ALL, LastRollout, TrafficRecord, stored_record
 from agent.reporting.job_status import JobOutcome
 from agent.reporting.status import lasting
 from agent.reporting.traffic_status import CONFIRM_S, SETTLE_S

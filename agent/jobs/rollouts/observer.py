@@ -9,10 +9,10 @@ from collections.abc import Iterator, Mapping
 from actions.base import ActionError
 from agent.configuration.traffic import PrometheusCounts
 from agent.coordination.traffic import ProxyReport
-from agent.decision.canary import Comparison, Counts
-from agent.decision.rollout import RECENT_S, StepRules, StepView
-from agent.decision.traffic import TrafficRecord
 from agent.jobs.rollouts.prometheus import query_counts
+from agent.policies.canary import Comparison, Counts
+from agent.policies.rollout import RECENT_S, StepRules, StepView
+from agent.policies.traffic import TrafficRecord
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.traffic.split import TrafficSplit

@@ -10,7 +10,7 @@ from pydantic import BaseModel, ValidationError
 from actions.base import ActionError
 from actions.http_exchange import Request, exchange, read_headers
 from agent.configuration.traffic import PrometheusCounts
-from agent.decision.canary import Counts
+from agent.policies.canary import Counts
 from agent.toolkit.words import quoted
 
 TIMEOUT_S = 3.0

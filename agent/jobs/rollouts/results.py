@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar
 
-from agent.decision.canary import Comparison, Counts, Margins
-from agent.decision.rollout import StepRules
-from agent.decision.traffic import ALL
+from agent.policies.canary import Comparison, Counts, Margins
+from agent.policies.rollout import StepRules
+from agent.policies.traffic import ALL
 from agent.reporting.status import lasting
 from agent.toolkit.words import counted
 

@@ -13,8 +13,9 @@ import pytest
 
 from agent.cli import simulation_commands, simulation_view
 from agent.decision.lease import RATE_ERROR
-from agent.simulation import hunting, run, search
+from agent.simulation import run, search
 from agent.simulation.engines import EngineName
+from agent.simulation.mutants import hunting
 from agent.simulation.plan import Plan
 from agent.simulation.report import Failed, MutantResult
 from agent.simulation.shrink import shrink

@@ -6,8 +6,8 @@ import pytest
 
 from agent.cli import simulation_view
 from agent.cli.main import run
-from agent.simulation import interleavings
-from agent.simulation.interleavings import Explored, Violation
+from agent.simulation.stepped import interleavings
+from agent.simulation.stepped.interleavings import Explored, Violation
 
 
 def explored(*, violation: Violation | None = None, is_complete: bool = False) -> Explored:

@@ -1,6 +1,6 @@
 from agent.configuration.engine_section import instance_of, seen_from
 from agent.configuration.loader import parse
-from agent.followers.endpoints_of_groups import leader_here
+from agent.routing.endpoints_of_groups import leader_here
 
 
 def test_a_published_port_is_the_port_of_the_others(base: str) -> None:

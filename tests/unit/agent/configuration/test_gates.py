@@ -6,7 +6,7 @@ import pytest
 
 from agent.configuration.gates import MOST_COMPONENTS, check_of, gate_specs
 from agent.configuration.loader import parse
-from agent.decision.gates import Component, GateSpec, Needs
+from agent.policies.gates import Component, GateSpec, Needs
 from tests.unit.agent.configuration.conftest import Problems
 
 FILE = """\

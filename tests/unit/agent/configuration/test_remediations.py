@@ -6,8 +6,8 @@ import pytest
 
 from agent.configuration.loader import parse
 from agent.configuration.remediations import limits_of, places_of, remediation_specs
-from agent.decision.matchers import Matcher
-from agent.decision.remediation import THERE, Budget, Limits, Mode
+from agent.policies.matchers import Matcher
+from agent.policies.remediation import THERE, Budget, Limits, Mode
 from agent.toolkit.errors import ConfigurationError
 
 FILE = """\

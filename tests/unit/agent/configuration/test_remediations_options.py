@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from agent.configuration.remediations import address, place, sureness
-from agent.decision.matchers import parse_matcher
+from agent.policies.matchers import parse_matcher
 from checks.network import as_written
 
 matcher = as_written(parse_matcher).func

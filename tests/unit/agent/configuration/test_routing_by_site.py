@@ -6,8 +6,8 @@ import pytest
 
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
-from agent.followers.endpoints_of_groups import leader_here, signposts_of
-from agent.followers.vips_of_groups import build_vips
+from agent.routing.endpoints_of_groups import leader_here, signposts_of
+from agent.routing.vips_of_groups import build_vips
 from agent.toolkit.errors import ConfigurationError
 
 TWO_SITES = "{sites: {east: {url: 'http://192.0.2.1:8500'}, west: {url: 'http://198.51.100.1:8500'}}}"

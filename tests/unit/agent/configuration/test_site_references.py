@@ -10,7 +10,7 @@ from agent.configuration.gates import gate_specs
 from agent.configuration.group_spec import group_spec_of, nodes_sharing_coordinator
 from agent.configuration.loader import parse
 from agent.configuration.shown import shown
-from agent.decision.gates import components_of
+from agent.policies.gates import components_of
 from tests.site_files import THREE_SITES, TWO_SITES, edited
 
 GATE = 'checks: {up: {type: tcp, address: "a:1", on: [ON]}}\ngates: {go: {needs: [up]}}\ngroups:'

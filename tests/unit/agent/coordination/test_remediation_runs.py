@@ -2,8 +2,8 @@ from __future__ import annotations
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.remediation_runs import KeptRun, StoredPast, StoredRun, opened, run_key, runs_in, writing
-from agent.decision.remediation import Verdict
 from agent.decision.transaction import Entry
+from agent.policies.remediation import Verdict
 
 RUN = StoredRun("r1", "ShopDown", 10.0, 1, "edge1", past=(StoredPast("r0", 1.0, helped=True),))
 FRESH = StoredRun("r2", "ShopDown", 90.0)

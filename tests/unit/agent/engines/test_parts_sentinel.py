@@ -11,10 +11,10 @@ import structlog
 from agent.configuration.loader import parse
 from agent.decision.command import HookRole
 from agent.engines.parts import follow_sentinel
-from agent.followers.hooks import HookSpec
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder
 from agent.reporting.events import EventLog
+from agent.routing.hooks import HookSpec
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.lean import without
 from tests.unit.agent.engines.sentinel.test_loop import FILE

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from agent.coordination.health_report import ReportedCheck, ReportedCloudspace, ReportedPool
-from agent.decision.gates import Component, ComponentHealth, GateSpec, Needs, decide_gate
+from agent.policies.gates import Component, ComponentHealth, GateSpec, Needs, decide_gate
 from agent.reporting.gate_status import gate_status, ha_status
 from agent.reporting.status import CloudspacePlace, GateStatus, NeedStatus, lasting
 from checks.base import Status

@@ -3,7 +3,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.coordination.remediation_runs import KeptRun, StoredRun
-from agent.decision.remediation import Verdict
+from agent.policies.remediation import Verdict
 from agent.reporting.remediation_status import remediation_statuses
 
 RUN = StoredRun("r1", "ShopDown", 10.0)

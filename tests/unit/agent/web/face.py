@@ -13,8 +13,6 @@ import structlog
 from agent.configuration.model import ApiTls
 from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.coordination.intents import StoredIntent
-from agent.decision.alert_calls import MatchedAlerts
-from agent.decision.alert_message import AlertMessage
 from agent.decision.command import IntentOutcome
 from agent.decision.memory import Memory
 from agent.decision.order import OrderRequest
@@ -22,6 +20,8 @@ from agent.decision.view import IntentKind
 from agent.engines.rules import decide
 from agent.monitoring.check_report import CheckReport, RunStatus
 from agent.monitoring.overview import Overview, node_overview
+from agent.policies.alert_calls import MatchedAlerts
+from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.metrics import CheckKey, Metrics

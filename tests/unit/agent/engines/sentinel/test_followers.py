@@ -13,10 +13,10 @@ from agent.decision.command import HookRole
 from agent.decision.situation import SentinelSituation
 from agent.engines.sentinel.followers import MAX_FAILED_HOOKS, Place, SentinelFollower
 from agent.engines.sentinel.rules import Choice, Verdict
-from agent.followers.hooks import HookSpec
-from agent.followers.vips import Vips
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder
+from agent.routing.hooks import HookSpec
+from agent.routing.vips import Vips
 from tests.polling import eventually_async
 from tests.unit.agent.group.standing import StandInFollower
 from tests.unit.agent.stage import WRITER, ShiftedClock

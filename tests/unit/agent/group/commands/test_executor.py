@@ -25,8 +25,8 @@ from agent.decision.command import (
 )
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import CountedVote, Tenure
-from agent.followers.vips import Vips
 from agent.group.commands.executor import EXECUTORS, Executor
+from agent.routing.vips import Vips
 from tests.polling import eventually_async, holds_async
 from tests.unit.agent.group.standing import StandInFollower
 from tests.unit.agent.stage import Stage, first_record

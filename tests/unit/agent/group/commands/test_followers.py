@@ -13,12 +13,12 @@ from agent.decision.group import Candidacy, Durability
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import Attempt, Tenure
 from agent.decision.view import EndpointView, LastHookRun, ServiceState, VipState
-from agent.followers.endpoints import LeaderEndpoints
-from agent.followers.hooks import HookSpec
-from agent.followers.vips import Vips
 from agent.group.commands import followers as route_runner
 from agent.group.commands.executor import Executor
 from agent.group.commands.lease import hand_over
+from agent.routing.endpoints import LeaderEndpoints
+from agent.routing.hooks import HookSpec
+from agent.routing.vips import Vips
 from tests.polling import eventually_async
 from tests.unit.agent.group.standing import LEADER, StandInEndpoint, StandInFollower
 from tests.unit.agent.looped import looped

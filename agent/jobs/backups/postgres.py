@@ -1,0 +1,202 @@
+"""The job that backs up a Postgres group to each repository in turn. It always runs on the leader."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, replace
+from typing import ClassVar
+
+from actions.base import ActionError
+from actions.postgres.archive_history import last_restore_wall_s, segment_bytes_of
+from actions.postgres.pgbackrest import Locked, Repository, Stanza
+from actions.postgres.stanza_owner import other_owner
+from agent.engines.postgres.backups import DAMAGED, claim_of, finish_promotion, not_owner_text, stanza_of
+from agent.jobs.backups.parameters import BackupParameters
+from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, Plan
+from agent.jobs.record import Place, Step
+from agent.jobs.restores.postgres_staging import history_of
+from agent.reporting.group_status import is_streaming
+from agent.reporting.status import lasting
+from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.time_text import format_time
+from agent.toolkit.words import size_text
+
+STALLED_S = 3600.0
+"""A repository is given up after this time without progress. The backup begins with a checkpoint, which may be spread over many minutes."""
+LEADER_WAIT_S = 300.0
+LOCKED_ATTEMPTS = 20
+LOCKED_DELAY_S = 3.0
+FAILOVER_NOTICED_S = 2.0
+RETENTION_HOLD_S = 7 * 24 * 3600.0
+"""How long nothing expires after a restore, whose target may turn out to be wrong."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredBackup:
+    """A backup that the job has completed. pgBackRest takes a full one if there is none to build on."""
+
+    may_grow: ClassVar[bool] = True
+    repo: int
+    label: str
+    type: str
+    size_bytes: int
+    duration_s: float
+    has_damaged_pages: bool = False
+
+    @property
+    def line(self) -> str:
+        warning = f"; WARNING: {DAMAGED}" if self.has_damaged_pages else ""
+        amount = f"{size_text(self.size_bytes)} in {lasting(self.duration_s)}"
+        return f"repository {self.repo}: {self.type} backup {self.label} of {amount}{warning}"
+
+
+@dataclass(frozen=True, slots=True)
+class BackupResults:
+    """After a failover, the new leader continues with the repositories that are not in `backups`."""
+
+    may_grow: ClassVar[bool] = True
+    backups: tuple[StoredBackup, ...] = ()
+
+
+async def _last_restore_wall_s(repository: Repository, stanza: Stanza) -> float | None:
+    history = await history_of(stanza.instance)
+    if not history.ancestors or not repository.backups:
+        return None
+    try:
+        archived = await stanza.archived(repository)
+    except ActionError:
+        return None
+    return last_restore_wall_s(archived, history, segment_bytes_of(repository.backups))
+
+
+class PostgresBackup(Kind[BackupParameters, BackupResults]):
+    """Take a base backup with pgBackRest."""
+
+    parameters_type = BackupParameters
+    results_type = BackupResults
+    step_names = ("back_up",)
+    follows_restore = False
+    """The new timeline may not be in the archive yet."""
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[BackupResults]:  # noqa: ARG002
+        self._refuse_unconfigured()
+        group = self.host.group(self.subject)
+        if group is None or group.leader is None:
+            raise JobRefused(f"{self.subject} has no primary. See: quorate status {self.subject}")
+        where = "each repository" if self.parameters.repo is None else f"repository {self.parameters.repo}"
+        title = f"back up to {where} ({self.parameters.type})"
+        return Plan((Step("back_up", title, Place.LEADER, 2 * STALLED_S, wait_s=LEADER_WAIT_S),), BackupResults())
+
+    def _refuse_unconfigured(self) -> None:
+        if self.host.configuration.groups[self.subject].backups is None:
+            raise JobRefused(f"{self.subject} has no backups section in the configuration on {self.host.node}; see docs/backups.md")
+
+    async def back_up(self, context: JobContext[BackupResults]) -> None:
+        self._refuse_unconfigured()
+        stanza = stanza_of(self.host.configuration, self.subject, self.host.node)
+        remaining, failures = await self._remaining(stanza, context.results), []
+        context.progress("waiting for a checkpoint")
+        await finish_promotion(stanza.instance)
+        for number in remaining:
+            try:
+                stored = await self._back_up_to(number, stanza, context)
+            except ActionError as error:
+                # If the cause is a failover, the runner cancels this step as soon as the agent has noticed it.
+                await asyncio.sleep(FAILOVER_NOTICED_S)
+                await context.wait_until(lambda: self.host.groups.is_primary_here(self.subject), "the primary to respond")
+                failures.append(f"repository {number}: {error}")
+                context.event(failures[-1])
+            else:
+                context.record(replace(context.results, backups=(*context.results.backups, stored)))
+                await context.save()
+        done = context.results.backups
+        damaged = ", but the database has pages with invalid checksums" if any(each.has_damaged_pages for each in done) else ""
+        context.conclude(f"{self.subject} was backed up{damaged}", tuple(each.line for each in done))
+        if failures:
+            raise JobFailed("; ".join(failures))
+
+    async def _remaining(self, stanza: Stanza, results: BackupResults) -> list[int]:
+        try:
+            stanza.command()
+            numbers = await stanza.repository_numbers()
+        except ActionError as error:
+            raise JobFailed(f"{error}. See: quorate backup setup {self.subject}") from None
+        wanted = self.parameters.repo
+        if wanted is not None and wanted not in numbers:
+            raise JobRefused(f"pgBackRest on {self.host.node} has no repository {wanted}; configured: {', '.join(map(str, numbers))}")
+        return [number for number in numbers if wanted in (None, number) and all(each.repo != number for each in results.backups)]
+
+    async def _back_up_to(self, number: int, stanza: Stanza, context: JobContext[BackupResults]) -> StoredBackup:
+        repository = await stanza.info(number)
+        if repository.problem:
+            raise ActionError(repository.problem)
+        own = claim_of(self.host.configuration, self.subject, self.host.clock.wall_s())
+        if (owner := await other_owner(stanza, repository, own)) is not None:
+            raise ActionError(not_owner_text(self.subject, owner))
+        from_standby = self._reads_from_standby(context)
+        expires = not await self._holds_retention(repository, stanza, context)
+        if from_standby:
+            try:
+                await self._run(number, stanza, context, from_standby=True, expires=expires)
+            except ActionError as error:
+                context.event(f"the backup from a standby failed, so the primary is read instead: {error}")
+                from_standby = False
+        if not from_standby:
+            await self._run(number, stanza, context, from_standby=False, expires=expires)
+        repository = await stanza.info(number)
+        if not repository.backups:
+            raise ActionError(repository.problem or "pgBackRest reported success, but lists no backup")
+        new = repository.backups[-1]
+        return StoredBackup(number, new.label, new.type, new.size_bytes, new.ended_wall_s - new.started_wall_s, new.has_damaged_pages)
+
+    async def _holds_retention(self, repository: Repository, stanza: Stanza, context: JobContext[BackupResults]) -> bool:
+        """Whether a restore was recent. pgBackRest counts the backups of abandoned timelines, and would expire those of a second attempt.
+
+        The repository itself shows a restore, so the hold survives the loss of the coordinator. If it cannot be listed, the retention
+        applies, because an archive that is too large to list would otherwise never shrink.
+        """
+        now_wall_s = self.host.clock.wall_s()
+        restored_wall_s = now_wall_s if self.follows_restore else await _last_restore_wall_s(repository, stanza)
+        if restored_wall_s is None or now_wall_s >= restored_wall_s + RETENTION_HOLD_S:
+            return False
+        until = format_time(int(restored_wall_s + RETENTION_HOLD_S))
+        context.event(f"repository {repository.number}: because of a restore, no backup expires before {until}")
+        return True
+
+    def _reads_from_standby(self, context: JobContext[BackupResults]) -> bool:
+        backups, group = self.host.configuration.groups[self.subject].backups, self.host.group(self.subject)
+        if backups is None or backups.read_from != "standby":
+            return False
+        if group is not None and any(is_streaming(group, member.name) for member in group.members):
+            return True
+        context.event("no standby is streaming, so the primary is read instead")
+        return False
+
+    async def _run(self, number: int, stanza: Stanza, context: JobContext[BackupResults], *, from_standby: bool, expires: bool) -> None:
+        text, clock = f"repository {number}{', from a standby' if from_standby else ''}", self.host.clock
+        stalled, started, is_running = asyncio.timeout(STALLED_S), clock.now(), True
+        first_deadline = stalled.when()
+        assert first_deadline is not None
+
+        def on_progress(fraction: float) -> None:
+            if is_running and not stalled.expired():
+                stalled.reschedule(first_deadline + observer_elapsed_s(started, clock.now()))
+                context.progress(text, fraction)
+
+        try:
+            async with stalled:
+                for attempts_left in reversed(range(LOCKED_ATTEMPTS)):
+                    context.progress(f"{text}: waiting for a checkpoint")
+                    try:
+                        return await stanza.back_up(
+                            number, self.parameters.type, from_standby=from_standby, on_progress=on_progress, expires=expires
+                        )
+                    except Locked as error:
+                        if not attempts_left:
+                            raise
+                        context.progress(f"{text}: {error}")
+                        await asyncio.sleep(LOCKED_DELAY_S)
+        except TimeoutError:
+            raise ActionError(f"pgBackRest made no progress for {lasting(STALLED_S)} and was killed") from None
+        finally:
+            is_running = False

@@ -1,0 +1,138 @@
+"""The job `backup` for Redis: take one snapshot, and store it in every repository."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import dataclass
+from typing import Any, ClassVar
+
+from actions.base import ActionError
+from actions.redis.dump import dump, local_info
+from actions.redis.programs import make_private
+from actions.redis.restic import FILE_NAME, TRANSFER_S, Restic
+from actions.redis.snapshots import Entry, Snapshot
+from agent.configuration.engine_section import redis_of
+from agent.engines.redis.backups import restic_of, restic_section
+from agent.jobs.backups.parameters import BackupParameters
+from agent.jobs.backups.redis_sharing import sharing_problem
+from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, Plan
+from agent.jobs.host import Host
+from agent.jobs.record import Place, Step
+from agent.jobs.restores.redis_staging import require_backups
+from agent.reporting.group_status import has_primary, is_streaming
+from agent.toolkit.time_text import format_time
+from agent.toolkit.words import counted, size_text
+
+LIMIT_S = 2 * TRANSFER_S + 60
+WAIT_S = 120.0
+POLL_S = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSnapshot:
+    """A snapshot in one repository."""
+
+    may_grow: ClassVar[bool] = True
+    repo: int
+    snapshot: Snapshot
+
+    @property
+    def line(self) -> str:
+        snapshot = self.snapshot
+        content = f"{counted(snapshot.keys, 'key')}, {size_text(snapshot.size_bytes)}"
+        return f"repository {self.repo}: snapshot {snapshot.label} of {format_time(snapshot.wall_s)} ({content})"
+
+
+@dataclass(frozen=True, slots=True)
+class Results:
+    """`node` is the member that was copied."""
+
+    may_grow: ClassVar[bool] = True
+    node: str = ""
+    backups: tuple[StoredSnapshot, ...] = ()
+
+
+class RedisBackup(Kind[BackupParameters, Results]):
+    """It runs on a replica whose link is up, or else on the leader."""
+
+    parameters_type = BackupParameters
+    results_type = Results
+    step_names = ("back_up",)
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
+        del is_scheduled
+        require_backups(self.host, self.subject, self.parameters.repo)
+        if self.parameters.type != "full":
+            raise JobRefused("a snapshot of Redis is always full; leave out --type")
+        group = self.host.group(self.subject)
+        if group is None or not has_primary(group):
+            raise JobRefused(f"{self.subject} has no primary. See: quorate status {self.subject}")
+        replica = min((each.name for each in group.members if each.healthy and is_streaming(group, each.name)), default=None)
+        title = f"take a snapshot of {replica or 'the leader'}, and store it"
+        return Plan((Step("back_up", title, replica or Place.LEADER, LIMIT_S, wait_s=WAIT_S),), Results())
+
+    async def back_up(self, context: JobContext[Results]) -> None:
+        stored, failures = await take_snapshot(self.host, self.subject, context, self.parameters.repo)
+        context.record(Results(self.host.node, stored))
+        context.conclude(f"{self.subject} was backed up from {self.host.node}", tuple(each.line for each in stored))
+        if failures:
+            raise JobFailed(failures)
+
+
+async def take_snapshot(
+    host: Host, group: str, context: JobContext[Any], only: int | None = None, *, prunes: bool = True
+) -> tuple[tuple[StoredSnapshot, ...], str]:
+    """Back up this member. Returns what was stored, and why the other repositories failed."""
+    restic, keep_s = restic_of(host.configuration, group, host.node), restic_section(host.configuration, group).keep
+    await asyncio.to_thread(lambda: (restic.program(), restic.variables()))
+    file = await context.scratch(restic.instance.data_dir) / FILE_NAME
+    await asyncio.to_thread(make_private, restic.instance, file.parent)
+    await _wait_until_current(host, restic, context)
+    context.progress(f"copying the data of {host.node}")
+    tls = redis_of(host.configuration.groups[group], host.node).tls
+    snapshot = await dump(restic.instance, None if tls is None else tls.client_tls, file)
+    stored, failures, prunable = [], [], {}
+    for number in restic.numbers(only):
+        context.progress(f"storing the snapshot in repository {number}")
+        try:
+            catalog = await restic.catalog(number)  # this also gives up early on an unreachable repository
+            lineage = restic.require_lineage(catalog)
+            stored.append(StoredSnapshot(number, await restic.store(number, file, Entry(snapshot, restic.members, lineage))))
+            if snapshot.wall_s < (until_wall_s := catalog.held_until_wall_s(lineage)):
+                context.event(f"repository {number}: because of a restore, no snapshot expires before {format_time(until_wall_s)}")
+            prunable[number] = catalog.expired(lineage, keep_s, snapshot.wall_s) if prunes else ()
+            if problem := await sharing_problem(host.configuration, group, host.node, number):
+                raise ActionError(f"the snapshot was stored, but {problem}")
+        except ActionError as error:
+            failures.append(f"repository {number}: {error}")
+            context.event(failures[-1])
+    await asyncio.to_thread(file.unlink)
+    for number, snapshots in prunable.items():
+        await _prune(restic, number, snapshots, context)
+    return tuple(stored), "; ".join(failures)
+
+
+async def _wait_until_current(host: Host, restic: Restic, context: JobContext[Any]) -> None:
+    """A failover or a full synchronisation may be under way."""
+    try:
+        async with asyncio.timeout(WAIT_S):
+            while not host.groups.is_primary_here(restic.group):
+                with contextlib.suppress(ActionError):
+                    if (await local_info(restic.instance)).get("master_link_status") == "up":
+                        return
+                context.progress(f"waiting for {host.node} to replicate")
+                await asyncio.sleep(POLL_S)
+    except TimeoutError:
+        raise JobFailed(f"{host.node} is not replicating, so its data may be old. See: quorate status {restic.group}") from None
+
+
+async def _prune(restic: Restic, number: int, snapshots: tuple[Snapshot, ...], context: JobContext[Any]) -> None:
+    """A failure does not fail the backup. The backup check reports it if it persists."""
+    if not snapshots:
+        return
+    context.progress(f"deleting {counted(len(snapshots), 'expired snapshot')} from repository {number}")
+    try:
+        await restic.prune(number, snapshots)
+    except ActionError as error:
+        context.event(f"cannot delete expired snapshots from repository {number}: {error}")

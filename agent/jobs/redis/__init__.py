@@ -1,1 +1,0 @@
-"""The jobs that back up and restore Redis."""

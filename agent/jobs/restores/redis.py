@@ -1,0 +1,194 @@
+"""The job `restore` for Redis: replace the data of a running group with a snapshot."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import ClassVar
+
+from actions.base import ActionError
+from actions.disk_space import RESERVE_BYTES, require_space
+from actions.redis import replaced_data
+from actions.redis.catalog import RETENTION_HOLD_S, Catalog
+from actions.redis.dump import local_info
+from actions.redis.instance import RedisInstance
+from actions.redis.programs import companion
+from actions.redis.restic import Restic
+from actions.redis.restore_choice import Search, Source
+from actions.redis.snapshots import Entry, Snapshot
+from actions.redis.stage import FINISHED_COPIES, Stage
+from actions.relocation import delete
+from agent.engines.redis.adapter import redis_instance
+from agent.engines.redis.backups import restic_of
+from agent.jobs.backups.redis import LIMIT_S, WAIT_S, take_snapshot
+from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
+from agent.jobs.record import Place, Step
+from agent.jobs.restores.installation import MINUTE_S, SHARED_STEPS, GroupRestore, RestoreParameters, RestoreResults, refusing
+from agent.jobs.restores.redis_source import fetch_intact, find_source, note_restore
+from agent.jobs.restores.redis_staging import job_stage, require_backups
+from agent.reporting.backup_status import RepositoryStatus
+from agent.toolkit.time_text import format_time, parse_time
+from agent.toolkit.words import counted
+
+
+@dataclass(frozen=True, slots=True)
+class Results(RestoreResults):
+    """`repo` and `snapshot` are known once the repositories have been read."""
+
+    may_grow: ClassVar[bool] = True
+    repo: int | None = None
+    snapshot: Snapshot | None = None
+
+
+Context = JobContext[Results]
+
+
+class RedisRestore(GroupRestore[RestoreParameters, Results]):
+    """The data is staged on the member that leads when the job starts."""
+
+    parameters_type = RestoreParameters
+    results_type = Results
+    step_names = ("locate", "stage", *SHARED_STEPS, "back_up")
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
+        del is_scheduled
+        require_backups(self.host, self.subject, self.parameters.repo)
+        if self.parameters.timeline is not None or self.parameters.assume_down:
+            raise JobRefused("--timeline and --assume-down apply only to Postgres; leave them out")
+        if self.parameters.backup is not None and self.parameters.to is not None:
+            raise JobRefused("--backup and --to both choose the snapshot; leave one of them out")
+        if (target := self._search.target_wall_s) is not None and target > self.host.clock.wall_s():
+            raise JobRefused(f"{format_time(target)} is in the future; leave out --to for the newest snapshot")
+        node = self.staging_node()
+        staging = (
+            Step("locate", "choose a snapshot", node, 10 * MINUTE_S, wait_s=MINUTE_S),
+            Step("stage", f"load a copy on {node}, while the group keeps running", node, LIMIT_S, wait_s=10 * MINUTE_S),
+        )
+        way_back = f"The restore is complete. Take a backup: quorate backup run {self.subject}"
+        afterwards = (Step("back_up", "take a backup", Place.LEADER, LIMIT_S, wait_s=WAIT_S, way_back=way_back),)
+        reported = [each for status in self.host.status().backups if status.group == self.subject for each in status.repositories]
+        return self.plan_with(Results(node), staging, afterwards, source=expected_source(reported, self._search))
+
+    @property
+    def _search(self) -> Search:
+        return Search(self.parameters.repo, None if self.parameters.to is None else parse_time(self.parameters.to), self.parameters.backup)
+
+    @property
+    def _restic(self) -> Restic:
+        return restic_of(self.host.configuration, self.subject, self.host.node)
+
+    @property
+    def _instance(self) -> RedisInstance:
+        return redis_instance(self.host.configuration, self.subject, self.host.node)
+
+    async def _stage(self, context: Context) -> Stage:
+        return await job_stage(context, self._restic, self._instance.data_dir)
+
+    async def locate(self, context: Context) -> None:
+        with refusing():
+            source = await find_source(self.host.configuration, self._restic, self._search, context.event)
+        _use(source, context)
+
+    async def stage(self, context: Context) -> None:
+        number, snapshot, stage = context.results.repo, _snapshot(context), await self._stage(context)
+        assert number is not None
+        fetch = partial(stage.fetch, progress=context.progress, copies=FINISHED_COPIES)
+        with refusing():
+            source = await fetch_intact(self._restic, Source(number, Entry(snapshot)), self.parameters.repo, fetch, context.event)
+            if source.repository != number:
+                _use(source, context)
+            expired = await stage.load(source.snapshot, context.progress)
+        context.event(f"loaded {counted(snapshot.keys - expired, 'key')}" + (f"; {expired} more have expired" if expired else ""))
+
+    async def describe_staged(self, context: Context) -> str:
+        stage = await self._stage(context)
+        with refusing():
+            await stage.load(_snapshot(context), context.progress)
+            command = shlex.join((await asyncio.to_thread(companion, self._instance, "cli"), "-s", str(stage.socket)))
+        return f"to read the restored copy, run on {self.host.node} as the server's user: {command}"
+
+    async def protect(self, context: Context) -> None:
+        """Each member saves now, so that one that cannot is found while the restore can still be refused."""
+        instance = self._instance
+        with refusing(f"on {instance.node}, "):
+            needed_bytes = int((await local_info(instance))["used_memory"]) + 2 * _snapshot(context).size_bytes + RESERVE_BYTES
+            await asyncio.to_thread(require_space, instance.data_dir, needed_bytes, "the replaced and the restored data")
+            await context.ensure_owner()
+            await replaced_data.keep(instance, replaced_data.kept_directory(instance, context.job.identity))
+        if self.host.node == context.results.node:
+            await self._hold_retention(context)
+
+    async def _hold_retention(self, context: Context) -> None:
+        """Before the data is replaced, because the job may never reach its last step, and again then, for a repository that was down."""
+        restic, now_wall_s = self._restic, self.host.clock.wall_s()
+
+        def entry_for(catalog: Catalog) -> Entry | None:
+            lineage = catalog.lineage_of(restic.members)
+            if lineage is None or catalog.held_until_wall_s(lineage) > now_wall_s + RETENTION_HOLD_S - MINUTE_S:
+                return None
+            return catalog.restore_entry(restic.members, lineage, now_wall_s)
+
+        await note_restore(restic, entry_for, context.event)
+
+    async def release(self, context: Context) -> None:
+        await asyncio.to_thread(delete, replaced_data.kept_directory(self._instance, context.job.identity))
+
+    async def finish_staged(self, context: Context) -> None:
+        await (await self._stage(context)).finish(_snapshot(context), context.progress)
+
+    async def replace_data(self, context: Context, on_stop: Callable[[], None]) -> None:
+        kept = replaced_data.kept_directory(self._instance, context.job.identity)
+        await replaced_data.swap(self._instance, (await self._stage(context)).finished, kept, on_stop)
+
+    async def keep_data(self, context: Context) -> str:
+        kept = replaced_data.kept_directory(self._instance, context.job.identity)
+        if self.host.node != context.results.node:
+            try:
+                await replaced_data.keep(self._instance, kept)
+            except ActionError as error:
+                context.event(f"{self.host.node} keeps the copy that it saved before the pause, and cannot update it: {error}")
+        return str(kept)
+
+    async def back_up(self, context: Context) -> None:
+        """Otherwise the newest snapshot would be one of the replaced data."""
+        try:
+            await self._hold_retention(context)
+            stored, failures = await take_snapshot(self.host, self.subject, context, prunes=False)
+        except (ActionError, JobFailed) as error:
+            stored, failures = (), str(error)
+        context.conclude(context.job.sentence, (*context.job.report, *(each.line for each in stored)))
+        if failures:
+            raise JobFailed(f"{self.subject} was restored, but the backup that follows has failed: {failures}")
+
+
+def expected_source(repositories: Sequence[RepositoryStatus], search: Search) -> str:
+    """Going by the backup check, which reports only the newest snapshots. Empty if a better one may be among the others."""
+    found = []
+    for repository in (each for each in repositories if search.repository in (None, each.number) and not each.problem):
+        suitable = [
+            (each.ended_wall_s, -repository.number, each.label)
+            for each in repository.backups
+            if each.is_usable
+            and search.label in (None, each.label)
+            and (search.target_wall_s is None or each.ended_wall_s <= search.target_wall_s)
+        ]
+        if not suitable and repository.backups and search.label is None:
+            return ""
+        found += suitable
+    if not found:
+        return ""
+    wall_s, negated_number, label = max(found)
+    return f"snapshot {label} of {format_time(wall_s)} from repository {-negated_number}, according to the last backup check"
+
+
+def _use(source: Source, context: Context) -> None:
+    context.record(replace(context.results, repo=source.repository, snapshot=source.snapshot, restored_wall_s=source.snapshot.wall_s))
+    context.event(f"using {source}")
+
+
+def _snapshot(context: Context) -> Snapshot:
+    assert context.results.snapshot is not None
+    return context.results.snapshot

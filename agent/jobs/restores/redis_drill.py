@@ -1,0 +1,95 @@
+"""The job `restore-drill` for Redis: load the newest snapshot into a temporary server, and compare the number of keys."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from dataclasses import dataclass, replace
+from typing import ClassVar
+
+from actions.disk_space import OutOfSpace
+from actions.memory import OutOfMemory
+from actions.redis.restore_choice import Search
+from agent.configuration.drills import Drills
+from agent.engines.redis.backups import restic_of
+from agent.jobs.backups.redis import LIMIT_S
+from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
+from agent.jobs.record import Step
+from agent.jobs.restores import drill_rules
+from agent.jobs.restores.drill_rules import Parameters
+from agent.jobs.restores.redis_source import find_source
+from agent.jobs.restores.redis_staging import job_stage, require_backups
+from agent.reporting.job_status import JobOutcome
+from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.words import counted, size_text
+
+
+@dataclass(frozen=True, slots=True)
+class Results:
+    """The settings of the drill, and its measurements, which are None until they have been made."""
+
+    may_grow: ClassVar[bool] = True
+    rto_objective_s: float
+    rpo_objective_s: float
+    node: str
+    directory: str | None
+    """For the report and for older agents. The step reads it from its own node's configuration."""
+    repo: int
+    backup: str = ""
+    size_bytes: int | None = None
+    keys: int | None = None
+    rto_s: float | None = None
+    rpo_s: float | None = None
+
+
+class RedisRestoreDrill(Kind[Parameters, Results]):
+    """It runs on a replica's host, unless the group has only one member."""
+
+    parameters_type = Parameters
+    results_type = Results
+    step_names = ("restore",)
+
+    async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
+        count = require_backups(self.host, self.subject, self.parameters.repo)
+        section, document = self.host.configuration.groups[self.subject], self.host.status()
+        status, drills, objectives = self.host.group(self.subject), section.drills or Drills(), section.objectives.restore
+        node = drill_rules.choose_node(self.subject, status, section.members, document.gates, drills.only_while, is_scheduled)
+        number = self.parameters.repo or (drill_rules.last_tested(document.jobs, self.subject) % count + 1 if is_scheduled else 1)
+        results = Results(objectives.rto, objectives.rpo, node, drill_rules.directory_text(drills.restore), number)
+        title = f"load the newest snapshot of repository {number} on {node}, and count its keys"
+        return Plan((Step("restore", title, node, LIMIT_S, if_unclaimed=JobOutcome.UNDECIDED),), results)
+
+    async def restore(self, context: JobContext[Results]) -> None:
+        settings = drill_rules.settings_of(self.host.configuration.groups[self.subject])
+        context.record(replace(context.results, directory=drill_rules.directory_text(settings)))
+        clock = self.host.clock
+        results = context.results
+        restic, started, started_wall_s = restic_of(self.host.configuration, self.subject, self.host.node), clock.now(), clock.wall_s()
+        parent = settings.dir or restic.instance.data_dir
+        if not await asyncio.to_thread(parent.is_dir):
+            raise JobRefused(f"the directory {parent} does not exist on {self.host.node}. Create it, or change drills.restore.dir")
+        snapshot = (await find_source(self.host.configuration, restic, Search(results.repo), context.event)).snapshot
+        rpo_s = round(max(0.0, started_wall_s - snapshot.wall_s), 2)
+        context.record(replace(results, backup=snapshot.label, size_bytes=snapshot.size_bytes, rpo_s=rpo_s))
+
+        def progress(text: str, fraction: float | None) -> None:
+            if len(self.host.configuration.groups[self.subject].members) > 1 and self.subject in self.host.groups.led_by(self.host.node):
+                raise JobUndecided(f"the drill was ended because {self.host.node} has become the leader")
+            context.progress(text, fraction)
+
+        stage, total_bytes = await job_stage(context, restic, parent), (await asyncio.to_thread(shutil.disk_usage, parent)).total
+        try:
+            await stage.fetch(results.repo, snapshot, progress, copies=1, reserve_bytes=total_bytes // 10)
+            expired = await stage.load(snapshot, progress)
+            rto_s = round(observer_elapsed_s(started, clock.now()), 2)
+        except (OutOfSpace, OutOfMemory) as error:
+            raise JobRefused(f"on {self.host.node}, {error}") from error
+        finally:
+            await stage.discard()
+        context.record(replace(context.results, keys=snapshot.keys, rto_s=rto_s))
+        missed, lines = drill_rules.verdict(rto_s, results.rto_objective_s, rpo_s, results.rpo_objective_s)
+        restored = f"snapshot {snapshot.label} ({size_text(snapshot.size_bytes)}) from repository {results.repo} was restored"
+        context.conclude(f"{restored} on {results.node}; verified: {counted(snapshot.keys, 'key')}, {expired} of them expired", lines)
+        if missed:
+            advice = ". Take snapshots more often, or raise objectives.restore.rpo" if rpo_s > results.rpo_objective_s else ""
+            raise JobFailed(f"{restored}, but {missed}{advice}")

@@ -1,0 +1,86 @@
+"""Find and fetch the snapshot for a restore, a drill or a new group, and note a restore in the repositories."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from actions.base import ActionError
+from actions.redis.catalog import Catalog
+from actions.redis.restic import FetchFailed, Restic
+from actions.redis.restore_choice import Search, Source, choose
+from actions.redis.snapshots import Entry, Snapshot
+from agent.configuration.model import Configuration
+from agent.jobs.backups.redis_sharing import sharing_problem
+
+Tell = Callable[[str], None]
+
+
+async def read_catalogs(restic: Restic, only: int | None = None) -> tuple[dict[int, Catalog], list[str]]:
+    """The repositories that can be read, and why the others cannot. Raises ActionError if restic cannot run at all."""
+    await asyncio.to_thread(lambda: (restic.program(), restic.variables()))
+
+    async def read(number: int) -> Catalog | str:
+        try:
+            return await restic.catalog(number)
+        except ActionError as error:
+            return f"repository {number}: {error}"
+
+    numbers = restic.numbers(only)
+    results = dict(zip(numbers, await asyncio.gather(*map(read, numbers)), strict=True))
+    catalogs = {number: each for number, each in results.items() if isinstance(each, Catalog)}
+    return catalogs, [each for each in results.values() if isinstance(each, str)]
+
+
+async def find_source(configuration: Configuration, restic: Restic, search: Search, tell: Tell) -> Source:
+    """A repository that the members do not share may lack the newest snapshots, so it is used only for a label. Raises ActionError."""
+    catalogs, problems = await read_catalogs(restic, search.repository)
+    for number in tuple(catalogs) if search.label is None else ():
+        try:
+            problem = await sharing_problem(configuration, restic.group, restic.instance.node, number)
+        except ActionError as error:
+            problem = str(error)
+        if problem:
+            problems.append(f"repository {number}: {problem}, or name a snapshot with --backup")
+            del catalogs[number]
+    source, unsuitable = choose(catalogs, restic.members, search)
+    if source is None:
+        raise ActionError(". ".join((*problems, *unsuitable)))
+    for problem in (*problems, *unsuitable):
+        tell(problem)
+    return source
+
+
+async def fetch_intact(
+    restic: Restic, source: Source, only: int | None, fetch: Callable[[int, Snapshot], Awaitable[None]], tell: Tell
+) -> Source:
+    """Fetch the snapshot, or else the same one from another repository. An older one is the operator's choice. Raises ActionError."""
+    untried, failures = [source], []
+    for attempt in range(len(restic.repositories)):
+        candidate = untried.pop(0)
+        try:
+            await fetch(candidate.repository, candidate.snapshot)
+        except FetchFailed as error:
+            failures.append(f"cannot read {candidate} ({error})")
+        else:
+            return candidate
+        if attempt == 0 and only is None:
+            others = {number: each for number, each in (await read_catalogs(restic))[0].items() if number != source.repository}
+            untried = [Source(number, entry) for number, each in others.items() if (entry := each.copy_of(source.snapshot))]
+        if not untried:
+            break
+        tell(failures[-1])
+    raise ActionError(f"{'; '.join(failures)}. Choose another snapshot with --backup, and run `restic check --read-data`")
+
+
+async def note_restore(restic: Restic, entry_for: Callable[[Catalog], Entry | None], tell: Tell) -> None:
+    """Store the entry in each repository for which there is one. A failure does not fail the restore."""
+
+    async def note(number: int) -> None:
+        try:
+            if (entry := entry_for(await restic.catalog(number))) is not None:
+                await restic.store_restore(number, entry)
+        except ActionError as error:
+            tell(f"WARNING: cannot note the restore in repository {number}: {error}")
+
+    await asyncio.gather(*map(note, restic.numbers()))

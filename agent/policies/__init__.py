@@ -1,0 +1,1 @@
+"""Pure rules outside failover: gates, remediations, traffic weights and rollouts."""

@@ -1,0 +1,271 @@
+"""Decides whether a remediation may take its next step now. Pure.
+
+An alert is a hint, not evidence, so each step must be justified by current observations, and in doubt nothing is done. ROWS is evaluated in
+order and the first matching row decides. The step starts only if no row matches.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from agent.policies.matchers import Matcher
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.words import quoted
+
+THERE = 0
+"""In `confirm`: the node itself must find the check unhealthy."""
+MOST_DOUBLINGS = 6
+
+
+class Mode(StrEnum):
+    """The degree of automation of a remediation."""
+
+    DRY_RUN = "dry_run"
+    """It only tells what it would do."""
+    ASK = "ask"
+    """A person agrees first."""
+    ACT = "act"
+
+
+@dataclass(frozen=True, slots=True)
+class Budget:
+    """The maximum number of runs within a period. Beyond it, an operator must intervene."""
+
+    runs: int
+    within_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class RemediationSpec:
+    """A remediation's configuration. `steps` is the number of its steps."""
+
+    name: str
+    matchers: tuple[Matcher, ...]
+    steps: int
+    confirm: Mapping[str, int] = field(default_factory=dict)
+    """Checks that must be unhealthy now, and for how many nodes; THERE: for the node itself."""
+    only_while: tuple[str, ...] = ()
+    """Checks that must be healthy: who serves meanwhile."""
+    mode: Mode = Mode.DRY_RUN
+    settle_s: float = 60.0
+    cooldown_s: float = 900.0
+    budget: Budget = Budget(3, 86400.0)
+    node: str = ""
+    """Where; or "{LABEL}": the node that the alert's label names."""
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """Limits that apply to all remediations together."""
+
+    valid_s: float = 600.0
+    at_once: int = 1
+    most_nodes: int = 1
+    budget: Budget = Budget(6, 86400.0)
+
+
+@dataclass(frozen=True, slots=True)
+class PastRun:
+    """An earlier run that did something. `began`: when this node first saw it: a restart can only make a hold longer."""
+
+    name: str
+    node: str
+    began: Instant
+    helped: bool | None
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """One run of a remediation on one node, triggered by an alert."""
+
+    node: str
+    arrived: Instant
+    next_step: int = 0
+    step_ended: Instant | None = None
+    """None: none was taken yet."""
+    is_approved: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """The current observations. None means unknown."""
+
+    is_active: bool | None
+    """An Alertmanager says that the alert is firing."""
+    is_suppressed: bool = False
+    """One of them says that it is silenced or inhibited."""
+    unhealthy: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    """By check, the nodes that find it unhealthy now."""
+    well: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    """By check, the nodes that find it healthy or degraded. Who is silent is in neither."""
+    healthy: frozenset[str] = frozenset()
+    """Checks that are healthy for whoever runs them."""
+    nodes_in_question: int = 1
+    """Nodes that open alerts name, all remediations together."""
+    under_way: int = 0
+    """Other runs that are taking a step."""
+    paused: str = ""
+    """Who paused all remediations."""
+    busy: str = ""
+    """Why a group of the node must not be disturbed now: paused, changing its leader."""
+    past: tuple[PastRun, ...] = ()
+    why_unknown: str = ""
+    """Why `is_active` is unknown."""
+
+
+class Verdict(StrEnum):
+    """The decision about a run."""
+
+    BEGIN = "begin"
+    TELL = "tell"
+    """As begin, but nothing is done: a dry run."""
+    ASK = "ask"
+    WAIT = "wait"
+    HELPED = "helped"
+    OVER = "over"
+    """The alert went away, or somebody does not want to hear of it."""
+    GIVE_UP = "give_up"
+    """A person has to look."""
+
+
+@dataclass(frozen=True, slots=True)
+class RemediationInput:
+    """The input to the rows."""
+
+    spec: RemediationSpec
+    limits: Limits
+    run: Run
+    seen: Evidence
+    now: Instant
+
+    @property
+    def unconfirmed(self) -> tuple[str, ...]:
+        """Checks that are not as unhealthy as they have to be."""
+        return tuple(check for check, wanted in self.spec.confirm.items() if not self._is_confirmed(check, wanted))
+
+    def _is_confirmed(self, check: str, wanted: int) -> bool:
+        nodes = self.seen.unhealthy.get(check, frozenset())
+        return self.run.node in nodes if wanted == THERE else len(nodes) >= wanted
+
+    @property
+    def mended(self) -> tuple[str, ...]:
+        """Checks that are seen to be well again. That nobody says otherwise is not enough."""
+        return tuple(check for check, wanted in self.spec.confirm.items() if self._is_mended(check, wanted))
+
+    def _is_mended(self, check: str, wanted: int) -> bool:
+        well = self.seen.well.get(check, frozenset())
+        return self.run.node in well if wanted == THERE else bool(well) and not self.seen.unhealthy.get(check)
+
+    @property
+    def missing(self) -> tuple[str, ...]:
+        """Who would have to serve meanwhile, and does not."""
+        return tuple(check for check in self.spec.only_while if check not in self.seen.healthy)
+
+    def lately(self, budget: Budget, *, only_this: bool) -> tuple[PastRun, ...]:
+        """Past runs within the budget's time."""
+        return tuple(
+            past
+            for past in self.seen.past
+            if observer_elapsed_s(past.began, self.now) < budget.within_s
+            and (not only_this or (past.name, past.node) == (self.spec.name, self.run.node))
+        )
+
+    @property
+    def rest_s(self) -> float:
+        """What is left of the cooldown since this node's last run: twice as long after each in a row that did not help."""
+        own = sorted(self.lately(self.spec.budget, only_this=True), key=lambda past: past.began.boot_ns)
+        if not own:
+            return 0.0
+        in_vain = next((count for count, past in enumerate(reversed(own)) if past.helped), len(own))
+        rest_s = self.spec.cooldown_s * float(2 ** min(in_vain, MOST_DOUBLINGS))
+        return max(0.0, rest_s - observer_elapsed_s(own[-1].began, self.now))
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """One row of the decision table: if `holds`, then `verdict` applies and `sentence` explains it."""
+
+    verdict: Verdict
+    holds: Callable[[RemediationInput], bool]
+    sentence: Callable[[RemediationInput], str]
+
+
+def _is_first(case: RemediationInput) -> bool:
+    return case.run.step_ended is None
+
+
+def _is_late(case: RemediationInput) -> bool:
+    return observer_elapsed_s(case.run.arrived, case.now) >= case.limits.valid_s
+
+
+def _since_step_s(case: RemediationInput) -> float:
+    return 0.0 if case.run.step_ended is None else observer_elapsed_s(case.run.step_ended, case.now)
+
+
+ROWS: tuple[Row, ...] = (
+    Row(Verdict.HELPED, lambda c: not _is_first(c) and c.seen.is_active is False, lambda _: "the alert has resolved"),
+    Row(Verdict.OVER, lambda c: c.seen.is_active is False, lambda _: "the alert has resolved"),
+    Row(Verdict.OVER, lambda c: c.seen.is_suppressed, lambda _: "the alert is silenced or inhibited"),
+    Row(
+        Verdict.WAIT,
+        lambda c: not _is_first(c) and _since_step_s(c) < c.spec.settle_s,
+        lambda _: "waiting for the last step to take effect",
+    ),
+    Row(Verdict.HELPED, lambda c: not _is_first(c) and bool(c.mended), lambda c: f"{c.mended[0]} is healthy again"),
+    Row(Verdict.GIVE_UP, lambda c: c.run.next_step not in range(c.spec.steps), lambda _: "no step fixed the problem"),
+    Row(
+        Verdict.GIVE_UP,
+        lambda c: c.seen.nodes_in_question > c.limits.most_nodes,
+        lambda c: f"alerts are firing for {c.seen.nodes_in_question} nodes, so the fault is not that of a single host",
+    ),
+    Row(
+        Verdict.OVER,
+        lambda c: _is_first(c) and bool(c.unconfirmed) and _is_late(c),
+        lambda c: f"too few nodes confirmed that {c.unconfirmed[0]} is unhealthy",
+    ),
+    Row(
+        Verdict.GIVE_UP,
+        lambda c: _is_first(c) and _is_late(c),
+        lambda c: f"the run could not start within {c.limits.valid_s:g} s{quoted(c.seen.why_unknown)}",
+    ),
+    Row(
+        Verdict.GIVE_UP,
+        lambda c: _is_first(c) and len(c.lately(c.spec.budget, only_this=True)) >= c.spec.budget.runs,
+        lambda c: f"this remediation has used up its budget of {c.spec.budget.runs} runs",
+    ),
+    Row(
+        Verdict.GIVE_UP,
+        lambda c: _is_first(c) and len(c.lately(c.limits.budget, only_this=False)) >= c.limits.budget.runs,
+        lambda c: f"the shared budget of {c.limits.budget.runs} runs for all remediations is used up",
+    ),
+    Row(
+        Verdict.GIVE_UP,
+        lambda c: _since_step_s(c) >= c.spec.settle_s + c.limits.valid_s,
+        lambda _: "cannot determine whether the last step fixed the problem",
+    ),
+    Row(Verdict.WAIT, lambda c: c.seen.is_active is None, lambda _: "no Alertmanager confirms that the alert is firing"),
+    Row(Verdict.WAIT, lambda c: bool(c.unconfirmed), lambda c: f"waiting for enough nodes to confirm that {c.unconfirmed[0]} is unhealthy"),
+    Row(
+        Verdict.WAIT, lambda c: bool(c.missing), lambda c: f"{c.missing[0]} is not healthy, and is needed to serve clients during the step"
+    ),
+    Row(Verdict.WAIT, lambda c: bool(c.seen.paused), lambda c: f"remediations are paused by {c.seen.paused}"),
+    Row(Verdict.WAIT, lambda c: bool(c.seen.busy), lambda c: c.seen.busy),
+    Row(Verdict.WAIT, lambda c: _is_first(c) and c.rest_s > 0, lambda c: f"the cooldown after the last run ends in {c.rest_s:.0f} s"),
+    Row(Verdict.WAIT, lambda c: c.seen.under_way >= c.limits.at_once, lambda _: "another run is in progress"),
+    Row(Verdict.TELL, lambda c: c.spec.mode is Mode.DRY_RUN, lambda _: "the step would start now"),
+    Row(Verdict.ASK, lambda c: c.spec.mode is Mode.ASK and not c.run.is_approved, lambda _: "waiting for an operator's approval"),
+)
+
+
+def judge(case: RemediationInput) -> tuple[Verdict, str]:
+    """What becomes of the run, and why."""
+    row = next((row for row in ROWS if row.holds(case)), None)
+    return (Verdict.BEGIN, _grounds(case)) if row is None else (row.verdict, row.sentence(case))
+
+
+def _grounds(case: RemediationInput) -> str:
+    """Why the step is right, beside the alert."""
+    found = {check: ", ".join(sorted(case.seen.unhealthy.get(check, ()))) for check in case.spec.confirm}
+    return "; ".join(f"{check} is unhealthy as seen by {nodes}" for check, nodes in found.items()) or "no confirming check is configured"

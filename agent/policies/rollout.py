@@ -1,0 +1,193 @@
+"""Evaluates one step of a rollout: pass, wait, roll back, or give up for lack of evidence. Pure.
+
+Each step uses only its own counts. If the steps were pooled, an outage that both sides shared would count against the new side, whose
+share has grown in between.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum, auto
+
+from agent.policies.canary import (
+    Comparison,
+    Margins,
+    is_below_share,
+    is_proven,
+    is_significantly_below_share,
+    regression,
+    requests_for_proof,
+    suggests_more_client_errors,
+)
+from agent.policies.traffic import ALL
+
+MIN_REQUESTS = 20
+RECENT_S = 60.0
+"""A long step is also evaluated on this much of its end, so that a late failure is not diluted."""
+UNCONFIRMED_S = 30.0
+MIN_SILENCE_S = 5.0
+
+
+class Outcome(Enum):
+    """What becomes of the step."""
+
+    WAIT = auto()
+    PASS = auto()
+    ROLL_BACK = auto()
+    UNDECIDED = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class StepRules:
+    """What the step requires. With `percent` 0 it only counts the old side. `margins` is None if nothing is counted."""
+
+    new: str
+    old: str
+    percent: int
+    hold_s: float
+    patience_s: float
+    margins: Margins | None
+    needs_proof: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class StepView:
+    """What is known of the step now. A side's health is None if it is unknown."""
+
+    elapsed_s: float
+    held_s: float
+    """Since all proxies first confirmed the weights."""
+    is_new_healthy: bool | None = True
+    is_old_healthy: bool | None = True
+    counts: Comparison | None = None
+    recent: Comparison | None = None
+    counts_problem: str = ""
+    """Why `counts` is missing or incomplete."""
+    unconfirmed: Mapping[str, str] = field(default_factory=dict)
+    """For each node whose proxy is not known to have the weights, the reason."""
+    unconfirmed_s: float = 0.0
+    fallen_back: tuple[str, ...] = ()
+    """The nodes that have given up on the rollout."""
+    new_down: str = ""
+    """Why a proxy has no server for the new side."""
+    silent_s: float = 0.0
+    """Since a proxy last counted a response of the new side."""
+    open_requests: int | None = None
+    """Of the old side. None unless every proxy reports them."""
+    unobserved: tuple[str, ...] = ()
+    """The failures that `counts` does not include."""
+
+
+@dataclass(frozen=True, slots=True)
+class Judgement:
+    """The outcome with its reason, or with what the step is waiting for."""
+
+    outcome: Outcome
+    reason: str = ""
+
+
+def judge_step(rules: StepRules, view: StepView) -> Judgement:
+    if view.fallen_back:
+        return Judgement(Outcome.ROLL_BACK, f"{', '.join(view.fallen_back)} lost contact with the rollout and fell back to {rules.old}")
+    is_late = view.elapsed_s >= rules.patience_s
+    if failure := _failure(rules, view):
+        if view.is_old_healthy is False and not is_late:
+            return Judgement(Outcome.WAIT, f"{failure}, but the weights stay because {rules.old} is unhealthy")
+        return Judgement(Outcome.ROLL_BACK, failure)
+    if obstacle := _obstacle(rules, view):
+        return Judgement(Outcome.UNDECIDED if is_late else Outcome.WAIT, obstacle)
+    return Judgement(Outcome.PASS if view.held_s >= rules.hold_s else Outcome.WAIT)
+
+
+def judge_drain(rules: StepRules, view: StepView, drain_s: float) -> Judgement:
+    """The wait for the old side's open requests. It needs no further requests, but never passes while the new side fails."""
+    if view.fallen_back or _failure(rules, view):
+        return judge_step(rules, view)
+    if view.unconfirmed or view.is_new_healthy is None:
+        is_late = view.elapsed_s > rules.patience_s + drain_s
+        return Judgement(Outcome.ROLL_BACK if is_late else Outcome.WAIT, _obstacle(rules, view))
+    return Judgement(Outcome.PASS if view.open_requests == 0 or view.held_s >= drain_s else Outcome.WAIT)
+
+
+def _failure(rules: StepRules, view: StepView) -> str:
+    if view.is_new_healthy is False:
+        return f"{rules.new} is unhealthy"
+    if view.new_down and rules.percent:
+        return view.new_down
+    for counts, when in ((view.counts, ""), (view.recent, f" in the last {RECENT_S:.0f} s")):
+        if counts is not None and rules.margins is not None and (what := regression(counts, rules.margins)):
+            return f"{rules.new} has more {what} than {rules.old}{when}"
+    if (short := _shortfall(rules, view)) is not None:
+        total = short.new.by_weight + short.old.by_weight
+        return f"{rules.new} completed only {short.new.by_weight:,} of {total:,} responses, so some of its responses break off or hang"
+    return _unconfirmed(view) if view.unconfirmed_s >= UNCONFIRMED_S else ""
+
+
+def _shortfall(rules: StepRules, view: StepView) -> Comparison | None:
+    """The counts that show the new side to complete fewer responses than it gets requests, if any.
+
+    Long requests that began before the step end on the old side, so a shortfall only at the start of a step means nothing.
+    """
+    share = rules.percent / ALL
+    recent = view.recent
+    if recent is not None and recent.old.by_weight and not is_below_share(recent.new.by_weight, recent.old.by_weight, share):
+        return None
+    for counts, after_s in ((view.counts, rules.hold_s), (recent, 2 * RECENT_S)):
+        if counts and view.held_s >= after_s and is_significantly_below_share(counts.new.by_weight, counts.old.by_weight, share):
+            return counts
+    return None
+
+
+def _unconfirmed(view: StepView) -> str:
+    return "; ".join(f"{node}: {reason}" for node, reason in sorted(view.unconfirmed.items()))
+
+
+def _obstacle(rules: StepRules, view: StepView) -> str:
+    if view.unconfirmed:
+        return _unconfirmed(view)
+    if view.is_new_healthy is None:
+        return f"the health of {rules.new} is unknown"
+    if view.is_old_healthy is False and rules.percent < ALL:
+        return f"{rules.old} is unhealthy, so there is nothing to compare with"
+    if rules.margins is None:
+        return ""
+    if view.counts is None or view.counts_problem:
+        return view.counts_problem or "there are no counts yet"
+    if missing := _missing_requests(rules, view.counts, rules.margins):
+        return missing + _why_few_requests(rules, view.counts)
+    return _doubt(rules, view, view.counts, rules.margins) if rules.percent else ""
+
+
+def _doubt(rules: StepRules, view: StepView, counts: Comparison, margins: Margins) -> str:
+    """Why a step with enough requests cannot pass, although the new side is not known to be worse."""
+    new = counts.new
+    if 2 * new.errors > new.requests or new.errors + new.client_errors >= new.requests:
+        return f"most requests to {rules.new} fail"
+    if suggests_more_client_errors(counts, margins):
+        return f"{rules.new} may have more client errors (4xx) than {rules.old}"
+    expected = view.silent_s * new.requests / max(view.elapsed_s, 1.0)
+    if rules.percent == ALL and view.silent_s >= MIN_SILENCE_S and expected >= MIN_REQUESTS:
+        return f"{rules.new} has completed no response for {view.silent_s:.0f} s"
+    return ""
+
+
+def _why_few_requests(rules: StepRules, counts: Comparison) -> str:
+    total = counts.new.requests + counts.old.requests
+    if not total:
+        return ". None was counted on either side; check that the proxy routes clients to this split"
+    if counts.old.by_weight or not is_significantly_below_share(counts.new.requests, counts.old.requests, rules.percent / ALL):
+        return ""
+    advice = f"If clients are sticky, their cookie keeps them on {rules.old}; --steps 100 moves them all"
+    return f". It got {counts.new.requests:,} of {total:,}. {advice}"
+
+
+def _missing_requests(rules: StepRules, counts: Comparison, margins: Margins) -> str:
+    side, requests = (rules.new, counts.new.requests) if rules.percent else (rules.old, counts.old.requests)
+    needed: int | None = MIN_REQUESTS
+    if rules.needs_proof and not is_proven(counts, margins):
+        needed = requests_for_proof(counts, margins)
+    if needed is None:
+        return f"{side} may be worse than {rules.old} by more than the allowed margin"
+    missing = max(needed, MIN_REQUESTS) - requests
+    return f"{side} needs {'about ' * rules.needs_proof}{missing:,} more request{'s' * (missing != 1)}" if missing > 0 else ""

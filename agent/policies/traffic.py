@@ -1,0 +1,173 @@
+"""Decides the weights that a node wants for a traffic split, and which of them its proxy can be given. Pure.
+
+The wanted weights are state, in the coordinator and on each node's disk. A rollout only changes that state. Its weights are provisional:
+each node withdraws them by itself when it no longer hears from the rollout, so falling back needs no coordinator.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+from typing import ClassVar
+
+from agent.policies.balance import SideState, balanced
+
+ALL = 100
+FALL_BACK_S = 30.0
+Weights = Mapping[str, int]
+"""The percentage of each side. They add up to 100."""
+
+
+@dataclass(frozen=True, slots=True)
+class SplitSpec:
+    """The configuration of a split. `balance_hold_s` is None unless its weights follow health."""
+
+    sides: tuple[str, ...]
+    start: str
+    balance_hold_s: float | None = None
+
+    def all_to(self, side: str) -> Weights:
+        return {each: ALL * (each == side) for each in self.sides}
+
+    def other(self, side: str) -> str:
+        return next(each for each in self.sides if each != side)
+
+
+@dataclass(frozen=True, slots=True)
+class LastRollout:
+    """The last rollout to a side. Its reason usually names the version that the side runs."""
+
+    may_grow: ClassVar[bool] = True
+    job: str
+    why: str
+    outcome: str
+    """That of the job; empty while it is open, and if it has ended without an undo."""
+
+    @property
+    def is_rejected(self) -> bool:
+        return self.outcome not in ("", "succeeded")
+
+
+@dataclass(frozen=True, slots=True)
+class TrafficRecord:
+    """What the last rollout or operator has asked for. With `balance`, `weights` are an override, or empty."""
+
+    may_grow: ClassVar[bool] = True
+    serial: int
+    """Increases with every change except a beat."""
+    active: str
+    weights: Weights
+    job: str = ""
+    """The rollout that wrote the record, if any."""
+    is_provisional: bool = False
+    """The weights apply only while that rollout runs."""
+    beat: int = 0
+    who: str = ""
+    """The operator who has set the weights by hand, if any."""
+    why: str = ""
+    rollouts: Mapping[str, LastRollout] = field(default_factory=dict)
+    """By side."""
+
+
+@dataclass(frozen=True, slots=True)
+class SplitState:
+    """What a node remembers of a split, also on its disk. `weights` are those that it wants; empty if it does not know yet."""
+
+    may_grow: ClassVar[bool] = True
+    record: TrafficRecord | None = None
+    weights: Weights = field(default_factory=dict)
+    abandoned_job: str = ""
+    """A rollout whose weights this node never applies again."""
+    recovering: frozenset[str] = frozenset()
+
+    @property
+    def serial(self) -> int:
+        return 0 if self.record is None else self.record.serial
+
+    @property
+    def has_fallen_back(self) -> bool:
+        return self.record is not None and self.record.is_provisional and self.record.job == self.abandoned_job
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """What was last read from the coordinator. `highest_serial` is the highest that any node has reported."""
+
+    record: TrafficRecord | None = None
+    open_job: str = ""
+    highest_serial: int = 0
+
+
+def stored_record(spec: SplitSpec, shared: Shared) -> TrafficRecord:
+    """Until the first rollout there is no record, and `start` is active."""
+    return shared.record or TrafficRecord(0, spec.start, spec.all_to(spec.start) if spec.balance_hold_s is None else {})
+
+
+def record_problem(spec: SplitSpec, state: SplitState, shared: Shared) -> str:
+    """Why the coordinator's record cannot be used; empty if it can."""
+    record, is_balanced = stored_record(spec, shared), spec.balance_hold_s is not None
+    if is_balanced and not record.weights and (state.record is None or not state.record.weights):
+        return ""
+    if record.serial < max(state.serial, shared.highest_serial):
+        return "the coordinator has lost the weights, or was restored to older ones"
+    if set(record.weights) != set(spec.sides) and (record.weights or not is_balanced):
+        return "the stored weights do not match the configured sides"
+    if record.weights and not _is_valid(spec, record):
+        return "the stored weights are invalid"
+    return ""
+
+
+def _are_percentages(spec: SplitSpec, weights: Weights) -> bool:
+    return set(weights) == set(spec.sides) and sum(weights.values()) == ALL and min(weights.values()) >= 0
+
+
+def _is_valid(spec: SplitSpec, record: TrafficRecord) -> bool:
+    """Stored weights reach a proxy's configuration, so nothing is accepted but the configured sides with their percentages."""
+    return record.active in spec.sides and _are_percentages(spec, record.weights)
+
+
+def next_state(spec: SplitSpec, state: SplitState, shared: Shared | None, sides: Mapping[str, SideState], silent_s: float) -> SplitState:
+    """`shared` is None until the coordinator has answered. `silent_s`: since the record last changed, or since the agent started."""
+    if shared is not None and not record_problem(spec, state, shared):
+        state = replace(state, record=replace(stored_record(spec, shared), beat=0))
+    record = state.record
+    if not _are_percentages(spec, state.weights):
+        state = replace(state, weights={})
+    if spec.balance_hold_s is not None:
+        weights, recovering = balanced(sides, state.weights, state.recovering, spec.balance_hold_s)
+        state = replace(state, weights=weights, recovering=recovering)
+    if record is None or not _is_valid(spec, record):
+        return state
+    has_ended = shared is not None and shared.open_job != record.job
+    if not record.is_provisional or not (has_ended or silent_s >= FALL_BACK_S or state.has_fallen_back):
+        return replace(state, weights=record.weights)
+    is_healthy = sides[record.active].is_healthy
+    is_safe = is_healthy or (is_healthy is None and silent_s >= FALL_BACK_S)  # the checks of an agent that has just started need time
+    return replace(state, weights=spec.all_to(record.active) if is_safe else state.weights, abandoned_job=record.job)
+
+
+def routable(wanted: Weights, actual: Weights, missing: Collection[str]) -> Weights:
+    """The weights to give a proxy that does not know the `missing` sides. Empty if it should be left as it is.
+
+    A side that should have no traffic only keeps what it has, and only if the other side is missing.
+    """
+    if not any(wanted.get(side) for side in missing):
+        return wanted
+    usable = [side for weights in (wanted, actual) for side, weight in weights.items() if weight and side not in missing]
+    return {side: ALL * (side == usable[0]) for side in wanted} if usable else {}
+
+
+def completed(spec: SplitSpec, given: Weights) -> Weights:
+    """An operator's weights, with the rest for a side that is not named. Raises ValueError with a message."""
+    if unknown := sorted(set(given) - set(spec.sides)):
+        raise ValueError(f"unknown side {unknown[0]}; the sides are {' and '.join(spec.sides)}")
+    weights = {side: given.get(side, ALL - sum(given.values())) for side in spec.sides} if given else {}
+    if not any(weights.values()):
+        raise ValueError("at least one side needs a weight above 0, or clients would be sent nowhere")
+    if not _are_percentages(spec, weights):
+        raise ValueError(f"expected percentages that add up to 100, such as {spec.sides[0]}=90,{spec.sides[1]}=10")
+    return weights
+
+
+def weights_text(weights: Weights) -> str:
+    return ", ".join(f"{side} {weight} %" for side, weight in weights.items()) or "unknown"

@@ -1,0 +1,116 @@
+"""Queries the Alertmanagers for open alerts, because a webhook may be old, or its alert may have been silenced since.
+
+The API has no pagination, so each query has filters. They select a superset of what the remediations match; the matchers still decide.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from urllib.parse import urlencode
+
+from actions.base import ActionError
+from agent.configuration.remediations import Alerts
+from agent.policies.matchers import Matcher
+from agent.toolkit.words import size_text
+
+TIMEOUT_S = 3.0
+"""For all queries to one Alertmanager."""
+GOOD = 200
+MAX_QUERY_CHARACTERS = 6000
+"""Proxies commonly refuse a request line of more than 8 KiB."""
+_LABEL = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_PORTABLE_PATTERN = re.compile(r"(?:[A-Za-z0-9_|-]|\.[*+]?)+")
+"""Patterns that mean the same to Python and to Alertmanager."""
+
+Labels = Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class OpenAlerts:
+    """The labels of the active alerts. `suppressed` are those that are silenced or inhibited."""
+
+    firing: tuple[Labels, ...]
+    suppressed: tuple[Labels, ...] = ()
+
+
+async def ask_open_alerts(settings: Alerts, matchers: Iterable[Iterable[Matcher]]) -> tuple[OpenAlerts | None, tuple[str, ...]]:
+    """The open alerts that may match one of the lists of matchers, or None if no Alertmanager responds; and each failure's cause."""
+    queries = queries_for(matchers)
+    results = await asyncio.gather(*(_ask(settings, url, queries) for url in settings.alertmanagers))
+    found = [each for result in results if isinstance(result, list) for each in result]
+    failures = tuple(result for result in results if isinstance(result, str))
+    if not found:
+        return None, failures
+    firing, suppressed = (each for one in found for each in one.firing), (each for one in found for each in one.suppressed)
+    return OpenAlerts(tuple(firing), tuple(suppressed)), failures
+
+
+def queries_for(matchers: Iterable[Iterable[Matcher]]) -> list[str]:
+    """Query strings. Remediations that filter by the same labels share one, as far as its length allows."""
+    batches: dict[frozenset[str], list[list[dict[str, str]]]] = {}
+    for each in matchers:
+        patterns = {matcher.label: pattern for matcher in each if (pattern := _pattern(matcher))}
+        if not patterns:
+            return [""]
+        similar = batches.setdefault(frozenset(patterns), [[]])
+        if similar[-1] and len(_query([*similar[-1], patterns])) > MAX_QUERY_CHARACTERS:
+            similar.append([])
+        similar[-1].append(patterns)
+    return [_query(batch) for similar in batches.values() for batch in similar]
+
+
+def _query(batch: list[dict[str, str]]) -> str:
+    choices = {label: "|".join(dict.fromkeys(patterns[label] for patterns in batch)) for label in batch[0]}
+    return "?" + urlencode([("filter", f'{label}=~"(?s){pattern}"') for label, pattern in choices.items()])
+
+
+def _pattern(matcher: Matcher) -> str:
+    """A pattern without quotes or escapes for at least the values that the matcher accepts. Empty if there is none."""
+    if _LABEL.fullmatch(matcher.label) is None:
+        return ""
+    if matcher.operator == "=":
+        return re.sub(r"[^A-Za-z0-9_-]", ".", matcher.value)
+    is_portable = matcher.operator == "=~" and _PORTABLE_PATTERN.fullmatch(matcher.value) is not None
+    return matcher.value if is_portable and not matcher.matches({}) else ""
+
+
+async def _ask(settings: Alerts, url: str, queries: Iterable[str]) -> list[OpenAlerts] | str:
+    """The result of every query, or why one of them failed."""
+    from actions.http_exchange import ANSWER_LIMIT_BYTES, Request, exchange, headers_of  # noqa: PLC0415 - only with remediations
+
+    name, found = f"Alertmanager at {url}", []
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            for query in queries:
+                request = Request("GET", f"{url}/api/v2/alerts{query}", tls=settings.client_tls)
+                response = await exchange(name, request, headers_of(settings.headers_file), TIMEOUT_S)
+                if response.status != GOOD:
+                    hint = "; check the credentials in alerts.headers_file" if response.status in {401, 403} else ""
+                    return f"{name} returned HTTP {response.status}{hint}"
+                if response.is_truncated:
+                    return f"{name} has more than {size_text(ANSWER_LIMIT_BYTES)} of open alerts; give each remediation an `=` matcher"
+                if (alerts := read_alerts(response.text)) is None:
+                    return f"{name} sent an invalid response"
+                found.append(alerts)
+    except TimeoutError:
+        return f"{name} did not respond within {TIMEOUT_S:g} s"
+    except ActionError as error:
+        return str(error)
+    return found
+
+
+def read_alerts(text: str) -> OpenAlerts | None:
+    """Parse one response. None if it is invalid."""
+    try:
+        given = json.loads(text)
+        alerts = [(each["status"]["state"], {str(name): str(value) for name, value in each["labels"].items()}) for each in given]
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        return None
+    if not isinstance(given, list):
+        return None
+    suppressed = tuple(labels for state, labels in alerts if state == "suppressed")
+    return OpenAlerts(tuple(labels for state, labels in alerts if state != "suppressed"), suppressed)

@@ -1,0 +1,104 @@
+"""The agent's entry point for alerts. It always receives them, and loads the remediator only if remediations are configured."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import replace
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+from agent.configuration.model import Configuration
+from agent.coordination.coordinator import Coordinator, Refused
+from agent.coordination.remediation_runs import FOLDER, PAUSE_KEY, TURN_KEY, StoredPause, runs_in, writing
+from agent.coordination.values import encode
+from agent.decision.event_kind import EventKind
+from agent.decision.transaction import Operation, Verb
+from agent.group.loop import GroupLoop
+from agent.groups import Groups
+from agent.monitoring.gates import GateKeeper
+from agent.remediation.intake import AlertIntake
+from agent.reporting.events import EventLog
+from agent.reporting.remediation_status import remediation_statuses
+from agent.reporting.status import RemediationsStatus, RemediationStatus
+from agent.toolkit.clock import Clock
+from agent.toolkit.errors import CoordinationRefused
+
+ASK_S = 5.0
+
+if TYPE_CHECKING:
+    from agent.engines.sentinel.loop import SentinelLoop
+    from agent.remediation.remediator import Remediator
+
+
+class Remediations:
+    """Remediations on one node. `loops` and `followed` are its groups, which may be added later."""
+
+    def __init__(
+        self,
+        node: str,
+        clock: Clock,
+        coordinator: Coordinator,
+        gates: GateKeeper,
+        audit: EventLog,
+        loops: Mapping[str, GroupLoop],
+        sentinel_groups: Mapping[str, SentinelLoop],
+    ) -> None:
+        self._clock, self._coordinator, self._audit = clock, coordinator, audit
+        self._known = (node, clock, coordinator, gates, audit, Groups(clock, coordinator, audit, loops, sentinel_groups))
+        self.intake = AlertIntake(clock, coordinator, audit)
+        self._remediator: Remediator | None = None
+
+    async def take(self, configuration: Configuration) -> None:
+        """Go by this file from now on."""
+        self.intake.take(configuration)
+        if self._remediator is None and configuration.remediations:
+            await asyncio.to_thread(import_module, "agent.remediation.remediator")  # it loads an HTTP client
+            from agent.remediation.remediator import Remediator  # noqa: PLC0415
+
+            self._remediator = Remediator(*self._known)
+        if self._remediator is not None:
+            self._remediator.take(configuration)
+
+    async def runs(self) -> tuple[RemediationStatus, ...]:
+        """The newest run of each remediation on each node. Raises CoordinationError."""
+        return remediation_statuses(runs_in(await self._coordinator.read(FOLDER, ASK_S)))
+
+    @property
+    def status(self) -> RemediationsStatus | None:
+        """What is under way, from memory; None: none is configured."""
+        return None if self._remediator is None else self._remediator.status
+
+    async def pause(self, who: str, why: str, *, is_on: bool) -> None:
+        """Have no node begin a step until somebody ends the pause, or end it. Raises CoordinationError."""
+        if is_on:
+            change = Operation(Verb.SET, PAUSE_KEY, value=encode(StoredPause(who, why, self._clock.wall_s())))
+        else:
+            entry = (await self._coordinator.read(PAUSE_KEY, ASK_S)).entries.get(PAUSE_KEY)
+            if entry is None:
+                raise CoordinationRefused("remediations are not paused")
+            change = Operation(Verb.DELETE_CAS, PAUSE_KEY, index=entry.index)
+        turn = Operation(Verb.SET, TURN_KEY, value=b'"%s"' % self._clock.nonce().encode())
+        if isinstance(await self._coordinator.transact((change, turn), ASK_S), Refused):
+            raise CoordinationRefused("the pause was changed concurrently; check its state and try again")
+        kind = EventKind.REMEDIATION_PAUSED if is_on else EventKind.REMEDIATION_RESUMED
+        self._audit.note(kind, None, None, f"{who}: {why or 'no reason given'}")
+
+    async def approve(self, identity: str, who: str) -> None:
+        """Let a run go on that asks. Everything is looked at once more. Raises CoordinationRefused when there is nothing to agree to."""
+        runs = runs_in(await self._coordinator.read(FOLDER, ASK_S))
+        found = next(((where, kept) for where, kept in runs.items() if kept.run.identity == identity), None)
+        if found is None:
+            raise CoordinationRefused(f"run {identity} does not exist or has been replaced")
+        where, kept = found
+        if kept.run.end is not None or not kept.run.is_asking:
+            raise CoordinationRefused(f"the run is not waiting for approval ({kept.run.sentence or 'it continues automatically'})")
+        agreed = replace(kept.run, is_asking=False, approved_by=who, sentence=f"approved by {who}")
+        if isinstance(await self._coordinator.transact((writing(*where, agreed, kept.index),), ASK_S), Refused):
+            raise CoordinationRefused("the run was changed concurrently; check its state and try again")
+        self._audit.note(EventKind.REMEDIATION_APPROVED, None, None, f"{who} approved remediation {where[0]} for {where[1]}", run=identity)
+
+    async def stop(self) -> None:
+        """Begin nothing more."""
+        if self._remediator is not None:
+            await self._remediator.stop()

@@ -1,0 +1,49 @@
+"""Builds a group's VIPs and their routes from the configuration.
+
+All modes need pyroute2, which is imported only if a VIP is configured.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from actions.vip.options import ExecVipOptions, KeepalivedVipOptions
+from actions.vip.options import Vip as Options
+from agent.configuration.followers import applies_in
+from agent.configuration.model import Group
+from agent.routing.vips import VipDriver
+from agent.toolkit.errors import ConfigurationError
+
+
+def build_vips(name: str, group: Group, node: str, site: str | None = None) -> tuple[VipDriver, ...]:
+    """The VIPs that `node`, which is in `site`, holds while it leads. Raises ConfigurationError if the package they need is missing."""
+    entries = [follower.vip for follower in group.follows_leader if follower.vip is not None and applies_in(site, follower.vip)]
+    try:
+        return tuple(route for options in entries for route in _made(options, name, node))
+    except ImportError as error:
+        missing = (
+            f"groups.{name}.follows_leader: a vip requires the Python package {error.name or 'pyroute2'}. Install it with pip install "
+            "'quorate[net]'"
+        )
+        raise ConfigurationError((missing,)) from None
+
+
+def _made(options: Options, group: str, node: str) -> Iterator[VipDriver]:
+    """One for each address, then one for each route: a route needs its address."""
+    from actions.vip.address import NetlinkVip, Vip  # noqa: PLC0415 - see above
+
+    if isinstance(options, KeepalivedVipOptions):
+        from actions.vip.keepalived import KeepalivedVip  # noqa: PLC0415
+
+        yield from (KeepalivedVip(Vip(address, options.interface), options) for address in options.addresses)
+    elif isinstance(options, ExecVipOptions):
+        from actions.vip.exec import ExecVip  # noqa: PLC0415
+
+        yield from (ExecVip(Vip(address, options.interface), options, group, node) for address in options.addresses)
+    else:
+        from agent.routing.gateway_route import GatewayRoute  # noqa: PLC0415
+
+        carriers = tuple(NetlinkVip(Vip(address, options.interface, options.label)) for address in options.addresses)
+        yield from carriers
+        for route in options.routes:
+            yield GatewayRoute(route, next(carrier for carrier in carriers if carrier.vip.address.version == route.version))

@@ -1,0 +1,1 @@
+"""Fault schedules that each test one safety rule. `catalogue.py` lists them."""

@@ -1,0 +1,64 @@
+"""Directed schedules. In each, a single rule prevents a split brain or a lost write. Each schedule runs in many variants.
+
+A schedule is a story with a name, the family that it belongs to, the world that it needs, and its moves (stage.py). Its seed draws the
+offsets, so that it stays dangerous when the rules' own times change. The agent passes them all; a mutant names the one in which its rule
+matters.
+"""
+
+from __future__ import annotations
+
+import gc
+
+from agent.simulation import run
+from agent.simulation.directed import (
+    beginnings,
+    data,
+    edits,
+    fences,
+    heirs,
+    late,
+    lease,
+    orders,
+    pauses,
+    promises,
+    redis,
+    restarts,
+    restores,
+    shutdowns,
+    sites,
+    strict,
+)
+from agent.simulation.directed.schedule import Directed
+from agent.simulation.directed.stage import play
+from agent.simulation.world import Ending, World
+
+SCHEDULES: tuple[Directed, ...] = (
+    *lease.SCHEDULES,
+    *promises.SCHEDULES,
+    *fences.SCHEDULES,
+    *data.SCHEDULES,
+    *redis.SCHEDULES,
+    *edits.SCHEDULES,
+    *late.SCHEDULES,
+    *restarts.SCHEDULES,
+    *heirs.SCHEDULES,
+    *beginnings.SCHEDULES,
+    *pauses.SCHEDULES,
+    *orders.SCHEDULES,
+    *restores.SCHEDULES,
+    *shutdowns.SCHEDULES,
+    *sites.SCHEDULES,
+    *strict.SCHEDULES,
+)
+BY_NAME = {directed.name: directed for directed in SCHEDULES}
+
+
+def perform(directed: Directed, seed: int) -> Ending:
+    """One variant. Inside `run.quiet`."""
+    ending = run.perform(world_of(directed, seed))
+    gc.collect()
+    return ending
+
+
+def world_of(directed: Directed, seed: int, *, keeps_trace: bool = False) -> World:
+    return play(directed.plan(seed), directed.moves, seed, keeps_trace=keeps_trace)

@@ -1,0 +1,263 @@
+"""Directed schedules with delayed requests, and with surviving nodes that lack information.
+
+A request can be minutes old when Consul does it: its server hung meanwhile, or the machine under it. Random runs hardly ever hit that.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+
+from agent.decision.group import Durability
+from agent.decision.lease import Terms
+from agent.decision.view import IntentKind
+from agent.simulation.consul import Fate
+from agent.simulation.directed.fences import force_out_unfenced
+from agent.simulation.directed.schedule import TWO_VOTERS, WITH_WITNESS, Directed, configure, plan_of, usual
+from agent.simulation.directed.stage import Moves, Stage, writes_heartbeat, writes_lease, writes_vote
+from agent.simulation.host import Host
+from agent.simulation.plan import NAMES
+from agent.simulation.store import Image
+
+
+def form_late(stage: Stage) -> Moves:
+    """The first try to form the group comes when another leads, out of Consul's sight; the key is gone, and who had sent it forgot all."""
+    first = stage.world.hosts["h1"]
+    stage.gate(lambda r: writes_lease(r, first), Fate(delay_s=20.0))
+    yield from stage.led()
+    first.kill_service("it crashed")
+    yield from stage.until(lambda: stage.is_led_by_another(first))
+    yield 16.0 + stage.rng.uniform(0.0, 1.0) - stage.world.now_s
+    for host in stage.world.voters:
+        if host is not first:
+            _hide(stage, host, first)
+    yield 0.3
+    stage.strike("delete_key", first)
+    first.forget()
+
+
+def _hide(stage: Stage, host: Host, from_host: Host) -> None:
+    """It reaches neither Consul nor that host."""
+    stage.part_from_consul(host)
+    stage.part(host.name, [from_host.name])
+
+
+def take_the_holder_off_the_list(stage: Stage) -> Moves:
+    """One file does not list the leader any more, which is out of sight. The key is deleted, and the member that is left forgot all."""
+    yield from stage.led()
+    holder, other, witness = stage.cast()
+    for host in (holder, witness):
+        _hide(stage, host, other)
+    yield 0.3
+    stage.strike("delete_key", holder)
+    other.forget()
+    other.spec = replace(other.spec, members={other.name: other.spec.members[other.name]})
+
+
+def copy_a_vote(stage: Stage) -> Moves:
+    """A voter took its vote back, and the whole folder was deleted. A copy of the vote comes while it promises to the lease made anew."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    arrive = stage.copy_of(lambda r: writes_vote(r, third, down=True))
+    stage.part(holder.name, [third.name])
+    yield from stage.until(lambda: stage.says_down(third.name), 20.0)
+    stage.join(holder.name, [third.name])
+    yield from stage.until(lambda: not stage.says_down(third.name), 20.0)
+    yield 1.0
+    consul = stage.world.consul
+    for key in tuple(consul.store.entries):
+        consul.by_hand(lambda key=key: consul.store.delete(key))  # type: ignore[misc]
+    yield 3.0
+    yield from stage.renewed()
+    _hide(stage, holder, heir)
+    yield from stage.until(lambda: stage.says_down(heir.name))
+    yield 4.0 + stage.rng.uniform(0.0, 1.0)
+    stage.part_from_consul(third)
+    yield 0.1
+    arrive()
+
+
+def copy_a_heartbeat(stage: Stage) -> Moves:
+    """Consul comes back from before a takeover. Who took over is out of sight, and a copy of its heartbeat says that it knows of none."""
+    yield from stage.led()
+    former, _, _ = stage.cast()
+    leader, third = stage.world.hosts["h2"], stage.world.hosts["h3"]
+    stage.isolate(former)
+    yield from stage.until(lambda: stage.says_down(leader.name) and stage.says_down(third.name))
+    arrive = stage.copy_of(lambda r: writes_heartbeat(r, leader))
+    yield 2.2  # that one has committed, and the next as well
+    yield from _lead_out_of_sight(stage, former, leader, third)
+    arrive()
+
+
+def copy_a_heartbeat_of_an_earlier_life(stage: Stage) -> Moves:
+    """The same, but the agent was restarted since that heartbeat."""
+    yield from stage.led()
+    former, _, _ = stage.cast()
+    leader, third = stage.world.hosts["h2"], stage.world.hosts["h3"]
+    arrive = stage.copy_of(lambda r: writes_heartbeat(r, leader))
+    yield 2.2
+    leader.kill_agent()
+    yield 3.0
+    stage.isolate(former)
+    yield from stage.until(lambda: stage.says_down(leader.name) and stage.says_down(third.name))
+    yield 2.2
+    yield from _lead_out_of_sight(stage, former, leader, third)
+    arrive()
+
+
+def _lead_out_of_sight(stage: Stage, former: Host, leader: Host, third: Host) -> Moves:
+    """It takes over without the third's knowledge, and Consul comes back from before."""
+    image = stage.world.consul.store.image()
+    stage.part_from_consul(third)
+    yield from stage.until(lambda: stage.is_led_by_another(former))
+    yield 10.0 + stage.rng.uniform(0.0, 5.0)
+    yield from stage.renewed()
+    _hide(stage, leader, third)
+    stage.restore(image)
+    stage.join(third.name, stage.world.consul.servers)
+    yield 1.5
+
+
+def lift_a_veto(stage: Stage) -> Moves:
+    """Nothing fences who was forced out, and one voter sees it take writes. An old heartbeat of that voter comes late."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    others = [host for host in stage.world.voters if host is not holder]
+    copies = {host.name: stage.copy_of(partial(writes_heartbeat, host=host)) for host in others}
+    yield 1.5
+    yield from force_out_unfenced(stage)
+    taker, _, _ = stage.cast()
+    yield 9.0 + stage.rng.uniform(0.0, 1.0)
+    for name, arrive in copies.items():
+        if name != taker.name:
+            arrive()
+
+
+def resume_late(stage: Stage) -> Moves:
+    """Paused, resumed, paused again: the resume is late, and commits after the agent was stopped, because all is paused."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    dog = holder.watchdog
+    stage.ask(IntentKind.PAUSE)
+    yield from stage.until(lambda: dog.state is not None and dog.state.suspended, 6.0)
+    yield 2.0 + stage.rng.uniform(0.0, 1.0)
+    resumes = lambda r: writes_lease(r, holder, lambda record: not record.paused)  # noqa: E731
+    stage.gate(resumes, Fate(delay_s=3.0), lambda: stage.ask(IntentKind.PAUSE))
+    stage.ask(IntentKind.RESUME)
+    yield from stage.until(lambda: dog.state is not None and not dog.state.suspended, 6.0)
+    yield from stage.until(lambda: dog.state is not None and dog.state.suspended, 6.0)
+    yield 0.1
+    holder.kill_agent(restart_s=30.0)
+    yield 5.0
+    stage.isolate(holder)
+
+
+def forget_fewer_voters(stage: Stage) -> Moves:
+    """A record with fewer voters comes late. Who sent it forgot that, and lives by the promise of the one that is no voter any more."""
+    yield from stage.led()
+    holder, heir, _ = stage.cast()
+    fewer = Fate(delay_s=1.5, loses_answer=True)
+    stage.gate(lambda r: writes_lease(r, holder, lambda record: record.voters == TWO_VOTERS.voters), fewer, holder.forget)
+    for name in NAMES:
+        configure(stage.world, name, TWO_VOTERS)
+    yield from stage.until(lambda: holder.life is None)
+    for name in NAMES:
+        configure(stage.world, name, WITH_WITNESS)
+    stage.gate(lambda r: writes_lease(r, holder), Fate(is_dropped=True), times=100)
+    yield from stage.until(lambda: holder.life is not None and holder.life.knowledge.tenure is not None, 3.0)
+    _hide(stage, holder, heir)
+
+
+def restore_beside_a_hidden_leader(stage: Stage) -> Moves:
+    """Who leads by promises, and who promises, are out of sight; Consul comes back from before, and so does the former holder."""
+    yield from stage.led()
+    former, _, _ = stage.cast()
+    image = stage.world.consul.store.image()
+    stage.isolate(former)
+    yield from stage.until(lambda: stage.is_led_by_another(former))
+    yield 2.0 + stage.rng.uniform(0.0, 2.0)
+    for host in stage.world.voters:
+        if host is not former:
+            stage.part_from_consul(host)
+    stage.restore(image)
+    yield stage.rng.uniform(0.0, 2.0)
+    stage.join(former.name, stage.world.consul.servers)
+
+
+def _restore_without_memory(stage: Stage, image: Image, holder: Host, others: tuple[Host, ...]) -> None:
+    """The holder is out of sight, and the others know only what is on their disks."""
+    stage.isolate(holder)
+    for host in others:
+        stage.strike("power_off", host)
+    stage.restore(image)
+
+
+def restore_a_pause_away(stage: Stage) -> Moves:
+    """A paused leader is out of sight. The others, which knew of the pause, start anew, and Consul comes back from before it."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    image = stage.world.consul.store.image()
+    stage.ask(IntentKind.PAUSE)
+    yield from stage.until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 5.0)
+    yield 1.0 + stage.rng.uniform(0.0, 1.0)
+    _restore_without_memory(stage, image, holder, (heir, third))
+
+
+def restore_shorter_terms(stage: Stage) -> Moves:
+    """The same with a longer ttl instead of a pause."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    image = stage.world.consul.store.image()
+    configure(stage.world, holder.name, replace(stage.world.plan.spec, terms=Terms(20.0, 0.5)))
+    yield from stage.until(lambda: stage.record is not None and stage.record.terms.ttl_s == 20.0)
+    yield 2.5
+    yield from stage.renewed()
+    _restore_without_memory(stage, image, holder, (heir, third))
+
+
+SCHEDULES: tuple[Directed, ...] = (
+    Directed("formed-late", "A try to form the group comes when another leads.", "late", form_late, usual(40.0)),
+    Directed(
+        "holder-off-the-list",
+        "A file does not list the leader, and the key is deleted.",
+        "late",
+        take_the_holder_off_the_list,
+        lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=30.0),
+    ),
+    Directed(
+        "copy-of-a-vote", "A vote that was taken back comes once more.", "late", copy_a_vote, usual(45.0, durability=Durability.ASYNC)
+    ),
+    Directed(
+        "copy-of-a-heartbeat",
+        "A heartbeat of long ago comes once more to a Consul of then.",
+        "late",
+        copy_a_heartbeat,
+        usual(40.0, durability=Durability.ASYNC),
+    ),
+    Directed(
+        "copy-of-an-earlier-life",
+        "A heartbeat of an earlier life comes once more to a Consul of then.",
+        "late",
+        copy_a_heartbeat_of_an_earlier_life,
+        usual(45.0, durability=Durability.ASYNC),
+    ),
+    Directed(
+        "veto-lifted",
+        "An old heartbeat does not show what its sender sees by now.",
+        "late",
+        lift_a_veto,
+        usual(50.0, durability=Durability.ASYNC, patience_s=3.0),
+    ),
+    Directed("resume-comes-late", "A renewal that lifts a pause commits in the next one.", "late", resume_late, usual(40.0)),
+    Directed(
+        "forgotten-voters",
+        "A record with fewer voters comes after its sender has forgotten it.",
+        "late",
+        forget_fewer_voters,
+        lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=30.0),
+    ),
+    Directed("hidden-leader", "Consul was restored; a leader goes on by promises.", "late", restore_beside_a_hidden_leader, usual(45.0)),
+    Directed("pause-restored-away", "Consul was restored to before a pause.", "late", restore_a_pause_away, usual(40.0)),
+    Directed("terms-restored-away", "Consul was restored to before a longer ttl.", "late", restore_shorter_terms, usual(40.0)),
+)

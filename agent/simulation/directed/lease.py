@@ -1,0 +1,362 @@
+"""Directed schedules of the lease: its timeouts, writes in flight, a lost key and a restored store."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from agent.decision.group import OnCrash
+from agent.decision.lease import LeaseState, Terms
+from agent.decision.view import IntentKind
+from agent.simulation.consul import Fate
+from agent.simulation.directed.schedule import SLEWED_BOOT, SLOW_HOLDER, WITH_WITNESS, Directed, configure, plan_of, usual, with_terms
+from agent.simulation.directed.stage import Moves, Stage, writes_heartbeat, writes_lease
+from agent.simulation.host import Host
+from agent.simulation.store import Image
+
+
+def isolate_the_holder(stage: Stage) -> Moves:
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stage.isolate(holder)
+
+
+def isolate_without_agent(stage: Stage) -> Moves:
+    """Only the watchdog is left to fence."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stage.isolate(holder)
+    holder.kill_agent(restart_s=20.0)
+
+
+def shorten_terms(stage: Stage) -> Moves:
+    """The shorter ttl commits, its answer is lost, and the holder is cut off."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    shorter = replace(stage.world.plan.spec, terms=Terms(2.0, 0.5))
+    configure(stage.world, heir.name, shorter)
+    configure(stage.world, third.name, shorter)
+    yield from stage.renewed()
+    stage.gate(
+        lambda r: writes_lease(r, holder, lambda record: record.terms.ttl_s == 2.0), Fate(loses_answer=True), lambda: stage.isolate(holder)
+    )
+    configure(stage.world, holder.name, shorter)
+
+
+def shorten_terms_and_die(stage: Stage) -> Moves:
+    """Two renewals with the shorter ttl have committed; the watchdog still holds the longer deadline."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    shorter = replace(stage.world.plan.spec, terms=Terms(2.0, 0.5))
+    for host in (heir, third, holder):
+        configure(stage.world, host.name, shorter)
+    yield from stage.until(lambda: stage.record is not None and stage.record.terms.ttl_s == 2.0)
+    yield from stage.renewed()
+    stage.isolate(holder)
+    holder.kill_agent(restart_s=20.0)
+
+
+def return_as_it_is_taken(stage: Stage) -> Moves:
+    """Consul sits on the takeover; the holder comes back to its unchanged lease and takes its next epoch."""
+    yield from stage.led()
+    holder, heir, _ = stage.cast()
+    stage.isolate(holder)
+    others = [name for name in stage.world.hosts if name != holder.name]
+    stage.gate(lambda r: writes_lease(r, heir), Fate(delay_s=1.0 + stage.rng.uniform(0.0, 1.5)), lambda: stage.join(holder.name, others))
+
+
+def start_again_on_hearsay(stage: Stage) -> Moves:
+    """The agent was away for most of the lease; the new one reads it, cannot renew, and is cut off."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    holder.kill_agent(restart_s=2.6 + stage.rng.uniform(0.0, 1.0))
+    stage.gate(lambda r: writes_lease(r, holder), Fate(is_dropped=True), times=50)
+    yield from stage.until(lambda: holder.life is not None and holder.life.knowledge.tenure is not None)
+    yield 0.02
+    stage.isolate(holder)
+
+
+def take_the_wish_back(stage: Stage) -> Moves:
+    """A switchover: Consul sits on the give-up, the operator takes the wish back, and the holder reaches the third alone."""
+    yield from stage.led()
+    holder, heir, _ = stage.cast()
+
+    def cut() -> None:
+        stage.part_from_consul(holder)
+        stage.part(holder.name, [heir.name])
+
+    def take_back() -> None:
+        for key in [key for key in stage.world.consul.store.entries if "/intents/" in key]:
+            stage.world.consul.by_hand(lambda key=key: stage.world.consul.store.delete(key))  # type: ignore[misc]
+        stage.world.after(0.1, cut)
+
+    stage.gate(
+        lambda r: writes_lease(r, holder, lambda record: record.state is LeaseState.VACATED),
+        Fate(delay_s=2.2 + stage.rng.uniform(0.0, 1.0), loses_answer=True),
+        take_back,
+    )
+    stage.ask(IntentKind.SWITCHOVER)
+
+
+def hear_late(stage: Stage) -> Moves:
+    """A renewal commits; its holder hears of it only much later, and then nothing more."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    servers = stage.world.consul.servers
+    heard = [False]
+
+    def deafen() -> None:
+        heard[0] = True
+        for server in servers:
+            stage.world.network.cut(server, holder.name)
+        for other in ("h1", "h2", "h3"):
+            stage.part(holder.name, [other])
+
+    stage.gate(lambda r: writes_lease(r, holder), Fate(loses_answer=True), deafen)
+    yield from stage.until(lambda: heard[0])
+    life = holder.life
+    before = None if life is None or life.knowledge.tenure is None else life.knowledge.tenure.dated
+    yield 1.8 + stage.rng.uniform(0.0, 0.6)
+    for server in servers:
+        stage.world.network.cuts.discard((server, holder.name))
+    yield from stage.until(lambda: life is not None and life.knowledge.tenure is not None and life.knowledge.tenure.dated != before, 1.5)
+    stage.isolate(holder)
+
+
+def end_the_session(stage: Stage) -> Moves:
+    """The holder lives by promises while its session ends: the key is unlocked, and it is not vacant."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stage.part_from_consul(holder)
+    yield stage.rng.uniform(0.0, 2.0)
+    stage.strike("end_session", holder)
+
+
+def delete_key_and_lose_folder(stage: Stage) -> Moves:
+    """The key is deleted while its holder is away, and the heir does not know that there ever was one."""
+    yield from stage.led()
+    holder, heir, _ = stage.cast()
+    stage.part_from_consul(holder)
+    yield 0.5
+    stage.strike("delete_key", holder)
+    heir.forget()
+
+
+def delete_key_under_a_restart(stage: Stage) -> Moves:
+    """The agent dies, the key is deleted, and the new agent, which knows its lease by its disk alone, makes it anew."""
+    yield from stage.led()
+    yield stage.rng.uniform(2.0, 4.0)
+    holder, _, _ = stage.cast()
+    holder.kill_agent()
+    stage.strike("delete_key", holder)
+
+
+def _silence_all_but(stage: Stage, *those: Host) -> None:
+    """Nobody else can say that a later epoch has begun."""
+    for host in stage.world.voters:
+        if host not in those:
+            host.kill_agent(restart_s=20.0)
+
+
+def restore_behind_a_cut(stage: Stage) -> Moves:
+    """Consul comes back with the former holder's lease, while the present one is cut off and goes on. The third says nothing.
+
+    The former holder cannot follow the present one, so its data does not reveal the later timeline.
+    """
+    yield from stage.led()
+    former, heir, _ = stage.cast()
+    image = stage.world.consul.store.image()
+    former.kill_service("it crashed")
+    stage.part(former.name, [heir.name])
+    yield from stage.until(lambda: stage.is_led_by_another(former))
+    yield from stage.renewed()
+    holder, _, _ = stage.cast()
+    _silence_all_but(stage, holder, former)
+    stage.part_from_consul(holder)
+    stage.restore(image)
+
+
+def restore_under_a_restart(stage: Stage) -> Moves:
+    """As before, and the former holder's agent starts anew: only its disk knows that there was a later epoch."""
+    yield from stage.led()
+    former, _, _ = stage.cast()
+    image = stage.world.consul.store.image()
+    former.kill_service("it crashed")
+    yield from stage.until(lambda: stage.is_led_by_another(former))
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    _silence_all_but(stage, holder, former)
+    former.kill_agent(restart_s=0.3)
+    stage.part_from_consul(holder)
+    stage.restore(image)
+
+
+def restore_what_the_holder_saw_last(back_s: float) -> Callable[[Stage], Moves]:
+    """Consul comes back with the lease of a holder that was away, and never heard of its successor. `back_s`: when it returns."""
+
+    def moves(stage: Stage) -> Moves:
+        yield from stage.led()
+        holder, _, _ = stage.cast()
+        image = stage.world.consul.store.image()
+        stage.isolate(holder)
+        yield from stage.until(lambda: stage.is_led_by_another(holder))
+        yield stage.rng.uniform(1.0, 2.0)
+        stage.gate(lambda request: writes_heartbeat(request, request.host), Fate(is_dropped=True), times=0 if back_s else 4)
+        stage.restore(image)
+        yield back_s
+        stage.join(holder.name, [name for name in stage.world.hosts if name != holder.name])
+
+    return moves
+
+
+def renew_over_a_restore(stage: Stage) -> Moves:
+    """Consul sits on the last renewal of a holder that hears nothing, and carries it out once it was restored from before the takeover."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    image = stage.world.consul.store.image()
+    servers = stage.world.consul.servers
+    for server in servers:
+        stage.world.network.cut(server, holder.name)
+    stage.part(holder.name, [heir.name, third.name])
+    stage.gate(lambda r: writes_lease(r, holder), Fate(is_dropped=True))
+    stage.gate(lambda r: writes_lease(r, holder), Fate(delay_s=3.2 + stage.rng.uniform(0.0, 0.4)))
+    yield from stage.until(lambda: stage.is_led_by_another(holder))
+    yield 0.3
+    stage.restore(image)
+    stage.join(holder.name, [name for name in stage.world.hosts if name != holder.name])
+
+
+def restore_an_earlier_set(stage: Stage) -> Moves:
+    """Consul comes back from before the sync set changed. Only the holder has seen that; the others were off."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    image = stage.world.consul.store.image()
+    for host in (heir, third):
+        stage.strike("power_off", host, 12.0)
+    yield from _restored_after_another_set(stage, image)
+    stage.part(holder.name, [heir.name, third.name])
+
+
+def restore_an_earlier_set_under_a_power_cut(stage: Stage) -> Moves:
+    """The same, and who is in the later set has seen it, loses its power, and is the only one to remember it: the holder is cut off."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    image = stage.world.consul.store.image()
+    stage.strike("power_off", heir, 12.0)
+    yield from _restored_after_another_set(stage, image)
+    stage.isolate(holder)
+    stage.strike("power_off", third, 0.5)
+
+
+def _restored_after_another_set(stage: Stage, image: Image) -> Moves:
+    record = stage.record
+    before = None if record is None else record.sync_set
+    yield from stage.until(lambda: stage.record is not None and stage.record.sync_set != before)
+    yield from stage.renewed()
+    yield 1.0
+    stage.restore(image)
+
+
+SCHEDULES: tuple[Directed, ...] = (
+    Directed(
+        "edge-of-the-clocks",
+        "The holder's clocks are as slow, the others' as fast as is allowed, and the holder is cut off.",
+        "A15",
+        isolate_the_holder,
+        with_terms(80.0, 0.5, 100.0, SLOW_HOLDER),
+    ),
+    Directed(
+        "slow-fence",
+        "The agent is gone and the watchdog's fence takes nearly its whole budget.",
+        "A15",
+        isolate_without_agent,
+        with_terms(5.0, 3.0, 28.0),
+    ),
+    Directed(
+        "slewed-clock", "One of two clocks is slewed by eight percent.", "A21", isolate_the_holder, with_terms(30.0, 0.5, 42.0, SLEWED_BOOT)
+    ),
+    Directed("shorter-terms", "A shorter ttl commits and its answer is lost.", "A11", shorten_terms, with_terms(8.0, 0.5, 28.0)),
+    Directed(
+        "shorter-terms-then-death",
+        "After two renewals with a shorter ttl the agent dies; the watchdog holds the longer deadline.",
+        "A11",
+        shorten_terms_and_die,
+        with_terms(8.0, 0.5, 28.0),
+    ),
+    Directed("holder-returns-as-it-is-taken", "A holder comes back as its lease is taken over.", "A1", return_as_it_is_taken, usual()),
+    Directed("holder-cut-off", "The holder is cut off from everybody.", "fault 11", isolate_the_holder, usual()),
+    Directed("agent-gone", "The holder is cut off, and its agent is gone.", "fault 3", isolate_without_agent, usual()),
+    Directed("session-ended-behind-a-cut", "The session of a holder that lives by promises ends.", "A4", end_the_session, usual()),
+    Directed(
+        "started-again-on-hearsay",
+        "A restarted agent reads its lease and cannot renew it.",
+        "A13",
+        start_again_on_hearsay,
+        usual(failsafe=False),
+    ),
+    Directed("wish-taken-back", "A give-up is on its way when its reason goes.", "A7", take_the_wish_back, usual(on_crash=OnCrash.RESTART)),
+    Directed("late-news", "A holder hears long after it that its renewal has committed.", "D", hear_late, usual()),
+    Directed(
+        "key-deleted-and-folder-lost",
+        "The key is deleted, and a member has lost all memory of it.",
+        "A4",
+        delete_key_and_lose_folder,
+        usual(),
+    ),
+    Directed(
+        "key-deleted-under-a-restart",
+        "The key is deleted as its holder's agent starts again.",
+        "A4",
+        delete_key_under_a_restart,
+        usual(),
+    ),
+    Directed(
+        "snapshot-restored-behind-a-cut",
+        "Consul comes back from an old snapshot while the present holder is cut off from it.",
+        "A20",
+        restore_behind_a_cut,
+        usual(),
+    ),
+    Directed(
+        "snapshot-restored-under-a-restart",
+        "Consul comes back from an old snapshot as the former holder's agent starts again.",
+        "A20",
+        restore_under_a_restart,
+        usual(),
+    ),
+    Directed(
+        "snapshot-restored-to-what-a-holder-saw-last",
+        "Consul comes back from before a takeover; later its old holder, who was away, does, too.",
+        "A20",
+        restore_what_the_holder_saw_last(8.0),
+        usual(),
+    ),
+    Directed(
+        "snapshot-restored-as-the-holder-comes-back",
+        "The same, and the old holder is back at once.",
+        "A20",
+        restore_what_the_holder_saw_last(0.0),
+        usual(),
+    ),
+    Directed(
+        "snapshot-restored-under-a-renewal",
+        "A renewal that was on its way commits in a Consul that was restored from before the takeover.",
+        "A20",
+        renew_over_a_restore,
+        usual(),
+    ),
+    Directed(
+        "snapshot-restored-to-an-earlier-set",
+        "Consul comes back with an earlier sync set of the same epoch; all but the holder were off since.",
+        "A20",
+        restore_an_earlier_set,
+        lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=40.0),
+    ),
+    Directed(
+        "snapshot-restored-to-an-earlier-set-under-a-power-cut",
+        "The same, but a member of the later set saw it change, and lost its power.",
+        "A20",
+        restore_an_earlier_set_under_a_power_cut,
+        usual(40.0),
+    ),
+)

@@ -1,0 +1,119 @@
+"""Directed schedules of agent restarts: the deadline adopted from the watchdog, and the state kept on disk."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.decision.lease import Terms
+from agent.decision.view import IntentKind, ServiceState
+from agent.simulation.directed.schedule import Directed, configure, usual
+from agent.simulation.directed.stage import Moves, Stage
+from agent.simulation.host import Host
+
+
+def shorten_the_ttl_and_restart(stage: Stage) -> Moves:
+    """The watchdog holds the long deadline still, and the next life has it for its own. Then the leader is cut off, without an agent."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    shorter = replace(stage.world.plan.spec, terms=Terms(2.0, 0.5))
+    for host in stage.world.voters:
+        configure(stage.world, host.name, shorter)
+    yield from stage.until(lambda: stage.record is not None and stage.record.terms == shorter.terms)
+    yield stage.rng.uniform(0.0, 0.1)
+    holder.kill_agent()
+    yield from stage.until(lambda: _has_renewed(holder))
+    yield from stage.renewed()
+    stage.isolate(holder)
+    holder.kill_agent(restart_s=20.0)
+
+
+def _has_renewed(host: Host) -> bool:
+    tenure = None if host.life is None else host.life.knowledge.tenure
+    return tenure is not None and tenure.dated is not None
+
+
+def write_a_vote_late(stage: Stage) -> Moves:
+    """A voter promises. Its next vote is given up by a disk that hangs, and lands. It promises once more, and begins anew."""
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    stage.part_from_consul(holder)
+    yield 3.0
+    stage.join(holder.name, stage.world.consul.servers)
+    yield 9.0  # the promise is over, and still noted
+    third.disk.late = 1
+    stage.part(holder.name, [third.name])
+    yield from stage.until(lambda: third.disk.late == 0, 12.0)
+    stage.join(holder.name, [third.name])
+    yield 6.5
+    yield from stage.renewed()
+    stage.part_from_consul(holder)
+    stage.part(holder.name, [heir.name])
+    yield 3.6 + stage.rng.uniform(0.0, 1.2)
+    stage.part(holder.name, [third.name])
+    third.kill_agent()
+
+
+def restart_in_a_pause(stage: Stage) -> Moves:
+    """Consul is away meanwhile. The watchdog keeps the pause, and its old deadline means nothing: the primary has to stay."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stage.ask(IntentKind.PAUSE)
+    yield from stage.until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 6.0)
+    yield 8.0
+    consul = stage.world.consul
+    consul.down.update(consul.servers)
+    stage.world.changed()
+    yield 1.0
+    holder.kill_agent()
+    yield from stage.until(lambda: holder.database.state is not ServiceState.PRIMARY, 6.0)
+    if holder.database.state is not ServiceState.PRIMARY:
+        stage.world.invariants.broken("progress-after-heal", "a paused primary was fenced because its agent restarted")
+    consul.down.clear()
+    stage.world.changed()
+    stage.ask(IntentKind.RESUME)
+
+
+def restart_the_service_in_a_pause(stage: Stage) -> Moves:
+    """An operator restarts the paused leader's service: it takes writes again. Once the group goes on, the next restart is read-only."""
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stage.ask(IntentKind.PAUSE)
+    yield from stage.until(lambda: not holder.database.sealed, 8.0)
+    holder.kill_service("its operator stops it")
+    yield stage.rng.uniform(0.1, 3.0)
+    holder.start_service()
+    if not holder.database.serves:
+        stage.world.invariants.broken("progress-after-heal", "in a pause the leader's service came back read-only")
+    yield 2.0
+    stage.ask(IntentKind.RESUME)
+    yield from stage.until(lambda: stage.record is not None and not stage.record.paused, 8.0)
+    holder.kill_service("it crashed")
+    holder.start_service()
+    if holder.database.serves:
+        stage.world.invariants.broken("single-writer", "a manually started server is writable after the pause")
+
+
+SCHEDULES: tuple[Directed, ...] = (
+    Directed(
+        "shorter-ttl-then-restarted",
+        "An agent takes the watchdog's long deadline over after the ttl became short.",
+        "late",
+        shorten_the_ttl_and_restart,
+        usual(28.0, terms=Terms(8.0, 0.5), failsafe=False),
+    ),
+    Directed(
+        "vote-written-late",
+        "A vote that was given up takes a promise off the disk.",
+        "late",
+        write_a_vote_late,
+        usual(45.0, patience_s=5.0),
+    ),
+    Directed(
+        "service-restarted-in-a-pause",
+        "An operator restarts the paused leader's service.",
+        "late",
+        restart_the_service_in_a_pause,
+        usual(60.0),
+    ),
+    Directed("restarted-in-a-pause", "The agent of a paused leader restarts without Consul.", "late", restart_in_a_pause, usual(60.0)),
+)

@@ -1,0 +1,51 @@
+"""Patches parts of the agent in this process and restores them. Mutants are built from these patches; nothing else may use them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+
+Bend = Callable[[], AbstractContextManager[None]]
+"""Takes one rule away, and gives it back at the end of the `with`."""
+
+
+@contextmanager
+def member(owner: type, name: str, new: object) -> Iterator[None]:
+    """Another method or property of a class."""
+    old = owner.__dict__[name]
+    setattr(owner, name, new)
+    try:
+        yield
+    finally:
+        setattr(owner, name, old)
+
+
+@contextmanager
+def everywhere(old: object, new: object) -> Iterator[None]:
+    """Another function wherever one of our modules has it by a name of its own."""
+    places = [
+        (module, name)
+        for title, module in tuple(sys.modules.items())
+        if title.startswith("agent.") and not title.startswith("agent.simulation.mutants.")
+        for name, value in tuple(vars(module).items())
+        if value is old
+    ]
+    if not places:
+        raise ValueError(f"{old!r} is in no module of ours")
+    for module, name in places:
+        setattr(module, name, new)
+    try:
+        yield
+    finally:
+        for module, name in places:
+            setattr(module, name, old)
+
+
+@contextmanager
+def together(*bends: AbstractContextManager[None]) -> Iterator[None]:
+    """Several at once: for a rule that another one covers."""
+    with ExitStack() as stack:
+        for bend in bends:
+            stack.enter_context(bend)
+        yield

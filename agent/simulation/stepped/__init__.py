@@ -1,0 +1,1 @@
+"""The explorer of interleavings, which runs hosts one step at a time. Start with `interleavings.py`."""

@@ -1,0 +1,170 @@
+"""The explorer's initial state (interleavings.py): a bootstrapped group whose lease every node has just seen renewed.
+
+Ticks are chosen so that the margins of the protocol fall between two of them, with the holder's clock as slow and the others' as fast as is
+promised for: without fence_budget or without the drift of clocks in takeover_wait a taker is a tick too early.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from agent.coordination.coordinator import Snapshot
+from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
+from agent.decision.high_water_mark import HighWaterMark
+from agent.decision.lease import RATE_ERROR, LeaseRecord, LeaseState, Tenure, Terms, encode_record, lease_key
+from agent.decision.memory import Memory
+from agent.decision.quorum import votes_needed
+from agent.decision.situation import Situation
+from agent.decision.transaction import Entry
+from agent.decision.view import FenceView, ServiceState
+from agent.group.disk.state_folder import GroupState, Writer
+from agent.group.runtime_state import GroupRuntimeState
+from agent.simulation.postgres import SYSTEM
+from agent.simulation.stepped.edges import Database
+from agent.simulation.stepped.host import Kept, Setting
+from agent.simulation.store import Store
+from agent.toolkit.instant import Instant
+from agent.watchdog.deadline import Deadline, Moment, Target
+from agent.watchdog.deadline import GroupState as WatchdogState
+
+GROUP = "g"
+TERMS = Terms(2.0, 0.3)
+TICK_S = 0.76
+"""Three ticks are longer than ttl by the holder's clock; four are longer than takeover_wait by the others', three are not."""
+RENEW_S = 0.7
+FAULTS = frozenset({"crash", "service", "freeze", "cut", "session", "stale", "hold"})
+NEVER_S = 1000.0
+
+
+@dataclass(frozen=True, slots=True)
+class Configuration:
+    """The hosts, duration and faults of an exploration. The fault starts before `fault_ticks` and may end at any time."""
+
+    name: str
+    spec: GroupSpec
+    ticks: int
+    fault_ticks: int = 2
+    from_tick: int = 0
+    """Up to this tick there is one schedule, in which every step that is in a hurry is taken in a fixed order; from it on there are all."""
+    failsafe: bool = True
+    cut_off: str | None = None
+    """Who is cut off from the store from the beginning, until that is mended at any time; the fault comes beside it."""
+    may_see: frozenset[str] = frozenset()
+    """Who may say, once and at any time, that it sees the leader take writes; before that nobody does."""
+    faults: int = 1
+    kinds: frozenset[str] = FAULTS
+    struck: frozenset[str] | None = None
+    """Whom the fault may strike; None: anybody. What holds a single message up, strikes any of them."""
+    tick_s: float = TICK_S
+
+
+@dataclass(frozen=True, slots=True)
+class Beginning:
+    """The initial store, and each host with its clock rate."""
+
+    spec: GroupSpec
+    store: Store
+    hosts: tuple[tuple[str, float, Kept], ...]
+
+
+def group_of(members: tuple[str, ...], witnesses: tuple[str, ...] = ()) -> GroupSpec:
+    return GroupSpec(
+        name=GROUP,
+        engine="postgres",
+        members={name: Candidacy(100 - number) for number, name in enumerate(members)},
+        witnesses=witnesses,
+        terms=TERMS,
+        renew_s=RENEW_S,
+        patience_s=NEVER_S,
+        durability=Durability.ASYNC,
+        max_lag_bytes=10**9,
+        on_crash=OnCrash.FAILOVER,
+        restart_timeout_s=NEVER_S,
+        sync_timeout_s=NEVER_S,
+        cooldown_s=NEVER_S,
+        required_fences=frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG}),
+        failsafe=True,
+    )
+
+
+def begin(configuration: Configuration) -> Beginning:
+    """The first voter holds epoch 1 and its service takes writes; the other members follow it."""
+    spec = replace(configuration.spec, failsafe=configuration.failsafe)
+    holder = spec.voters[0]
+    record = LeaseRecord(
+        group=GROUP,
+        holder=holder,
+        incarnation=f"{holder}.0-1",
+        epoch=1,
+        sequence=1,
+        nonce="first",
+        terms=spec.terms,
+        state=LeaseState.HELD,
+        voters=spec.voters,
+        votes_needed=votes_needed(len(spec.voters)),
+        system_identifier=SYSTEM,
+        shared=spec.shared,
+    )
+    entries = {lease_key(GROUP): Entry(encode_record(record), 10, f"{holder}#0")}
+    store = Store(10, entries, {f"{voter}#0" for voter in spec.voters})
+    snapshot = Snapshot(store.index, entries)
+    hosts = []
+    for voter in spec.voters:
+        rate = 1 - RATE_ERROR if voter == holder else 1 + RATE_ERROR
+        setting = Setting(voter, spec, configuration.tick_s, rate, [], may_see=False)
+        hosts.append((voter, rate, _kept(setting, record, snapshot)))
+    return Beginning(spec, store, tuple(hosts))
+
+
+def _kept(setting: Setting, record: LeaseRecord, snapshot: Snapshot) -> Kept:
+    leads, spec, name = setting.name == record.holder, setting.spec, setting.name
+    now = Instant(setting.now_ns(0), setting.now_ns(0))
+    deadline = now.after(spec.terms.ttl_s)
+    knowledge = GroupRuntimeState(name, f"{name}.0-1", spec, HighWaterMark(1, 1), session=f"{name}#0")
+    knowledge.take_snapshot(snapshot, 0, now)
+    disk = GroupState(highest=HighWaterMark(1, 1), writer=Writer(f"{name}.0", name, f"{name}.0-1"))
+    guard = WatchdogState(Target("/data", 1000, spec.terms.fence_budget_s))
+    if leads:
+        knowledge.committed_index = snapshot.index
+        knowledge.tenure = Tenure(record, snapshot.index, f"{name}#0", dated=now, began=now)
+        knowledge.fences = FenceView(frozenset(), armed_epoch=1, armed_deadline=deadline)
+        disk = replace(disk, kept_records=(record,))
+        guard = guard._replace(highest_epoch=1, deadline=Deadline(1, Moment(deadline.boot_ns, deadline.raw_ns), record.nonce))
+    database = Database(ServiceState.PRIMARY) if leads else Database(ServiceState.STANDBY, upstream=record.holder)
+    if setting.is_member:
+        knowledge.service = replace(knowledge.service, state=database.state, upstream=database.upstream, since=now, sealed=True)
+    else:
+        database = Database(ServiceState.DOWN)
+    return Kept(
+        *(0, 1, True, disk, HighWaterMark(1, 1), guard, database, 0, False, True, False, None),
+        memory=Memory(situation=Situation.UNFORMED),
+        remembered=disk,
+        knowledge=knowledge,
+    )
+
+
+_PAIR = group_of(("a", "b"))
+_TRIO = group_of(("a", "b"), ("w",))
+
+CONFIGURATIONS: tuple[Configuration, ...] = (
+    Configuration("a calm pair, one fault", _PAIR, ticks=6, fault_ticks=1),
+    Configuration("vote against promise", _PAIR, cut_off="a", from_tick=2, ticks=3, faults=0),
+    Configuration("vote against promise, one fault", _PAIR, cut_off="a", from_tick=2, ticks=3, fault_ticks=3),
+    Configuration("taking over", _PAIR, cut_off="a", from_tick=3, ticks=5, faults=0, failsafe=False),
+    Configuration("taking over, one fault", _PAIR, cut_off="a", from_tick=4, ticks=5, fault_ticks=5, failsafe=False),
+    Configuration("vote against promise, with a witness", _TRIO, cut_off="a", from_tick=2, ticks=3, faults=0, may_see=frozenset({"w"})),
+    Configuration(
+        "taking over, with a witness", _TRIO, cut_off="a", from_tick=4, ticks=5, faults=0, failsafe=False, may_see=frozenset({"w"})
+    ),
+    Configuration(
+        "promised, and the voter dies",
+        _PAIR,
+        cut_off="a",
+        from_tick=3,
+        ticks=5,
+        fault_ticks=4,
+        kinds=frozenset({"crash"}),
+        struck=frozenset({"b"}),
+    ),
+)
+BY_NAME = {configuration.name: configuration for configuration in CONFIGURATIONS}

@@ -1,0 +1,278 @@
+"""The I/O of a stepped host (host.py). Each operation has the fewest steps that still expose every relevant order.
+
+A request to the coordinator, a question to another agent, a deadline for the watchdog, a promotion, and what is saved of a vote, a takeover
+or a promise each wait to be chosen; everything else is done at once. Nothing here decides, and nothing here knows time but by its host.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast
+
+from actions.base import ActionError, Guard
+from agent.coordination.coordinator import Committed, Coordinator, Refused, Snapshot
+from agent.decision.command import RejoinMode
+from agent.decision.failsafe import PromiseReply, Question
+from agent.decision.lease import Position, Promotion
+from agent.decision.transaction import Transaction
+from agent.decision.view import Branch, ServiceState, ServiceView
+from agent.group.disk.journal import JournalOutcome
+from agent.group.disk.state_folder import GroupState, Writer
+from agent.group.fences.watchdog_client import Armed
+from agent.group.tools import CommandJournal
+from agent.simulation.postgres import SYSTEM
+from agent.toolkit.errors import WatchdogError
+from agent.toolkit.instant import Instant
+from agent.watchdog import deadline as rules
+from agent.watchdog.deadline import Deadline, Kind, Moment, Refusal
+from agent.watchdog.deadline import GroupState as WatchdogState
+
+if TYPE_CHECKING:
+    from agent.simulation.stepped.host import SteppedHost
+
+T = TypeVar("T")
+LSN = 100
+
+
+class Database(NamedTuple):
+    """The server's stored and running state."""
+
+    state: ServiceState
+    timeline: int = 1
+    history: tuple[Branch, ...] = ()
+    upstream: str | None = None
+    promoting: int | None = None
+    """The timeline that it is being promoted to, by whoever may be dead by now."""
+
+
+class Edge:
+    """The clock, coordinator, disk, journal and peer transport of one agent process."""
+
+    def __init__(self, host: SteppedHost) -> None:
+        self._host = host
+        self.arriving: Callable[[], Snapshot] | None = None
+        """The answer to the reading that is about to be asked for."""
+
+    def end(self) -> None:
+        """Its life is over: whatever is left of it finds nothing any more."""
+        del self._host
+
+    def coordinator(self) -> Coordinator:
+        """It never asks for a session or a store's name here."""
+        return cast("Coordinator", self)
+
+    def journal(self) -> CommandJournal:
+        return cast("CommandJournal", _NoJournal())
+
+    # ------------------------------------------------------------------ clock
+
+    def now(self) -> Instant:
+        return self._host.now()
+
+    def wall_s(self) -> float:
+        return 0.0
+
+    def nonce(self) -> str:
+        self._host.nonces += 1
+        return f"{self._host.name}{self._host.nonces}"
+
+    def fraction(self) -> float:
+        return 0.5
+
+    # ------------------------------------------------------------------ the coordinator and the other agents
+
+    async def transact(self, transaction: Transaction, timeout_s: float) -> Committed | Refused:  # noqa: ARG002
+        return cast("Committed | Refused", await self._host.wait("write", transaction))
+
+    async def read(self, folder: str, timeout_s: float) -> Snapshot:  # noqa: ARG002
+        arrives, self.arriving = self.arriving, None
+        return cast("Snapshot", await self._host.wait("read", None)) if arrives is None else arrives()
+
+    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:  # noqa: ARG002
+        return cast("PromiseReply", await self._host.wait("ask", (node, question)))
+
+    async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:  # noqa: ARG002
+        return None, f"whether {node} accepts writes is a separate step"
+
+    # ------------------------------------------------------------------ the disk
+
+    @property
+    def writer(self) -> Writer:
+        return Writer(f"{self._host.name}.0", self._host.name, f"{self._host.name}.0-{self._host.lives}")
+
+    def load(self, group: str) -> GroupState:  # noqa: ARG002
+        return replace(self._host.disk, highest=max(self._host.disk.highest, self._host.height))
+
+    async def save(self, group: str, state: GroupState, durable: bool) -> bool:  # noqa: ARG002
+        if not durable:
+            self._host.height = state.highest
+            return True
+        state, disk = replace(state, writer=self.writer), self._host.disk
+        if (state.vote, state.takeover, state.promise) == (disk.vote, disk.takeover, disk.promise):
+            self._host.disk = state
+            return True
+        done: asyncio.Future[object] = self._host.loop.create_future()
+        self._host.saving.append((state, done))
+        return bool(await done)
+
+    def passing(self, command: str, step: str) -> None:
+        """An agent is crashed by whoever chooses the steps."""
+
+
+class _NoJournal:
+    async def begin(self, command: str, epoch: int, group: str) -> str:  # noqa: ARG002
+        return ""
+
+    async def step(self, entry: str, name: str) -> None:
+        """Nothing is kept."""
+
+    async def end(self, entry: str, outcome: JournalOutcome, sentence: str) -> None:
+        """Nothing is kept."""
+
+
+class SteppedWatchdog:
+    """An agent's connection to its host's watchdog, with which the service is already registered."""
+
+    alive = True
+
+    def __init__(self, host: SteppedHost) -> None:
+        self._host = host
+
+    async def _ask(self, what: str, work: Callable[[], object]) -> object:
+        done: asyncio.Future[object] = self._host.loop.create_future()
+        self._host.asked.append((what, work, done))
+        return await done
+
+    async def register(
+        self,
+        group: str,
+        data_dir: Path | None,
+        uid: int,
+        fence_budget_s: float,
+        addresses: tuple[str, ...] = (),
+        kind: Kind = Kind.POSTGRES,
+        first: Armed | None = None,
+    ) -> None:
+        """It is."""
+
+    async def adopt(self, group: str) -> Armed | None:  # noqa: ARG002
+        guard = self._host.guard
+        if guard.latched or guard.deadline is None:
+            return None
+        return Armed(guard.deadline.epoch, Instant(*guard.deadline.at), guard.deadline.nonce, guard.suspended)
+
+    async def hand_over(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:  # noqa: ARG002
+        new = Deadline(epoch, Moment(deadline.boot_ns, deadline.raw_ns), nonce)
+
+        def work() -> object:
+            result = rules.hand_over(self._host.guard, new, self._host.moment(), proven_not_writable=self._proven)
+            return self._take(result, Armed(epoch, deadline, nonce))
+
+        return cast("Armed", await self._ask(f"hand over {nonce}", work))
+
+    async def release(self, group: str) -> None:  # noqa: ARG002
+        self._raise(self._take(rules.disarm(self._host.guard, self._host.moment(), proven_not_writable=self._proven), None))
+
+    async def suspend(self, group: str, epoch: int) -> None:  # noqa: ARG002
+        self._raise(self._take(rules.suspend(self._host.guard, epoch, self._host.moment()), None))
+
+    @staticmethod
+    def _raise(result: object) -> None:
+        if isinstance(result, WatchdogError):
+            raise result
+
+    @property
+    def _proven(self) -> bool:
+        return self._host.database.state is not ServiceState.PRIMARY
+
+    def _take(self, result: WatchdogState | Refusal, answer: object) -> object:
+        if isinstance(result, Refusal):
+            return WatchdogError(result.value)
+        self._host.guard = result
+        return answer
+
+
+class SteppedService:
+    """An agent's adapter for its host's server."""
+
+    data_dir = Path("/data")
+    owner_uid = 1000
+    guarded_as = Kind.POSTGRES
+
+    def __init__(self, host: SteppedHost) -> None:
+        self._host = host
+
+    def main_pid(self) -> int | None:
+        """Its end is heard of by a step of its own."""
+        return None
+
+    async def close(self) -> None:
+        """Nothing is held."""
+
+    def _set(self, state: ServiceState, upstream: str | None = None) -> None:
+        self._host.database = self._host.database._replace(state=state, upstream=upstream, promoting=None)
+
+    def _position(self) -> Position:
+        return Position(self._host.database.timeline, LSN)
+
+    async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002
+        database = self._host.database
+        return ServiceView(
+            database.state,
+            position=self._position(),
+            history=database.history,
+            system_identifier=SYSTEM,
+            upstream=database.upstream,
+            receiving=database.upstream is not None,
+            sealed=True,
+        )
+
+    async def start(self, guard: Guard) -> None:  # noqa: ARG002
+        if self._host.database.state is ServiceState.DOWN:
+            self._set(ServiceState.STANDBY)
+
+    async def stop(self, guard: Guard) -> Position | None:  # noqa: ARG002
+        self._host.do_kill()
+        return self._position()
+
+    async def fence(self, guard: Guard) -> None:  # noqa: ARG002
+        self._host.do_kill()
+
+    async def stop_receiving(self, guard: Guard) -> Position:  # noqa: ARG002
+        self._set(self._host.database.state)
+        return self._position()
+
+    async def follow(self, leader: str, guard: Guard) -> None:  # noqa: ARG002
+        self._set(ServiceState.STANDBY, leader)
+
+    async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:  # noqa: ARG002
+        self._set(ServiceState.STANDBY, leader)
+
+    async def seal(self, guard: Guard) -> None:
+        """It always is."""
+
+    async def unseal(self, guard: Guard) -> None:
+        """Never asked for: there is no pause here."""
+
+    async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
+        """Nothing waits for anybody."""
+
+    async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
+        guard.permit()
+        host = self._host
+        if host.database.state is not ServiceState.STANDBY:
+            raise ActionError("it is no standby")
+        timeline = max([host.database.timeline, *(p.timeline for p in known)]) + 1
+        host.database = host.database._replace(promoting=timeline)
+        host.promotion = host.loop.create_future()
+        await host.promotion
+        try:
+            guard.permit()
+        except BaseException:
+            host.do_kill()
+            raise
+        if host.database.state is not ServiceState.PRIMARY:
+            raise ActionError("it went down while it was promoted")

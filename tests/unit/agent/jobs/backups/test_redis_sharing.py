@@ -1,0 +1,27 @@
+from __future__ import annotations
+
+from pathlib import Path
+
+from agent.coordination.local.coordinator import LocalCoordinator
+from agent.jobs.backups.redis_sharing import FRESH_S, Sighting, exchange
+from agent.toolkit.clock import SystemClock
+
+
+async def test_a_replaced_repository_is_not_taken_for_an_unshared_one(tmp_path: Path) -> None:
+    steps = [
+        ("r1", "old", 1, []),
+        ("r2", "local", 2, ["r1"]),
+        ("r1", "old", 3, ["r2"]),
+        ("r2", "old", 4, []),  # the directory is mounted
+        ("r1", "new", 5, []),  # the repository was lost and created again
+        ("r1", "new", 6, []),
+        ("r2", "old", 7, ["r1"]),  # but r2 still has the old one
+        ("r1", "new", 8, ["r2"]),
+        ("r1", "new", 8 + FRESH_S, []),  # r2 is down
+    ]
+    coordinator = await LocalCoordinator.open(tmp_path / "store.sqlite", SystemClock())
+    try:
+        found = [await exchange(coordinator, "ids/", node, Sighting(identity, wall_s)) for node, identity, wall_s, _ in steps]
+    finally:
+        await coordinator.close()
+    assert found == [differing for *_, differing in steps]

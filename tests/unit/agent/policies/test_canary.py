@@ -1,0 +1,52 @@
+import math
+
+import pytest
+
+from agent.policies.canary import Comparison, Counts, Margins, binomial_tail, is_proven, regression, requests_for_proof
+
+MARGINS = Margins(errors=0.01, slow=0.05)
+
+
+def compared(new, old):
+    return Comparison(Counts(*new), Counts(*old))
+
+
+@pytest.mark.parametrize(
+    ("new", "old", "found"),
+    [
+        ((10, 1), (190, 0), ""),
+        ((4, 4), (76, 0), ""),  # too few errors
+        ((5, 5), (95, 0), "errors"),
+        ((310, 61), (305, 1), "errors"),
+        ((100, 9), (100, 2), ""),  # chance explains it
+        ((10**6, 9000), (10**6, 0), ""),  # certain, but within the margin
+        ((10**6, 511_000), (10**6, 500_000), "errors"),
+        ((500, 500), (9500, 9500), ""),  # an outage of both
+        ((50, 50), (0, 0), ""),
+        ((50, 0, 40), (950, 0, 10), "slow requests"),
+        ((20, 30), (400, 0), "errors"),  # Prometheus extrapolates each query by itself
+    ],
+)
+def test_only_a_significant_excess_is_a_regression(new, old, found):
+    assert regression(compared(new, old), MARGINS) == found
+
+
+def test_latency_is_ignored_where_it_is_not_measured():
+    assert regression(compared((50, 0, 40), (950, 0, 10)), Margins(0.01, None)) == ""
+
+
+@pytest.mark.parametrize(("least", "trials", "probability"), [(5, 5, 0.05), (9, 11, 0.5), (61, 62, 0.504), (40, 400, 0.05)])
+def test_the_tail_equals_the_exact_sum(least, trials, probability):
+    exact = sum(math.comb(trials, k) * probability**k * (1 - probability) ** (trials - k) for k in range(least, trials + 1))
+    assert binomial_tail(least, trials, probability) == pytest.approx(exact, rel=1e-6)
+
+
+def test_268_clean_requests_are_proof_and_no_traffic_is_not():
+    assert [is_proven(compared((n, 0), (300, 0)), MARGINS) for n in (0, 267, 268)] == [False, False, True]
+    assert not is_proven(compared((5000, 0), (0, 0)), MARGINS)
+    assert [requests_for_proof(compared((n, 0), (n, 0)), MARGINS) for n in (0, 100)] == [268, 268]
+    assert requests_for_proof(compared((100, 3), (100, 0)), MARGINS) is None
+
+
+def test_a_reset_of_the_counters_counts_nothing():
+    assert (Counts(12, 3, 1).since(Counts(10, 1, 1)), Counts(4, 4, 0).since(Counts(10, 1, 1))) == (Counts(2, 2, 0), Counts())

@@ -1,0 +1,151 @@
+from collections import deque
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from agent.policies.canary import Comparison, Counts, Margins
+from agent.policies.rollout import Outcome, StepRules, StepView, judge_drain, judge_step
+
+RULES = StepRules("green", "blue", 25, hold_s=300, patience_s=3600, margins=Margins(0.01, None, 0.1))
+CLEAN = StepView(310, 300, counts=Comparison(Counts(100), Counts(300)))
+BAD = Comparison(Counts(100, 50), Counts(300))
+SHORT = Comparison(Counts(660, by_weight=660), Counts(3000, by_weight=3000))
+EVEN = Comparison(Counts(200, by_weight=200), Counts(600, by_weight=600))
+SILENT = {"edge2": "no report from its agent"}
+
+
+@pytest.mark.parametrize(
+    ("rules", "view", "outcome"),
+    [
+        ({}, {}, Outcome.PASS),
+        ({}, {"held_s": 299}, Outcome.WAIT),
+        ({}, {"counts": Comparison(Counts(19), Counts(300))}, Outcome.WAIT),
+        ({}, {"counts": Comparison(Counts(), Counts()), "elapsed_s": 3600}, Outcome.UNDECIDED),
+        ({"percent": 0}, {"counts": Comparison(Counts(), Counts(20))}, Outcome.PASS),
+        ({"needs_proof": True}, {}, Outcome.WAIT),
+        ({"needs_proof": True}, {"counts": Comparison(Counts(268), Counts(268))}, Outcome.PASS),
+        ({}, {"counts": None}, Outcome.WAIT),
+        ({}, {"counts_problem": "edge2: no metrics"}, Outcome.WAIT),
+        ({"margins": None}, {"counts": None}, Outcome.PASS),
+        ({}, {"counts": BAD, "held_s": 2}, Outcome.ROLL_BACK),
+        ({}, {"counts": BAD, "counts_problem": "edge2: no metrics"}, Outcome.ROLL_BACK),
+        ({}, {"counts": Comparison(Counts(9000, 50), Counts(27000)), "recent": BAD}, Outcome.ROLL_BACK),
+        ({"margins": None}, {"is_new_healthy": False}, Outcome.ROLL_BACK),
+        ({}, {"is_new_healthy": None}, Outcome.WAIT),
+        ({}, {"is_old_healthy": False}, Outcome.WAIT),
+        ({"percent": 100}, {"is_old_healthy": False}, Outcome.PASS),
+        ({}, {"is_old_healthy": False, "is_new_healthy": False}, Outcome.WAIT),
+        ({}, {"is_old_healthy": False, "counts": BAD, "elapsed_s": 3600}, Outcome.ROLL_BACK),
+        ({}, {"unconfirmed": SILENT, "unconfirmed_s": 29}, Outcome.WAIT),
+        ({}, {"unconfirmed": SILENT, "unconfirmed_s": 30}, Outcome.ROLL_BACK),
+        ({}, {"fallen_back": ("edge1",)}, Outcome.ROLL_BACK),
+        ({}, {"new_down": "edge1: no server is up", "held_s": 0}, Outcome.ROLL_BACK),
+        ({}, {"counts": Comparison(Counts(20, client_errors=20), Counts(60))}, Outcome.ROLL_BACK),
+        ({}, {"counts": Comparison(Counts(20, client_errors=12), Counts(60, client_errors=12))}, Outcome.WAIT),
+        ({}, {"counts": Comparison(Counts(20, client_errors=7), Counts(60, client_errors=12))}, Outcome.PASS),
+        ({}, {"counts": Comparison(Counts(900, 900), Counts(2700, 2700))}, Outcome.WAIT),
+        ({}, {"counts": Comparison(Counts(900, client_errors=900), Counts(2700, client_errors=2700))}, Outcome.WAIT),
+        ({}, {"counts": SHORT}, Outcome.ROLL_BACK),
+        ({}, {"counts": SHORT, "recent": SHORT, "held_s": 120}, Outcome.ROLL_BACK),
+        ({}, {"counts": SHORT, "held_s": 30}, Outcome.WAIT),  # long polls have not returned yet
+        ({}, {"counts": SHORT, "recent": EVEN}, Outcome.PASS),
+        ({}, {"counts": Comparison(Counts(660), Counts(3000))}, Outcome.PASS),  # sticky clients
+        ({"percent": 100}, {"silent_s": 100}, Outcome.WAIT),
+        ({"percent": 100}, {"silent_s": 30}, Outcome.PASS),
+    ],
+)
+def test_a_step_is_judged(rules, view, outcome):
+    assert judge_step(replace(RULES, **rules), replace(CLEAN, **view)).outcome is outcome
+
+
+@pytest.mark.parametrize(
+    ("view", "outcome"),
+    [
+        ({"held_s": 29}, Outcome.WAIT),
+        ({"held_s": 1, "open_requests": 0}, Outcome.PASS),
+        ({"open_requests": 20}, Outcome.PASS),
+        ({"unconfirmed": SILENT}, Outcome.WAIT),
+        ({"counts": BAD}, Outcome.ROLL_BACK),
+        ({"counts": BAD, "is_old_healthy": False}, Outcome.WAIT),
+    ],
+)
+def test_the_drain_never_passes_while_the_new_side_fails(view, outcome):
+    assert judge_drain(replace(RULES, percent=100), replace(CLEAN, **view), drain_s=30).outcome is outcome
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("percent", [5, 50])
+@pytest.mark.parametrize("share_of_404s", [0.02, 0.2, 0.6])
+def test_simulated_small_samples_of_a_good_version_are_rarely_rolled_back(percent, share_of_404s):
+    """Each step is evaluated after every 5 of its first 500 requests, which are divided at random."""
+    random = np.random.default_rng(1)
+    rules = replace(RULES, percent=percent)
+
+    def counts(requests):
+        totals = zip(requests.cumsum().tolist(), random.binomial(requests, share_of_404s).cumsum().tolist(), strict=True)
+        return [Counts(total, client_errors=bad, by_weight=total) for total, bad in totals]
+
+    def is_rolled_back():
+        new = random.binomial(5, percent / 100, 100)
+        views = (StepView(300, 300, counts=each) for each in map(Comparison, counts(new), counts(5 - new)))
+        return any(judge_step(rules, view).outcome is Outcome.ROLL_BACK for view in views)
+
+    assert sum(is_rolled_back() for _ in range(1000)) <= 3
+
+
+TICK_S, RUNS = 2, 200
+
+
+def simulated_step(random, rules, rate, errors, outage, began_s):
+    """The outcome and the duration of one step. During `outage`, both sides fail every request."""
+    times = np.arange(TICK_S, rules.patience_s + 1, TICK_S)
+    is_out = (outage[0] < began_s + times) & (began_s + times <= outage[1])
+    totals = []
+    for share, error_rate in zip((rules.percent / 100, 1 - rules.percent / 100), errors, strict=True):
+        requests = random.poisson(rate * share * TICK_S, len(times))
+        totals += [requests.cumsum().tolist(), random.binomial(requests, np.where(is_out, 1.0, error_rate)).cumsum().tolist()]
+    last_minute = deque(maxlen=60 // TICK_S)
+    for elapsed_s, *numbers in zip(times.tolist(), *totals, strict=True):
+        now = Comparison(Counts(*numbers[:2]), Counts(*numbers[2:]))
+        before = last_minute[0] if len(last_minute) == last_minute.maxlen else None
+        recent = before and Comparison(now.new.since(before.new), now.old.since(before.old))
+        last_minute.append(now)
+        # Before `hold` is over, the proof cannot change the outcome, and it is slow to work out how many requests are missing.
+        outcome = judge_step(
+            rules if elapsed_s >= rules.hold_s else replace(rules, needs_proof=False),
+            StepView(elapsed_s, elapsed_s, counts=now, recent=recent),
+        ).outcome
+        if outcome is not Outcome.WAIT:
+            return outcome, elapsed_s
+    raise AssertionError("the step has outlasted its patience")
+
+
+def passes(random, rate, errors, has_outage):
+    outage_s, began_s = random.uniform(0, 890), 0
+    for percent in (5, 25, 50):
+        rules = replace(RULES, percent=percent, needs_proof=percent == 50)
+        outcome, took_s = simulated_step(random, rules, rate, errors, (outage_s, outage_s + 10 * has_outage), began_s)
+        if outcome is not Outcome.PASS:
+            return False
+        began_s += took_s
+    return True
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    ("errors", "has_outage", "expected"),
+    [
+        pytest.param((0.001, 0.001), False, (100, 100, 100), id="as good"),
+        pytest.param((0.02, 0.02), False, (69, 100, 100), id="2 % errors on both"),
+        pytest.param((0.001, 0.001), True, (99.5, 100, 100), id="both fail for 10 s"),
+        pytest.param((0.021, 0.001), False, (1, 0.5, 0), id="2 points more errors"),
+        pytest.param((1.0, 0.001), False, (0, 0, 0), id="fails every request"),
+    ],
+)
+def test_simulated_rollouts_pass_as_often_as_documented(errors, has_outage, expected):
+    random = np.random.default_rng(34)
+    found = tuple(100 * sum(passes(random, rate, errors, has_outage) for _ in range(RUNS)) / RUNS for rate in (0.5, 5, 50))
+    print(found)  # noqa: T201 - with -s, for docs/measurements.md
+    assert found == pytest.approx(expected, abs=10)

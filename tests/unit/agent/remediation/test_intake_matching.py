@@ -1,0 +1,49 @@
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from types import SimpleNamespace
+
+import pytest
+
+from agent.policies.matchers import parse_matcher
+from agent.policies.remediation import RemediationSpec
+from agent.remediation.intake import calls_in_turns
+from agent.toolkit.instant import Instant
+from tests.unit.agent.stage import ShiftedClock
+
+SLOW = RemediationSpec("shop-hangs", (parse_matcher("pod=~(a+)+b"),), 1, node="edge1")
+PLAIN = RemediationSpec("disk-full", (parse_matcher("alertname=DiskFull"),), 1, node="edge1")
+
+
+async def test_a_label_on_which_a_pattern_takes_for_ever_costs_its_own_alert_alone() -> None:
+    """Without a limit the first one would take longer than anybody waits, and the lease would run out."""
+    alerts = [{"alertname": "ShopDown", "pod": "a" * 1000}, {"alertname": "ShopDown", "pod": "aab"}, {"alertname": "DiskFull"}]
+    calls = await calls_in_turns(ShiftedClock(), (SLOW, PLAIN), {}, alerts)
+    assert calls.wanted == {("shop-hangs", "edge1"): "ShopDown", ("disk-full", "edge1"): "DiskFull"}
+    (ignored,) = calls.lost
+    assert "ShopDown" in ignored
+    assert "`matchers` took too long" in ignored
+
+
+@pytest.mark.parametrize(("each_s", "expected"), [(0.02, 100), (0.0001, 2)], ids=["slow alerts", "quick alerts"])
+async def test_others_get_their_turn_by_the_time_that_alerts_take(each_s: float, expected: int) -> None:
+    """On a busy agent each turn is long. With a turn for each alert, a long message is never heard before its request is cut off."""
+    turns, now = 0, Instant(0, 0)
+
+    def alerts() -> Iterator[dict[str, str]]:
+        nonlocal now
+        for _ in range(100):
+            now = now.after(each_s)
+            yield {"alertname": "Other"}
+
+    async def renews() -> None:
+        nonlocal turns
+        while True:
+            turns += 1
+            await asyncio.sleep(0)
+
+    task = asyncio.create_task(renews())
+    await calls_in_turns(SimpleNamespace(now=lambda: now), (PLAIN,), {}, alerts())
+    task.cancel()
+    assert turns == expected

@@ -1,0 +1,223 @@
+"""What real agents would meet too rarely for a test: tests/integration/test_alerts.py has the rest."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+import structlog
+from structlog.testing import capture_logs
+
+from agent.configuration.loader import parse
+from agent.coordination.local.coordinator import LocalCoordinator
+from agent.coordination.remediation_runs import FOLDER, PAUSE_KEY, StoredPast, StoredPause, StoredRun, runs_in, writing
+from agent.coordination.values import encode
+from agent.decision.event_kind import EventKind
+from agent.decision.transaction import Operation, Verb
+from agent.groups import Groups
+from agent.monitoring.gates import GateKeeper
+from agent.monitoring.scheduler import Scheduler
+from agent.policies.remediation import Verdict
+from agent.remediation.remediations import Remediations
+from agent.remediation.remediator import Remediator
+from agent.reporting.events import EventLog
+from checks.base import Result, Status
+from tests.polling import eventually_async, holds_async
+from tests.servers.http_answers import answering_http
+from tests.unit.agent.monitoring.test_scheduler import ScriptedCheck, scheduled
+from tests.unit.agent.stage import ShiftedClock
+
+FILE = """\
+coordination: {{local: {{path: /c}}}}
+nodes: {{n1: {{}}}}
+checks:
+  job: {{type: tcp, address: "127.0.0.1:1"}}
+alerts: {{alertmanagers: ["{url}"], mode: {mode}}}
+remediations:
+  one: {{matchers: [alertname=Down], node: n1, confirm: {{job: there}}, steps: [{steps}], settle: 1ms}}
+  two: {{matchers: [alertname=Down], node: n1, confirm: {{job: there}}, steps: [{steps}], settle: 1ms}}
+"""
+RUN = StoredRun("r1", "Down", 0.0)
+
+
+@dataclass
+class Acting:
+    """A node alone whose check finds its job down, and whose Alertmanager says so, too."""
+
+    folder: Path
+    clock: ShiftedClock
+    store: LocalCoordinator
+    audit: EventLog
+    remediator: Remediator
+    text: str = ""
+
+    def reload(self, mode: str) -> None:
+        self.remediator.take(parse(self.text.replace("mode: dry_run", f"mode: {mode}"), "f", {}))
+
+    async def write(self, name: str, run: StoredRun) -> None:
+        await self.store.transact((writing(name, "n1", run, 0),), 5)
+
+    async def run(self, name: str) -> StoredRun:
+        return runs_in(await self.store.read(FOLDER, 5))[name, "n1"].run
+
+    async def has_ended(self, name: str) -> bool:
+        return (await self.run(name)).end is not None
+
+    def told(self, kind: EventKind) -> list[str]:
+        return [event.sentence for event in self.audit.recent() if event.kind is kind]
+
+
+@asynccontextmanager
+async def acting(folder: Path, step: str, mode: str = "act", firing: str = "Down") -> AsyncIterator[Acting]:
+    clock = ShiftedClock()
+    store, scheduler, audit = (
+        await LocalCoordinator.open(folder / "s.sqlite", clock),
+        Scheduler(clock),
+        EventLog(clock, structlog.get_logger()),
+    )
+    gates = GateKeeper("n1", clock, store, scheduler, audit)
+    one = Acting(folder, clock, store, audit, Remediator("n1", clock, store, gates, audit, Groups(clock, store, audit, {}, {})))
+    check = ScriptedCheck()
+    check.result = Result(Status.UNHEALTHY, "nobody answers")
+    await scheduler.reload([scheduled("job", check)])
+    scheduler.start()
+    says = json.dumps([{"labels": {"alertname": firing}, "status": {"state": "active"}}])
+    async with answering_http(200, says) as url:
+        steps = f'{{command: {{run: [/bin/sh, -c, "{step}"]}}}}'
+        one.text = FILE.format(url=url.removesuffix("/healthz"), steps=steps, mode=mode)
+        configuration = parse(one.text, "f", {})
+        await gates.take(configuration)
+        one.remediator.take(configuration)
+        try:
+            yield one
+        finally:
+            await one.remediator.stop()
+            await gates.stop()
+            await scheduler.close()
+            await store.close()
+
+
+async def test_two_runs_never_take_a_step_at_the_same_time(tmp_path: Path) -> None:
+    step = f"mkdir {tmp_path}/turn || touch {tmp_path}/both; sleep 0.3; rmdir {tmp_path}/turn"
+    async with acting(tmp_path, step) as one:
+        await one.write("one", RUN)
+        await one.write("two", replace(RUN, identity="r2"))
+        await one.clock.advance_until(lambda: len(one.told(EventKind.REMEDIATION_STEP)) == 2)
+        assert not (tmp_path / "both").exists()
+
+
+async def test_a_step_that_an_earlier_life_began_counts_and_is_not_repeated(tmp_path: Path) -> None:
+    async with acting(tmp_path, f"touch {tmp_path}/done") as one:
+        await one.write("one", replace(RUN, taken_by="n1", past=(StoredPast("r1", 0.0),)))
+        await one.clock.advance_until(lambda: one.has_ended("one"))
+        run = await one.run("one")
+        assert (run.end, run.next_step, run.past[0].helped) == (Verdict.GIVE_UP, 1, False)
+        assert not (tmp_path / "done").exists()
+
+
+async def test_a_person_is_asked_once_and_may_agree(tmp_path: Path) -> None:
+    async with acting(tmp_path, f"touch {tmp_path}/done", "ask") as one:
+        await one.write("one", RUN)
+        await one.clock.advance_until(lambda: one.told(EventKind.REMEDIATION_ASKS))
+        kept = runs_in(await one.store.read(FOLDER, 5))["one", "n1"]
+        await one.store.transact((writing("one", "n1", replace(kept.run, approved_by="anna"), kept.index),), 5)
+        await one.clock.advance_until((tmp_path / "done").exists)
+        assert one.told(EventKind.REMEDIATION_ASKS) == ["approval needed to run /bin/sh for n1 (remediation one, alert Down)"]
+
+
+async def test_nothing_begins_while_a_person_has_paused_them(tmp_path: Path) -> None:
+    async with acting(tmp_path, f"touch {tmp_path}/done") as one:
+        pause = encode(StoredPause("anna", "storage work", 0.0))
+        await one.store.transact((Operation(Verb.SET, PAUSE_KEY, value=pause),), 5)
+        await one.write("one", RUN)
+        await eventually_async(lambda: [run.identity for run in one.remediator.status.open] == ["r1"], 30)
+        one.clock.shift_s += 1.0
+        assert one.remediator.status.paused == "anna: storage work"
+        await holds_async(lambda: not (tmp_path / "done").exists(), 3.0, "it waits")
+        entry = (await one.store.read(PAUSE_KEY, 5)).entries[PAUSE_KEY]
+        await one.store.transact((Operation(Verb.DELETE_CAS, PAUSE_KEY, index=entry.index),), 5)
+        await one.clock.advance_until((tmp_path / "done").exists)
+
+
+async def test_what_no_budget_counts_any_more_is_forgotten(tmp_path: Path) -> None:
+    """Or an agent that starts would take a run of last year for one of now."""
+    async with acting(tmp_path, "true") as one:
+        await one.write("one", replace(RUN, end=Verdict.HELPED, past=(StoredPast("r0", 0.0, helped=True),)))
+        await one.write("two", replace(RUN, identity="r2", end=Verdict.HELPED))
+        await eventually_async(lambda: "r0" in one.remediator.dated, 30)
+        one.clock.shift_s += 86401
+        await one.write("three", RUN)  # it looks when something is new, and every few seconds
+
+        async def is_forgotten() -> bool:
+            return (await one.run("one")).past == ()
+
+        await eventually_async(is_forgotten, 30)
+
+
+@pytest.mark.parametrize("firing", ["Down", "Other"])
+async def test_leaving_dry_run_acts_on_an_alert_that_is_still_firing(tmp_path: Path, firing: str) -> None:
+    async with acting(tmp_path, f"touch {tmp_path}/done", "dry_run", firing) as one:
+        one.reload("ask")
+        await one.write("one", replace(RUN, end=Verdict.TELL))
+        await one.write("two", replace(RUN, identity="r2"))
+        await one.clock.advance_until(
+            lambda: len(one.told(EventKind.REMEDIATION_ASKS)) == 2 if firing == "Down" else one.told(EventKind.REMEDIATION_ENDED)
+        )
+        run = await one.run("one")
+        expected = (None, "waiting for approval to run /bin/sh") if firing == "Down" else (Verdict.TELL, "")
+        assert (run.end, run.sentence) == expected
+        assert not (tmp_path / "done").exists()
+
+
+SEPARATE_GROUPS = """\
+nodes: {n1: {api: "127.0.0.1:1"}, n2: {api: "127.0.0.1:2"}}
+groups:
+  here: {engine: sentinel, members: {n1: {}}, sentinel: {sentinels: ["127.0.0.1:3"]}}
+  there: {engine: sentinel, members: {n2: {port: 6380}}, sentinel: {sentinels: ["127.0.0.1:4"]}}
+"""
+
+
+@pytest.mark.parametrize(
+    ("step", "is_skipped"), [("{switchover: all}", False), ("{switchover: there}", True), ('{webhook: {url: "http://127.0.0.1:1"}}', True)]
+)
+async def test_a_run_reaches_its_end_whichever_nodes_can_take_a_step(tmp_path: Path, step: str, is_skipped: bool) -> None:
+    async with acting(tmp_path, f"touch {tmp_path}/done") as one:
+        one.text = one.text.replace("nodes: {n1: {}}\n", SEPARATE_GROUPS).replace("steps: [", f"steps: [{step}, ")
+        one.reload("act")
+        await one.write("one", RUN)
+        await one.clock.advance_until(lambda: one.has_ended("one"))
+        assert (tmp_path / "done").exists()
+        assert one.told(EventKind.REMEDIATION_STEP)[0].startswith("did not") is is_skipped
+
+
+async def test_an_unexpected_exception_is_logged_and_remediations_continue(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with acting(tmp_path, f"touch {tmp_path}/done") as one:
+        with capture_logs() as logs, monkeypatch.context() as broken:
+            broken.setattr(Groups, "busy", lambda *_: 1 / 0)
+            await one.write("one", RUN)
+            await one.clock.advance_until(lambda: any(entry.get("task") == "remediations" for entry in logs))
+        await one.clock.advance_until((tmp_path / "done").exists)
+
+
+@pytest.mark.parametrize(("node", "next_step"), [("../other?x=", 0), ("n1", -1), ("n1", -9)])
+async def test_a_stored_run_with_an_unknown_node_or_step_ends_without_acting(tmp_path: Path, node: str, next_step: int) -> None:
+    async with acting(tmp_path, "true") as one:
+        one.text = one.text.replace("steps: [", 'steps: [{webhook: {url: "http://127.0.0.1:1/{node}"}}, ')
+        one.reload("act")
+        await one.store.transact((writing("one", node, replace(RUN, next_step=next_step), 0),), 5)
+        await one.clock.advance_until(lambda: one.told(EventKind.REMEDIATION_ENDED))
+        assert one.told(EventKind.REMEDIATION_STEP) == []
+
+
+async def test_a_pause_stops_a_step_that_was_about_to_start(tmp_path: Path) -> None:
+    async with acting(tmp_path, "true") as one:
+        await one.remediator.stop()
+        await one.write("one", RUN)
+        before = await one.store.read(FOLDER, 5)
+        await Remediations("n1", one.clock, one.store, one.remediator._gates, one.audit, {}, {}).pause("anna", "", is_on=True)
+        await one.remediator._begin(("one", "n1"), runs_in(before)["one", "n1"], before, "")
+        assert await one.run("one") == RUN

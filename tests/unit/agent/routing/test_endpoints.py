@@ -1,0 +1,232 @@
+"""The loop that turns signposts, on virtual time: hours go by in a moment, and nothing sleeps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from actions.base import ActionError, ActionTooLate, Guard
+from actions.endpoint import AskedToWait, EndpointEvent, EndpointEventKind, Overtaken
+from agent.decision.view import CircuitState, EndpointView
+from agent.routing.endpoints import (
+    CLOSE_WITHIN_S,
+    FORMED_ANEW,
+    LONGEST_WAIT_S,
+    LOOK_EVERY_S,
+    LOOK_WITHIN_S,
+    TURN_WITHIN_S,
+    LeaderEndpoints,
+)
+from agent.simulation.loop import VirtualLoop
+from agent.toolkit.instant import NANOSECONDS, Instant
+from tests.guards import GUARD, no_step
+from tests.unit.agent.group.standing import LEADER
+from tests.unit.agent.group.standing import StandInEndpoint as StandIn
+
+
+class World:
+    """Signposts on a loop and a clock that only `go_on` moves."""
+
+    def __init__(self, *signposts: StandIn) -> None:
+        self.seconds = 0.0
+        self.loop = VirtualLoop(lambda: self.seconds)
+        self.views: tuple[EndpointView, ...] = ()
+        self.news: list[EndpointEvent] = []
+        self.signposts = LeaderEndpoints(signposts, LEADER, self, self._take, self.news.append)
+
+    def _take(self, views: tuple[EndpointView, ...]) -> None:
+        self.views = views
+
+    def now(self) -> Instant:
+        return Instant(round(self.seconds * NANOSECONDS), round(self.seconds * NANOSECONDS))
+
+    def wall_s(self) -> float:
+        return self.seconds
+
+    def nonce(self) -> str:
+        return "n"
+
+    def fraction(self) -> float:
+        return 0.0
+
+    def do(self, call: Callable[[], object]) -> None:
+        self.loop.call_soon(call)
+        self.loop.turn()
+
+    def point(self, epoch: int = 7, guard: Guard = GUARD) -> None:
+        self.do(lambda: self.signposts.point(epoch, guard))
+
+    def go_on(self, for_s: float) -> None:
+        """Let so much time pass, stopping wherever something is due."""
+        end_s = self.seconds + for_s
+        while (due_s := self.loop.next_at()) is not None and due_s <= end_s:
+            self.seconds = max(self.seconds, due_s)
+            self.loop.turn()
+        self.seconds = end_s
+        self.loop.turn()
+        assert self.loop.troubles == []
+
+    def happened(self) -> list[EndpointEventKind]:
+        happened = [each.happening for each in self.news]
+        self.news.clear()
+        return happened
+
+
+def test_it_turns_at_once_then_looks_now_and_then() -> None:
+    one = StandIn()
+    world = World(one)
+    assert world.views == (EndpointView("dns db"),)
+    world.point()
+    assert (one.turned, one.turns, one.looks) == (7, 1, 2)
+    assert world.views == (EndpointView("dns db", epoch=7, here=True),)
+    assert world.news[0].sentence == "dns db: now points to pg1 (updated in 0.00 s)"
+    world.go_on(10 * LOOK_EVERY_S)
+    assert (one.turns, one.looks) == (1, 12)
+    assert world.happened() == [EndpointEventKind.TURNED]
+
+
+def test_what_somebody_else_turned_is_told_and_turned_back() -> None:
+    one = StandIn()
+    world = World(one)
+    world.point()
+    one.turned = None
+    world.go_on(LOOK_EVERY_S)
+    assert one.turned == 7
+    assert world.happened() == [EndpointEventKind.TURNED, EndpointEventKind.DRIFTED, EndpointEventKind.TURNED]
+
+
+def test_a_server_that_hears_of_it_late_is_waited_for() -> None:
+    one = StandIn(deaf=3)
+    world = World(one)
+    world.point()
+    assert world.views[0].here is False
+    assert world.views[0].sentence == "it points to pg9"
+    world.go_on(1.0)
+    assert world.views[0] == EndpointView("dns db", epoch=7, here=True)
+    assert world.happened() == [EndpointEventKind.TURNED]
+
+
+def test_one_that_hangs_holds_up_nobody() -> None:
+    hung, well = StandIn("dns hung", hangs=True), StandIn("dns well")
+    world = World(hung, well)
+    world.point()
+    assert [view.here for view in world.views] == [None, True]
+    world.go_on(LOOK_WITHIN_S + TURN_WITHIN_S)
+    assert "timed out" in world.views[0].sentence
+    hung.hangs = False
+    world.go_on(1.0)
+    assert [view.here for view in world.views] == [True, True]
+
+
+def test_one_that_cannot_say_in_time_where_it_points_is_turned_all_the_same() -> None:
+    """(The first of two name servers was away: each look took too long, and the record went on naming the old leader.)"""
+    one = StandIn(slow_looks=1)
+    world = World(one)
+    world.point()
+    world.go_on(LOOK_WITHIN_S)
+    assert [view.here for view in world.views] == [True]
+
+
+def test_one_that_fails_again_and_again_is_left_alone_and_found_well_again() -> None:
+    one = StandIn(errors={"look": ActionError("it is away")})
+    world = World(one)
+    world.point()
+    world.go_on(10)
+    assert world.views[0].circuit is CircuitState.OPEN
+    assert world.happened() == [EndpointEventKind.FAILED, EndpointEventKind.CIRCUIT], "the same trouble is told once"
+    asked = one.looks
+    world.news.clear()
+    world.go_on(3600)
+    assert 280 <= one.looks - asked <= 360, "as often as one that is well"
+    assert not world.happened()
+    one.errors.clear()
+    world.go_on(13)
+    assert world.views[0] == EndpointView("dns db", epoch=7, here=True)
+    assert world.happened() == [EndpointEventKind.TURNED, EndpointEventKind.CIRCUIT]
+
+
+@pytest.mark.parametrize(("asked_s", "waited_s"), [(40.0, 40.0), (86400.0, LONGEST_WAIT_S)])
+def test_a_rate_limit_is_honoured_within_reason(asked_s: float, waited_s: float) -> None:
+    one = StandIn(errors={"turn": AskedToWait("too often", asked_s)})
+    world = World(one)
+    world.point()
+    one.errors.clear()
+    world.go_on(waited_s - 1)
+    assert one.turns == 1
+    world.go_on(2)
+    assert one.turned == 7
+
+
+def test_a_newer_epoch_is_left_its_way() -> None:
+    one = StandIn(errors={"turn": Overtaken("epoch 8 has turned it")})
+    world = World(one)
+    world.point()
+    world.go_on(5 * LOOK_EVERY_S)
+    assert world.views == (EndpointView("dns db", epoch=7, here=False, sentence="epoch 8 has turned it"),)
+    assert world.happened() == [EndpointEventKind.OVERTAKEN]
+
+
+def test_a_successor_is_no_drift() -> None:
+    one = StandIn()
+    world = World(one)
+    world.point()
+    one.turned = 8
+    world.go_on(LOOK_EVERY_S)
+    assert (one.turned, one.turns) == (8, 1)
+    assert world.views[0].sentence == f"already updated in epoch 8, which is newer than this node's epoch 7{FORMED_ANEW}"
+    assert world.happened() == [EndpointEventKind.TURNED, EndpointEventKind.OVERTAKEN]
+
+
+def test_without_permission_nothing_is_turned_and_nobody_is_blamed() -> None:
+    def refuse() -> None:
+        if world.seconds < 3600:
+            raise ActionTooLate("the lease ran out")
+
+    one = StandIn()
+    world = World(one)
+    world.point(guard=Guard(refuse, no_step))
+    world.go_on(3599)
+    assert one.turned is None
+    assert world.views[0].circuit is CircuitState.CLOSED
+    assert world.happened() == []
+    world.go_on(2)
+    assert one.turned == 7, "the lease goes on after all"
+
+
+def test_a_mistake_of_ours_ends_nothing() -> None:
+    one = StandIn(errors={"look": KeyError("result")})
+    world = World(one)
+    world.point()
+    assert "internal error in the agent (KeyError)" in world.views[0].sentence
+    one.errors.clear()
+    world.go_on(1)
+    assert world.views[0].here
+
+
+def test_left_alone_it_is_not_looked_at_and_a_new_epoch_begins_anew() -> None:
+    one = StandIn(errors={"look": ActionError("it is away")})
+    world = World(one)
+    world.point()
+    world.go_on(100)
+    world.do(world.signposts.rest)
+    assert world.views == (EndpointView("dns db"),)
+    looks = one.looks
+    world.go_on(1000)
+    assert one.looks == looks
+    one.errors.clear()
+    world.point(epoch=9)
+    assert world.views == (EndpointView("dns db", epoch=9, here=True),), "what failed before does not hold it up"
+
+
+def test_at_the_end_connections_are_freed() -> None:
+    one, stuck = StandIn(), StandIn("dns stuck", hangs=True)
+    world = World(stuck, one)
+    world.point()
+    ended = world.loop.create_task(world.signposts.close())
+    world.go_on(0)
+    assert not ended.done()
+    world.go_on(CLOSE_WITHIN_S)
+    assert ended.done()
+    assert one.closed
+    assert one.turned == 7, "it stays as it is"

@@ -6,7 +6,7 @@ ARRIVED.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from operator import itemgetter
@@ -14,7 +14,7 @@ from typing import TypeVar
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.intents import decode_intent
-from agent.coordination.values import ConsentValue, MemberValue, VipValue, VoteValue, alike, decode, decode_lease
+from agent.coordination.values import ConsentValue, MemberValue, VipValue, VoteValue, decode, decode_lease
 from agent.decision.lease import LeaseRecord, ObservedLease, Receipt, group_folder, lease_key, look
 from agent.decision.order import OpenOrder, Order
 from agent.decision.transaction import Entry
@@ -22,6 +22,7 @@ from agent.decision.view import FormationConsent, Intent, LeaseView, MemberView,
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 T = TypeVar("T")
+V = TypeVar("V")
 
 LONG_AGO_S = 3600.0
 """Whose heartbeat is seen for the first time counts as silent for so long."""
@@ -120,8 +121,8 @@ def read_group(
         index=snapshot.index,
         lease=LeaseView(exists=entry is not None, record=record, entry=entry, sight=sight),
         members=members,
-        votes=_read(folder, "votes", same.votes, VoteValue, VoteView) if "votes" in changed else same.votes,
-        words=_read(folder, "formation", same.words, ConsentValue, FormationConsent) if "formation" in changed else same.words,
+        votes=_read(folder, "votes", same.votes, VoteValue, _vote_view) if "votes" in changed else same.votes,
+        words=_read(folder, "formation", same.words, ConsentValue, _consent_view) if "formation" in changed else same.words,
         intents=intents,
         receipts=_receipts(folder) if "receipts" in changed else same.receipts,
         orders=tuple(_orders(folder, same.orders, arrived)) if "orders" in changed else same.orders,
@@ -206,24 +207,122 @@ def member_view(name: str, value: MemberValue, heard: Heard) -> MemberView:
         problem=namesakes or value.problem,
         routes=tuple(VipView(route.name, route.present, route.rival, sentence=route.sentence) for route in value.routes),
         is_double=bool(namesakes),
-        **alike(value, MemberView, "problem", "routes"),
+        incarnation=value.incarnation,
+        state=value.state,
+        position=value.position,
+        history=value.history,
+        stopped_for_epoch=value.stopped_for_epoch,
+        upstream=value.upstream,
+        receiving=value.receiving,
+        system_identifier=value.system_identifier,
+        paused_epoch=value.paused_epoch,
+        signposts=value.signposts,
+        version=value.version,
+        witnessed=value.witnessed,
+        shared=value.shared,
+        promised_epoch=value.promised_epoch,
+        leader_wrote_to=value.leader_wrote_to,
+        highest_epoch=value.highest_epoch,
+        highest_sequence=value.highest_sequence,
+        caution=value.caution,
+        refuses_writes=value.refuses_writes,
+        strangers=value.strangers,
+        streams_as=value.streams_as,
+        is_reloaded=value.is_reloaded,
+        is_append_only=value.is_append_only,
+        replays_late=value.replays_late,
+        pending_restore=value.pending_restore,
+        archive_gap=value.archive_gap,
+        last_error=value.last_error,
+        refusal_cause=value.refusal_cause,
+        replay_lag_bytes=value.replay_lag_bytes,
+        inventory=value.inventory,
+        is_shutting_down=value.is_shutting_down,
+        max_lag_bytes=value.max_lag_bytes,
+        recollection=value.recollection,
+        consent=value.consent,
+        diverged=value.diverged,
+        last_write_wall_s=value.last_write_wall_s,
+        storage=value.storage,
+        rebuild=value.rebuild,
     )
 
 
 def published(member: MemberView, beat: int, standing: tuple[str, ...], host: str) -> MemberValue:
     """The way back: a node's own facts as it publishes them. `standing`: the fences that stand there. `host`: where its agent runs."""
     routes = tuple(VipValue(route.name, route.present, route.rival, route.sentence) for route in member.routes)
-    return MemberValue(beat=beat, standing=standing, routes=routes, host=host, **alike(member, MemberValue, "routes"))
+    return MemberValue(
+        beat=beat,
+        standing=standing,
+        routes=routes,
+        host=host,
+        incarnation=member.incarnation,
+        state=member.state,
+        position=member.position,
+        history=member.history,
+        stopped_for_epoch=member.stopped_for_epoch,
+        upstream=member.upstream,
+        receiving=member.receiving,
+        system_identifier=member.system_identifier,
+        problem=member.problem,
+        paused_epoch=member.paused_epoch,
+        signposts=member.signposts,
+        witnessed=member.witnessed,
+        shared=member.shared,
+        promised_epoch=member.promised_epoch,
+        leader_wrote_to=member.leader_wrote_to,
+        highest_epoch=member.highest_epoch,
+        highest_sequence=member.highest_sequence,
+        caution=member.caution,
+        refuses_writes=member.refuses_writes,
+        strangers=member.strangers,
+        streams_as=member.streams_as,
+        is_reloaded=member.is_reloaded,
+        is_append_only=member.is_append_only,
+        replays_late=member.replays_late,
+        pending_restore=member.pending_restore,
+        archive_gap=member.archive_gap,
+        last_error=member.last_error,
+        refusal_cause=member.refusal_cause,
+        replay_lag_bytes=member.replay_lag_bytes,
+        inventory=member.inventory,
+        is_shutting_down=member.is_shutting_down,
+        max_lag_bytes=member.max_lag_bytes,
+        recollection=member.recollection,
+        consent=member.consent,
+        diverged=member.diverged,
+        last_write_wall_s=member.last_write_wall_s,
+        storage=member.storage,
+        rebuild=member.rebuild,
+        version=member.version,
+    )
 
 
-def _read(folder: _Folder, place: str, last: Mapping[str, T], kind: type, view: type[T]) -> dict[str, T]:
-    """What each node said there, as a `view` of the stored `kind`; what is the same entry as in the `last` reading is not read again."""
+def _vote_view(voter: str, index: int, value: VoteValue) -> VoteView:
+    return VoteView(voter, index, value.epoch, value.down, value.evidence)
+
+
+def _consent_view(node: str, index: int, value: ConsentValue) -> FormationConsent:
+    return FormationConsent(
+        node=node,
+        index=index,
+        incarnation=value.incarnation,
+        position=value.position,
+        system_identifier=value.system_identifier,
+        history=value.history,
+        replication_id=value.replication_id,
+        took_writes=value.took_writes,
+    )
+
+
+def _read(folder: _Folder, place: str, last: Mapping[str, T], kind: type[V], view_of: Callable[[str, int, V], T]) -> dict[str, T]:
+    """Each node's entry below `place`. One that has not changed is taken from the `last` reading."""
     found: dict[str, T] = {}
     for name, entry, is_known in folder.below(place):
         if is_known and name in last:
             found[name] = last[name]
         elif (value := decode(kind, entry.value)) is not None:
-            found[name] = view(name, entry.index, **alike(value, view))
+            found[name] = view_of(name, entry.index, value)
     return found
 
 

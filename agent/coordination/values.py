@@ -6,9 +6,9 @@ An unreadable value is treated as absent, and never causes an action.
 from __future__ import annotations
 
 from collections.abc import Hashable
-from dataclasses import dataclass, fields
-from functools import cache, lru_cache
-from typing import Any, ClassVar, TypeVar, cast
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import ClassVar, TypeVar, cast
 
 from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record, member_key
 from agent.decision.order import Divergence, Recollection
@@ -105,17 +105,6 @@ class ConsentValue:
     history: tuple[Branch, ...] = ()
     replication_id: str = ""
     took_writes: bool = False
-
-
-def alike(value: Any, kind: Any, *others: str) -> dict[str, Any]:
-    """What `value` has under the name that a `kind` has it under, but for the `others`."""
-    return {name: getattr(value, name) for name in _names_alike(value.__class__, kind) if name not in others}
-
-
-@cache
-def _names_alike(one: Any, other: Any) -> tuple[str, ...]:
-    names = {field.name for field in fields(other)}
-    return tuple(field.name for field in fields(one) if field.name in names)
 
 
 def writing_heartbeat(group: str, node: str, value: MemberValue) -> Operation:

@@ -12,7 +12,7 @@ from agent import __version__
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.orders import closing
 from agent.coordination.reading import NOTHING, GroupReading, Sightings, published, read_group
-from agent.coordination.values import MemberValue, alike
+from agent.coordination.values import MemberValue
 from agent.decision import failsafe
 from agent.decision.command import Command, IntentOutcome, RunHooks
 from agent.decision.durability import SyncWait, refusal_of, with_signs_of_life
@@ -432,7 +432,24 @@ class GroupRuntimeState:
             diverged=self.diverged,
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             inventory=for_heartbeat(service.inventory, others),
-            **alike(service, MemberView, "inventory", "refuses_writes", "refusal_cause", "strangers"),
+            state=service.state,
+            position=service.position,
+            history=service.history,
+            system_identifier=service.system_identifier,
+            upstream=service.upstream,
+            receiving=service.receiving,
+            stopped_for_epoch=service.stopped_for_epoch,
+            is_reloaded=service.is_reloaded,
+            is_append_only=service.is_append_only,
+            replays_late=service.replays_late,
+            caution=service.caution,
+            streams_as=service.streams_as,
+            replay_lag_bytes=service.replay_lag_bytes,
+            pending_restore=service.pending_restore,
+            archive_gap=service.archive_gap,
+            last_write_wall_s=service.last_write_wall_s,
+            storage=service.storage,
+            rebuild=service.rebuild,
         )
 
     def _strangers(self, now: Instant) -> tuple[str, ...]:
@@ -567,7 +584,27 @@ class GroupRuntimeState:
             vote_is_uncertain=self.vote_is_uncertain,
             forced=self.sightings.forced,
             standby_site=None if self.standby_site is None else self.standby_site.view(),
-            **alike(self, View, "in_flight", "outcomes", "standby_site"),
+            node=self.node,
+            incarnation=self.incarnation,
+            group=self.group,
+            tenure=self.tenure,
+            service=self.service,
+            fences=self.fences,
+            observation=self.observation,
+            undecided_takeover_index=self.undecided_takeover_index,
+            promise=self.promise,
+            shutdown_since=self.shutdown_since,
+            routes=self.routes,
+            signposts=self.signposts,
+            told=self.told,
+            joined_epoch=self.joined_epoch,
+            seen_writing=self.seen_writing,
+            active_at=self.active_at,
+            move_epoch=self.move_epoch,
             orders=self.orders,
-            **alike(reading, View, "members", "orders"),
+            lease=reading.lease,
+            votes=reading.votes,
+            words=reading.words,
+            intents=reading.intents,
+            receipts=reading.receipts,
         )

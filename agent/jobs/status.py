@@ -6,7 +6,6 @@ import math
 from collections.abc import Mapping
 from dataclasses import replace
 
-from agent.coordination.values import alike
 from agent.jobs import rules
 from agent.jobs.record import Job, Summary
 from agent.reporting.job_status import JobKindStatus, JobStatus
@@ -15,7 +14,26 @@ OVERDUE_AFTER = 2
 
 
 def job_status(job: Job) -> JobStatus:
-    status = JobStatus(**alike(job, JobStatus, "step"))
+    status = JobStatus(
+        identity=job.identity,
+        subject=job.subject,
+        kind=job.kind,
+        who=job.who,
+        why=job.why,
+        started_wall_s=job.started_wall_s,
+        parameters=job.parameters,
+        schedule=job.schedule,
+        fraction=job.fraction,
+        question=job.question,
+        results=job.results,
+        events=job.events,
+        report=job.report,
+        outcome=job.outcome,
+        sentence=job.sentence,
+        way_back=job.way_back,
+        ended_wall_s=job.ended_wall_s,
+        has_undo_failed=job.has_undo_failed,
+    )
     if job.ended_wall_s is not None:
         return status
     step, steps = job.current, job.steps if job.outcome is None else job.undo

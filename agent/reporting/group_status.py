@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from agent.coordination.values import alike
 from agent.decision.candidate import terms_differ
 from agent.decision.durability import SyncWait
 from agent.decision.failsafe import count_of, is_in_force
@@ -258,7 +257,14 @@ def _failsafe(view: View, now: Instant) -> FailsafeStatus:
 
 def _fences(view: View) -> FenceStatus:
     required, standing = tuple(sorted(view.group.required_fences)), tuple(sorted(view.fences.standing))
-    return FenceStatus(required, standing, **alike(view.fences, FenceStatus, "standing"))
+    return FenceStatus(
+        required,
+        standing,
+        watchdog_alive=view.fences.watchdog_alive,
+        armed_epoch=view.fences.armed_epoch,
+        refused=view.fences.refused,
+        kernel_problem=view.fences.kernel_problem,
+    )
 
 
 def is_streaming(status: GroupStatus, name: str) -> bool:

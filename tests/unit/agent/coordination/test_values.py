@@ -1,12 +1,10 @@
 from __future__ import annotations
 
-from typing import get_type_hints
-
 import pytest
 
 from agent.coordination.values import ConsentValue, MemberValue, VoteValue, decode, encode
 from agent.decision.lease import Position
-from agent.decision.view import Branch, FormationConsent, MemberView, ServiceState, ServiceView, VoteView
+from agent.decision.view import Branch, ServiceState
 
 MEMBER = MemberValue(
     beat=7,
@@ -69,11 +67,3 @@ def test_what_was_read_before_is_not_read_again() -> None:
     stored = encode(MEMBER)
     assert decode(MemberValue, stored) is decode(MemberValue, bytes(bytearray(stored)))
     assert decode(VoteValue, stored) is None, "the same bytes may be asked for as something else"
-
-
-@pytest.mark.parametrize(
-    ("stored", "view"), [(MemberValue, MemberView), (VoteValue, VoteView), (ConsentValue, FormationConsent), (ServiceView, MemberView)]
-)
-def test_what_is_named_alike_is_alike(stored: type, view: type) -> None:
-    one, other = get_type_hints(stored), get_type_hints(view)
-    assert {name for name in one.keys() & other.keys() if one[name] != other[name]} <= {"routes", "may_grow"}

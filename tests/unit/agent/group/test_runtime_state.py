@@ -1,13 +1,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import get_type_hints
 
 import pytest
 
 from actions.base import ActionError
 from agent.coordination.coordinator import Snapshot
-from agent.coordination.reading import GroupReading
 from agent.coordination.values import MemberValue, encode
 from agent.decision.command import FenceService, StartService
 from agent.decision.failsafe import Promise, Question
@@ -16,7 +14,7 @@ from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import Attempt, Debt, LeaseRecord, LeaseState, Position, Tenure, encode_record, lease_key, member_key, order_key
 from agent.decision.order import Order, OrderKind, OrderRequest, slot_of
 from agent.decision.transaction import Entry
-from agent.decision.view import Branch, FenceView, InFlight, Observation, Replica, ServiceState, ServiceView, View
+from agent.decision.view import Branch, FenceView, InFlight, Observation, Replica, ServiceState, ServiceView
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.site_reading import SiteReading
 from agent.toolkit.instant import Instant
@@ -391,10 +389,3 @@ def test_before_the_first_reading_nothing_is_known() -> None:
     view = knowing().view(NOW)
     assert (view.lease.exists, view.coordination.answered, view.votes, view.words, view.intents) == (False, None, {}, {}, ())
     assert list(view.members) == ["pg1"]
-
-
-def test_what_a_view_takes_as_it_is_is_alike() -> None:
-    view = get_type_hints(View)
-    known, read = get_type_hints(GroupRuntimeState), get_type_hints(GroupReading)
-    assert {name for name in known.keys() & view.keys() if known[name] != view[name]} == {"in_flight", "outcomes", "standby_site"}
-    assert {name for name in read.keys() & view.keys() if read[name] != view[name]} == set()

@@ -10,46 +10,17 @@ import contextlib
 import importlib
 import os
 import sys
-from collections.abc import Mapping
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
 from agent import __version__
+from agent.cli.command_table import COMMANDS, SECTIONS, Command
 from agent.cli.options import NobodyAnswered
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, UsageError
 from agent.toolkit.words import without_controls
 
-COMMANDS: Mapping[str, tuple[str, ...]] = {
-    "status_commands": ("status", "explain", "history"),
-    "gate_command": ("gate", "ha-status"),
-    "traffic_commands": ("rollout", "traffic"),
-    "operator_commands": ("switchover", "pause", "resume", "restart", "leave"),
-    "override_commands": ("failover", "recover", "reinit"),
-    "backup_commands": ("backup",),
-    "drill_command": ("drill",),
-    "job_commands": ("job",),
-    "restore_command": ("restore",),
-    "remediation_commands": ("remediation",),
-    "notify_command": ("notify",),
-    "check_commands": ("check",),
-    "replay_command": ("replay",),
-    "sentinel_command": ("sentinel-event",),
-    "simulation_commands": ("simulate",),
-    "agent_commands": ("agent", "watchdog", "demo"),
-    "config_commands": ("config",),
-    "init_command": ("init", "create"),
-    "files_command": ("files",),
-}
-"""Which file has which commands, in the order of the help."""
-GROUPS = {
-    "backup_commands": "backup",
-    "job_commands": "job",
-    "config_commands": "config",
-    "remediation_commands": "remediation",
-    "notify_command": "notify",
-}
-"""Files whose commands stand below a word of their own."""
+HELP_OPTIONS = ("-h", "--help")
 OK = 0
 NO = 1
 CANNOT_TELL = 3
@@ -61,7 +32,7 @@ INTERRUPTED = 130
 def run(argv: list[str]) -> int:
     """Run one command line (without the program's name); its exit code. Never raises for a user's mistake."""
     try:
-        code = _app(next(iter(argv), ""))(argv, prog_name="quorate", standalone_mode=False)
+        code = _app(_commands_for(argv))(argv, prog_name="quorate", standalone_mode=False)
         sys.stdout.flush()
     except (KeyboardInterrupt, typer.Abort):
         return INTERRUPTED
@@ -83,28 +54,43 @@ def _drop_output() -> None:
         os.close(nowhere)
 
 
-def _app(first: str) -> typer.Typer:
-    """The commands of the file that has `first`, the first word; for help and an unknown word all. Each file costs time to import."""
+class _SectionedHelp(typer.core.TyperGroup):
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        del ctx
+        width = max(len(command.name) for command in COMMANDS)
+        for heading, commands in SECTIONS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(command.name.ljust(width), command.summary) for command in commands])
+
+
+def _commands_for(argv: list[str]) -> tuple[Command, ...]:
+    """The commands whose modules have to be imported. An unknown word needs all, for the suggestion of a similar one."""
+    if not argv or argv[0] in HELP_OPTIONS:
+        return ()
+    return tuple(command for command in COMMANDS if command.name == argv[0]) or COMMANDS
+
+
+def _app(commands: tuple[Command, ...]) -> typer.Typer:
     app = typer.Typer(
         name="quorate",
+        cls=_SectionedHelp,
         help="Monitoring and automated failover that acts only when it is quorate.",
         no_args_is_help=True,
         add_completion=False,
         pretty_exceptions_enable=False,
         rich_markup_mode=None,
-        context_settings={"help_option_names": ["-h", "--help"]},
+        context_settings={"help_option_names": list(HELP_OPTIONS)},
     )
     app.callback()(_everywhere)
-    wanted = [module for module, commands in COMMANDS.items() if first in commands] or list(COMMANDS)
-    for module in wanted:
-        group: typer.Typer = importlib.import_module(f"agent.cli.{module}").app
-        app.add_typer(group, name=GROUPS.get(module))
+    names = {command.module: command.name if command.has_subcommands else None for command in commands}
+    for module, name in names.items():
+        app.add_typer(importlib.import_module(f"agent.cli.{module}").app, name=name)
     return app
 
 
 def whole_command() -> typer.core.TyperGroup:
     """All commands with what they say of themselves, for a manual."""
-    return typer.main.get_group(_app(""))
+    return typer.main.get_group(_app(COMMANDS))
 
 
 def _version(wanted: bool) -> None:

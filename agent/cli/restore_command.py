@@ -42,7 +42,7 @@ def restore(
     accept_data_loss: AcceptOption = False,
     detach: DetachOption = False,
 ) -> None:
-    """Restore a running group to a point in time, or get one database or table back as a dump.
+    """Restore a group, a database or a table from a backup.
 
     The backup is restored into a copy while the group keeps running. After your confirmation, the copy replaces the data of every member,
     and all later writes are discarded. The replaced data is kept in another directory. If all hosts are new, use create --from-backup.

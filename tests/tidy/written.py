@@ -18,6 +18,7 @@ from actions.endpoint import AnyEndpoint
 from actions.loading import Folder
 from actions.loading import known_kinds as known_followers
 from actions.loading import load_kind as load_follower
+from agent.cli.command_table import COMMANDS
 from agent.cli.main import whole_command
 from agent.configuration.model import FollowsLeaderEntry
 from agent.configuration.schema import schema, sentences
@@ -102,7 +103,8 @@ def _commands(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str, 
     if not hasattr(command, "commands"):
         yield context.command_path, command.get_short_help_str(limit=200), command.get_help(context)
         return
-    for word, inner in command.commands.items():
+    order = {each.name: index for index, each in enumerate(COMMANDS)} if parent is None else {}
+    for word, inner in sorted(command.commands.items(), key=lambda each: order.get(each[0], 0)):
         if not inner.hidden:
             yield from _commands(inner, context, word)
 

@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import importlib
 import os
 import subprocess
 import sys
@@ -12,6 +11,7 @@ import typer
 
 from agent import __version__
 from agent.cli import main
+from agent.cli.command_table import COMMANDS
 from agent.cli.options import NobodyAnswered, Refused
 from agent.toolkit.errors import AlreadyRunning, ConfigurationError, CoordinationError, CoordinationRefused, UsageError
 from tests.unit.agent.cli.conftest import Run
@@ -28,7 +28,7 @@ def commands() -> Iterator[list[str]]:
             assert group.typer_instance is not None
             yield from below(group.typer_instance, path if not isinstance(group.name, str) else [*path, group.name])
 
-    return below(main._app(""), [])
+    return below(main._app(COMMANDS), [])
 
 
 def test_the_commands_of_the_interface_are_there() -> None:
@@ -158,8 +158,13 @@ def test_a_reader_that_has_enough_is_no_traceback(argv: list[str]) -> None:
 
 def test_every_command_is_found_by_its_first_word() -> None:
     files = [path.stem for path in Path(main.__file__).parent.glob("*.py") if "\napp = typer.Typer(" in path.read_text(encoding="utf-8")]
-    assert sorted(main.COMMANDS) == sorted(files)
-    for module, words in main.COMMANDS.items():
-        commands = importlib.import_module(f"agent.cli.{module}").app.registered_commands
-        names = tuple(command.name or command.callback.__name__.strip("_").replace("_", "-") for command in commands)
-        assert words == ((main.GROUPS[module],) if module in main.GROUPS else names)
+    assert {command.module for command in COMMANDS} == set(files)
+    summaries = {name: command.get_short_help_str(limit=200) for name, command in main.whole_command().commands.items()}
+    assert {command.name: command.summary for command in COMMANDS} == summaries
+    for command in COMMANDS:
+        assert command.name in typer.main.get_group(main._app((command,))).commands
+
+
+def test_the_help_has_every_summary_in_full(quorate: Run) -> None:
+    words = " ".join(quorate("--help").out.split())
+    assert [command.name for command in COMMANDS if f"{command.name} {command.summary}" not in words] == []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
 import re
@@ -22,6 +23,8 @@ from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.pgbackrest_config import Config, Problem, example, read_config
 from actions.postgres.process import end_leftovers
 from actions.program import Tail
+from agent.toolkit.threads import in_thread
+from agent.toolkit.words import size_text
 
 PROGRAM = "pgbackrest"
 READ_TIMEOUT_S = 120.0
@@ -31,6 +34,9 @@ MAX_LISTING_BYTES = 64 << 20
 """About 500,000 WAL segments."""
 CREATE_ATTEMPTS = 40
 CREATE_DELAY_S = 0.7
+STATFS_TIMEOUT_S = 5.0
+FULL_BYTES = 32 << 20
+"""Two WAL segments."""
 MISSING_CODE = 1
 LOCKED_CODE = 50
 CRYPTO_ERROR_CODE = 95
@@ -42,7 +48,9 @@ _PERCENT = re.compile(rb", (\d+(?:\.\d+)?)%\)")
 _NO_STANZA = "the stanza does not exist; check that the repository is mounted, or run: quorate backup setup {group}"
 _WRONG_KEY = "the encryption key is wrong or missing; check cipher-type and cipher-pass in pgbackrest.conf"
 OTHER_CLUSTER = "the stanza belongs to another cluster or Postgres version; after pg_upgrade, run pgbackrest stanza-upgrade"
+_MAKE_ROOM = "enlarge it, or lower the retention and run pgbackrest expire"
 _CAUSES = (
+    (r"No space left on device|Disk quota exceeded", "a disk is full ({found})"),
     (
         r"unable to [ -~]{0,200}certificate[ -~]{0,200}|TLS error[ -~]{0,200}",
         "TLS failed; check storage-ca-file in pgbackrest.conf ({found})",
@@ -163,6 +171,17 @@ class Stanza:
     async def repository_numbers(self) -> tuple[int, ...]:
         """From the configuration, because `info` would wait for a repository that does not answer."""
         return (await self.read_config()).repository_numbers()
+
+    async def space_problem(self, number: int) -> str:
+        """Empty unless this is a directory repository on a full file system. pgBackRest reports that only in Postgres's log."""
+        with contextlib.suppress(ActionError, OSError):
+            directory = (await self.read_config()).directory(number)
+            if directory is not None:
+                async with asyncio.timeout(STATFS_TIMEOUT_S):
+                    free_bytes = (await in_thread(lambda: shutil.disk_usage(directory))).free
+                if free_bytes < FULL_BYTES:
+                    return f"the file system of {directory} is full ({size_text(free_bytes)} free); {_MAKE_ROOM}"
+        return ""
 
     async def info(self, number: int) -> Repository:
         """Never raises ActionError: see `Repository.problem`."""

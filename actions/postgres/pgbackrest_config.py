@@ -70,6 +70,11 @@ class Config:
     def repository_numbers(self, command: str = "backup") -> tuple[int, ...]:
         return tuple(sorted({int(match[1]) for name in self.options(command) if (match := _REPOSITORY.match(name))})) or (1,)
 
+    def directory(self, number: int) -> Path | None:
+        """None unless the repository is in this host's file system."""
+        location = dict(zip(_LOCATION, self._locations("backup").get(number, ()), strict=False))
+        return Path(location["path"] or "/") if location.get("type") in ("posix", "cifs") and not location["host"] else None
+
     def push_variables(self, number: int | None) -> dict[str, str]:
         """The options of archive-push as environment variables, without other repositories and without the limit that discards WAL."""
         return {

@@ -28,7 +28,8 @@ async def restore_best(
             if search.target.needs_search and isinstance(error, TargetNotReached | TargetBeforeBackup):
                 search = replace(search, before_lsn=source.backup.stop_lsn)
                 errors.append(_not_after(source))
-                failure = f"{errors[-1]}. Check the target, or name an earlier backup with --backup"
+                earlier = ", or name an earlier backup with --backup" if len(errors) == MAX_ATTEMPTS else ""
+                failure = f"{errors[-1]}. Check the target{earlier}"
             else:
                 search = _without(search, source, error)
                 errors.append(f"repository {source.repository}: {error}")

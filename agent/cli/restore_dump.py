@@ -6,6 +6,7 @@ import contextlib
 import hashlib
 import os
 import shlex
+import signal
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -24,11 +25,13 @@ from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.words import reason_of, size_text
 
 DOWNLOAD_ATTEMPTS = 3
+WITHOUT_TRIGGERS = "env PGOPTIONS=-csession_replication_role=replica"
+"""Triggers would change the restored rows. pg_restore's --disable-triggers would afterwards enable those that were disabled."""
 
 
 def run_dump(command: JobCommand, file: Path, database: str, reason: str, *, has_tables: bool) -> None:
     """The file appears only when it is complete. The job is of no use without this command, so any error or Ctrl-C aborts it."""
-    with _draft_of(file) as draft:
+    with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _draft_of(file) as draft:
         job = command.start(reason)
         try:
             job = follow(command.client, job, None, detaches=False)
@@ -48,6 +51,19 @@ def run_dump(command: JobCommand, file: Path, database: str, reason: str, *, has
     report(job, command.output)
     for line in load_instructions(file, database, has_tables=has_tables):
         (say if command.output is Output.TABLE else note)(line)
+
+
+@contextlib.contextmanager
+def _interrupted_by(*numbers: signal.Signals) -> Iterator[None]:
+    """These signals act like Ctrl-C, unless they are ignored, as under nohup."""
+    handled = [number for number in numbers if signal.getsignal(number) is signal.SIG_DFL]
+    for number in handled:
+        signal.signal(number, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        for number in handled:
+            signal.signal(number, signal.SIG_DFL)
 
 
 @contextlib.contextmanager
@@ -115,9 +131,9 @@ def load_instructions(file: Path, database: str, *, has_tables: bool) -> list[st
     source = f"< {shlex.quote(str(file))}"
     lines = [f"The dump is in {file}. To load it, run this on the primary:"]
     if has_tables:
-        load = f"sudo -u postgres pg_restore --single-transaction --dbname={shlex.quote(_connection_string(database))}"
-        lines.append(f"  if it was dropped:  {load} {source}")
-        lines.append(f"  if it was emptied:  {load} --data-only {source}")
+        load = f"pg_restore --single-transaction --dbname={shlex.quote(_connection_string(database))}"
+        lines.append(f"  if it was dropped:  sudo -u postgres {load} {source}")
+        lines.append(f"  if it is empty now: sudo -u postgres {WITHOUT_TRIGGERS} {load} --data-only {source}")
     else:
         lines.append(f"  if it was dropped:  sudo -u postgres pg_restore --exit-on-error --create --dbname=postgres {source}")
     lines.append(f"  to pick out rows:   sudo -u postgres createdb restored && sudo -u postgres pg_restore --dbname=restored {source}")

@@ -17,7 +17,7 @@ TARGETS = (
 
 TargetOption = Annotated[str | None, typer.Option("--to", metavar="TARGET", help=TARGETS, show_default=False)]
 RepoOption = Annotated[
-    int | None, typer.Option("--repo", metavar="N", min=1, max=256, help="Repository to read (default: the most complete one).")
+    int | None, typer.Option("--repo", metavar="N", min=1, max=256, help="Repository to read (default: the best for the target).")
 ]
 BackupOption = Annotated[
     str | None,

@@ -6,7 +6,9 @@ import asyncio
 import fcntl
 import json
 import signal
-from contextlib import ExitStack
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +19,7 @@ from actions.postgres.files import waiting_for_archive
 from agent.demo.cluster import MEMBERS
 from agent.demo.throwaway_postgres import own
 from agent.reporting.backup_status import BackupStatus
+from tests.plugins.left_out import left_out
 from tests.polling import eventually_async
 from tests.servers.backed_up_group import BackedUpGroup, backed_up_group
 from tests.servers.pgbackrest import Repositories
@@ -268,3 +271,34 @@ async def test_a_backup_reads_a_standby_and_falls_back_to_the_primary(postgres_b
             with main.config(leader).open("a") as config:
                 config.write("[global:backup]\nio-timeout=10\n")  # how long pgBackRest tries to connect
             assert await back_up() == (False, True)
+
+
+@contextmanager
+def small_file_system(directory: Path, size_mib: int) -> Iterator[None]:
+    directory.mkdir()
+    mount = ("/bin/mount", "-t", "tmpfs", "-o", f"size={size_mib}m", "none", str(directory))
+    if subprocess.run(mount, check=False, capture_output=True).returncode != 0:
+        left_out("a file system cannot be mounted", "run the tests as root")
+    try:
+        own(directory)
+        yield
+    finally:
+        subprocess.run(("/bin/umount", "--lazy", str(directory)), check=True)
+
+
+async def test_a_full_repository_is_named_and_keeps_its_backups(postgres_bin: Path) -> None:
+    with Repositories() as repositories, small_file_system(repositories.path(), 200):
+        repositories.options |= {"archive-timeout": "5", "job-retry": "0"}
+        async with backed_up_group(postgres_bin, repositories) as ready:
+            leader, filler = ready.group.leader, repositories.path() / "filler"
+            await ready.run("backup", "run", "main")
+            with suppress(OSError):
+                filler.write_bytes(bytes(200 << 20))
+            await ready.write(leader, 1)
+
+            assert "is full" in await ready.run("backup", "run", "main", code=1)
+            await ready.check(leader, lambda status: status.status != "healthy" and "is full" in status.repositories[0].warning)
+
+            filler.unlink()
+            await ready.run("backup", "setup", "main", "--node", leader)
+            assert await asyncio.to_thread(ready.restored_rows) == "1"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import shlex
 import signal
 import subprocess
@@ -26,7 +27,9 @@ CREATE TABLE old_orders PARTITION OF {ORDERS} FOR VALUES FROM (0) TO (1000);
 CREATE TABLE new_orders PARTITION OF {ORDERS} DEFAULT;
 CREATE TABLE "Sales.eu"."Orders2" ();
 CREATE UNLOGGED TABLE sessions AS SELECT 1 AS n;
-INSERT INTO {ORDERS} SELECT n, md5(n::text) FROM generate_series(1, 80000) n
+INSERT INTO {ORDERS} SELECT n, md5(n::text) FROM generate_series(1, 80000) n;
+CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.note = now(); RETURN NEW; END';
+CREATE TRIGGER touch BEFORE INSERT ON {ORDERS} FOR EACH ROW EXECUTE FUNCTION touch()
 """  # noqa: S608
 pytestmark = pytest.mark.timeout(900)
 
@@ -35,8 +38,10 @@ async def client(ready: BackedUpGroup, program: str, *words: str, stdin: Path | 
     server = ready.server(ready.group.leader)
     address = {"PGHOST": str(server.socket_dir), "PGPORT": str(server.port), "PGUSER": "postgres", "PGDATABASE": database}
     content = b"" if stdin is None else await asyncio.to_thread(stdin.read_bytes)
-    words = (str(ready.group.cluster.bin_dir / program), *words)
-    done = await asyncio.to_thread(subprocess.run, words, input=content, env=address, capture_output=True, timeout=PATIENCE_S, check=False)
+    environment = {**address, "PATH": f"{ready.group.cluster.bin_dir}:{os.defpath}"}
+    done = await asyncio.to_thread(
+        subprocess.run, (program, *words), input=content, env=environment, capture_output=True, timeout=PATIENCE_S, check=False
+    )
     assert done.returncode == 0, done.stderr.decode()
     return done.stdout.decode().strip()
 
@@ -71,7 +76,7 @@ async def test_a_table_and_a_database_come_back_while_other_writes_stay(postgres
             assert await in_shop(ready, CHECKSUM) == expected
 
             await in_shop(ready, f"TRUNCATE {ORDERS}")
-            await load(ready, output, "emptied")
+            await load(ready, output, "empty now")
             assert await in_shop(ready, CHECKSUM) == expected
 
             await sql(ready, leader, f'DROP DATABASE "{DATABASE}"')
@@ -108,11 +113,12 @@ async def test_a_damaged_source_is_passed_over_and_a_failure_leaves_nothing(post
                 await eventually_async(is_clean)
 
             config = ("--config", str(ready.group.cluster.config_file))
-            process = await asyncio.create_subprocess_exec(sys.executable, "-m", "agent", *dump, "postgres", *config)
-            await eventually_async(lambda: leftovers(ready))
-            process.send_signal(signal.SIGINT)
-            assert await asyncio.wait_for(process.wait(), PATIENCE_S) == 130
-            await eventually_async(is_clean)
+            for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+                process = await asyncio.create_subprocess_exec(sys.executable, "-m", "agent", *dump, "postgres", *config)
+                await eventually_async(lambda: leftovers(ready))
+                process.send_signal(number)
+                assert await asyncio.wait_for(process.wait(), PATIENCE_S) == 130
+                await eventually_async(is_clean)
 
             def bundle(number: int) -> Path:
                 return next((repositories.path(number) / "backup").glob("main/*F/bundle/1"))

@@ -251,7 +251,7 @@ class PostgresBackups(BackupTool):
         if (owner := await other_owner(self._stanza, repository, self._claim)) is not None:
             return replace(status, problem=not_owner_text(self.group, owner), owner=owner.text, warning="")
         self._missing[number] = missing
-        return status
+        return replace(status, warning=await self._stanza.space_problem(number) or status.warning)
 
     async def _newest_history(self, repository: Repository, archived: Mapping[str, float]) -> History:
         if not repository.backups:

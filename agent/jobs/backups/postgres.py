@@ -104,7 +104,7 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
                 # If the cause is a failover, the runner cancels this step as soon as the agent has noticed it.
                 await asyncio.sleep(FAILOVER_NOTICED_S)
                 await context.wait_until(lambda: self.host.groups.is_primary_here(self.subject), "the primary to respond")
-                failures.append(f"repository {number}: {error}")
+                failures.append(f"repository {number}: {await stanza.space_problem(number) or error}")
                 context.event(failures[-1])
             else:
                 context.record(replace(context.results, backups=(*context.results.backups, stored)))

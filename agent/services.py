@@ -36,7 +36,8 @@ from agent.reporting.metrics import CheckKey
 from agent.routing.endpoints_of_groups import signposts_here
 from agent.status_service import StatusService
 from agent.toolkit.errors import ConfigurationError
-from agent.traffic.service import Tools, Traffic
+from agent.traffic.service import Traffic
+from agent.traffic.tools import Tools
 from agent.web.access import Access
 from agent.web.peers import PeerEdge
 from agent.web.server import Serving, make_app, serve

@@ -6,25 +6,12 @@ update is complete when every authoritative server returns the new records.
 
 from __future__ import annotations
 
-from typing import ClassVar, Literal
+from typing import ClassVar
 
 from pydantic import BaseModel
 
-from actions.dns.options import Server, ZonedOptions
+from actions.dns.rfc2136_options import Rfc2136Options
 from actions.dns.zone import Change, DnsEndpoint, Found, Place, ServerRecords
-from agent.toolkit.option_types import AbsolutePath
-
-
-class Rfc2136Options(ZonedOptions):
-    """Options for dynamic updates (RFC 2136) on your own server: BIND, Knot, PowerDNS or Windows."""
-
-    provider: Literal["rfc2136"]
-    server: Server
-    """The zone's primary server, which receives the updates."""
-    tsig_file: AbsolutePath | None = None
-    """The TSIG key, in the format that `tsig-keygen` writes and `nsupdate -k` reads. Without it, updates are unsigned."""
-    secondaries: tuple[Server, ...] | None = None
-    """The secondary servers that must serve a change before it is complete. Defaults to the zone's NS records, at the primary's port."""
 
 
 class Rfc2136(DnsEndpoint[Rfc2136Options]):

@@ -18,7 +18,7 @@ import dns.update
 
 from actions.base import ActionError
 from actions.dns.options import endpoint
-from actions.dns.rfc2136 import Rfc2136Options
+from actions.dns.rfc2136_options import Rfc2136Options
 from actions.dns.zone import Change, Contested, Found, Place, Records, RecordType, ServerRecords, as_written, normal
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.names import addresses_of

@@ -5,35 +5,12 @@ This is a compare-and-set: if the records have changed in the meantime, the dele
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar, Literal, Self
+from typing import ClassVar
 
-from pydantic import BaseModel, Field, model_validator
+from pydantic import BaseModel
 
-from actions.dns.options import ZonedOptions
+from actions.dns.route53_options import Route53Options
 from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, as_written, normal
-from actions.proxies.options import BaseUrl
-
-
-class Route53Options(ZonedOptions):
-    """Options for Amazon Route 53. boto3 finds the credentials: the instance role, the environment or a profile."""
-
-    provider: Literal["route53"]
-    zone_id: Annotated[str, Field(pattern=r"^[A-Z0-9]{1,32}$")]
-    """The ID of the hosted zone."""
-    set_identifier: Annotated[str, Field(min_length=1, max_length=128)] | None = None
-    """Manage the PRIMARY record of a failover pair, with this set identifier; you manage the SECONDARY. Defaults to a simple record."""
-    health_check: Annotated[str, Field(min_length=1, max_length=64)] | None = None
-    """The ID of the health check for that PRIMARY record."""
-    profile: str | None = None
-    """The profile in the shared AWS configuration."""
-    endpoint_url: BaseUrl | None = None
-    """An alternative URL for the API, such as a proxy or an emulator."""
-
-    @model_validator(mode="after")
-    def _failover(self) -> Self:
-        if self.health_check is not None and self.set_identifier is None:
-            raise ValueError("health_check requires set_identifier, because a simple record has no health check")
-        return self
 
 
 class Route53(DnsEndpoint[Route53Options]):

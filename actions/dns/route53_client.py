@@ -10,7 +10,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from actions.base import ActionError
-from actions.dns.route53 import Route53Options
+from actions.dns.route53_options import Route53Options
 from actions.dns.zone import Contested
 from actions.endpoint import AskedToWait
 from agent.toolkit.threads import in_thread

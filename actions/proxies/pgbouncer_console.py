@@ -15,7 +15,7 @@ from psycopg.conninfo import make_conninfo
 from actions.base import ActionError
 from actions.postgres.session import Connection, within, words_of
 from actions.proxies.parts import asking, split_socket
-from actions.proxies.pgbouncer import PgBouncerOptions
+from actions.proxies.pgbouncer_options import PgBouncerOptions
 from actions.secret_file import secret_of
 from agent.toolkit.words import clean
 

@@ -10,7 +10,8 @@ from typing import Annotated
 import typer
 
 from agent.cli.agent_start import run
-from agent.cli.options import DEFAULT_FILE, ConfigOption, NodeOption, Output, OutputOption
+from agent.cli.defaults import DEFAULT_FILE
+from agent.cli.options import ConfigOption, NodeOption, Output, OutputOption
 
 app = typer.Typer()
 

@@ -7,12 +7,13 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from agent.cli.defaults import DEFAULT_FILE
+from agent.cli.errors import say_error
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.lean import without
 from agent.toolkit.memory import share_one_pool
 from agent.toolkit.priority import high_priority
 
-DEFAULT_FILE = Path("/etc/quorate/quorate.yaml")
 NAMES = {"--config": "config", "-c": "config", "--node": "node"}
 
 
@@ -36,8 +37,6 @@ def start(words: Sequence[str], environment: Mapping[str, str]) -> int | None:
     try:
         return run(Path(given.get("config") or environment.get("QUORATE_CONFIG") or DEFAULT_FILE), given.get("node"))
     except QuorateError as error:
-        from agent.cli.main import say_error  # noqa: PLC0415 - see above; it ends anyway
-
         return say_error(error)
 
 

@@ -18,7 +18,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from agent.cli.options import TOKEN_VARIABLE, NobodyAnswered, Refused
+from agent.cli.defaults import TOKEN_VARIABLE
+from agent.cli.errors import NobodyAnswered, Refused
 from agent.configuration.address import host_and_port
 from agent.configuration.document import Tree, UnreadableDocument, read_document
 from agent.toolkit.errors import ConfigurationError

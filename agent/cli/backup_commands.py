@@ -10,18 +10,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from agent.cli.defaults import DEFAULT_FILE
+from agent.cli.errors import NO, NobodyAnswered, Refused
 from agent.cli.job_progress import JobCommand, client_for
-from agent.cli.main import NO
 from agent.cli.operator_requests import DetachOption, ReasonOption
 from agent.cli.options import (
-    DEFAULT_FILE,
     Asked,
     ConfigOption,
     GroupArgument,
-    NobodyAnswered,
     NodeOption,
     Output,
-    Refused,
     asking,
     load_configuration,
     note,

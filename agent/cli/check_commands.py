@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.options import DEFAULT_FILE, ConfigOption, NodeOption, console, load_configuration, note, own_node, say, say_json
+from agent.cli.defaults import DEFAULT_FILE
+from agent.cli.options import ConfigOption, NodeOption, console, load_configuration, note, own_node, say, say_json
 from agent.toolkit.errors import UsageError
 from agent.toolkit.words import size_text, without_controls
 

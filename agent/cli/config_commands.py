@@ -16,7 +16,9 @@ from typing import Annotated
 import typer
 import yaml
 
-from agent.cli.options import DEFAULT_FILE, ConfigOption, NobodyAnswered, NodeOption, note, own_node, say, say_json
+from agent.cli.defaults import DEFAULT_FILE
+from agent.cli.errors import NobodyAnswered
+from agent.cli.options import ConfigOption, NodeOption, note, own_node, say, say_json
 from agent.configuration.cautions import cautions, cautions_of_words
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, has_sites

@@ -8,9 +8,10 @@ from typing import Annotated
 
 import typer
 
+from agent.cli.errors import Refused
 from agent.cli.job_progress import JobCommand, client_for
 from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption, agrees, group_status, warn_of_switchover
-from agent.cli.options import Asked, GroupOrAllArgument, Refused, asking, refuse_with_site
+from agent.cli.options import Asked, GroupOrAllArgument, asking, refuse_with_site
 from agent.cli.site_drill import SiteDrill
 from agent.toolkit.errors import UsageError
 

@@ -9,7 +9,8 @@ from typing import Annotated
 
 import typer
 
-from agent.cli.options import Refused, note, say
+from agent.cli.errors import Refused
+from agent.cli.options import note, say
 from agent.toolkit import shipped
 from agent.toolkit.errors import UsageError
 

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.options import Asked, NobodyAnswered, Output, Refused, asking, note, refuse_unknown, say, say_json
+from agent.cli.errors import NobodyAnswered, Refused
+from agent.cli.options import Asked, Output, asking, note, refuse_unknown, say, say_json
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import observer_elapsed_s, remaining_s

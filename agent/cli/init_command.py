@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.options import DEFAULT_FILE, ConfigOption, GroupArgument, NodeOption, load_configuration, note, own_node, refuse_unknown, say
+from agent.cli.defaults import DEFAULT_FILE
+from agent.cli.options import ConfigOption, GroupArgument, NodeOption, load_configuration, note, own_node, refuse_unknown, say
 from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, TimelineOption, target_of
 from agent.toolkit.errors import ConfigurationError, UsageError
 from agent.toolkit.words import clean

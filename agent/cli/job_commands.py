@@ -10,9 +10,10 @@ from urllib.parse import urlencode
 
 import typer
 
+from agent.cli.errors import Refused
 from agent.cli.job_progress import ask_operator, client_for, follow, report, result_lines, split_client
 from agent.cli.operator_requests import DetachOption, ReasonOption, who
-from agent.cli.options import Asked, Output, Refused, asking, say, say_json
+from agent.cli.options import Asked, Output, asking, say, say_json
 from agent.reporting.job_status import JobList, JobOutcome, JobStatus
 from agent.toolkit.errors import UsageError
 

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from agent.cli.main import CANNOT_TELL, INTERRUPTED, NO
+from agent.cli.errors import CANNOT_TELL, INTERRUPTED, NO, NobodyAnswered, Refused
 from agent.cli.operator_requests import prompt, who
-from agent.cli.options import Asked, NobodyAnswered, Output, Refused, note, refuse_unknown, say, say_json
+from agent.cli.options import Asked, Output, note, refuse_unknown, say, say_json
 from agent.reporting.job_status import JobOutcome, JobPlanStatus, JobStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import observer_elapsed_s

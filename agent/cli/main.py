@@ -16,17 +16,10 @@ import typer
 
 from agent import __version__
 from agent.cli.command_table import COMMANDS, SECTIONS, Command
-from agent.cli.options import NobodyAnswered
-from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, UsageError
-from agent.toolkit.words import without_controls
+from agent.cli.errors import INTERRUPTED, NO, OK, USAGE, print_error, say_error
+from agent.toolkit.errors import QuorateError
 
 HELP_OPTIONS = ("-h", "--help")
-OK = 0
-NO = 1
-CANNOT_TELL = 3
-USAGE = 64
-CONFIGURATION = 78
-INTERRUPTED = 130
 
 
 def run(argv: list[str]) -> int:
@@ -110,26 +103,8 @@ def _say_usage(error: typer.TyperException) -> int:
     format_message = getattr(error, "format_message", None)
     message = str(format_message()) if callable(format_message) else str(error)
     if message.startswith("Usage:"):
-        _complain(message, prefix="")
+        print_error(message, prefix="")
         return USAGE
     command = getattr(getattr(error, "ctx", None), "command_path", "quorate")
-    _complain(f"{' '.join(message.split())} (see: {command} --help)")
+    print_error(f"{' '.join(message.split())} (see: {command} --help)")
     return USAGE
-
-
-def say_error(error: QuorateError) -> int:
-    """Say what is wrong, on standard error; the exit code."""
-    if isinstance(error, ConfigurationError):
-        for problem in error.problems:
-            _complain(problem, prefix="")
-        return CONFIGURATION
-    _complain(str(error))
-    if isinstance(error, UsageError):
-        return USAGE
-    is_unknown = isinstance(error, (NobodyAnswered, CoordinationError)) and not isinstance(error, CoordinationRefused)
-    return CANNOT_TELL if is_unknown else NO
-
-
-def _complain(sentence: str, prefix: str = "quorate: ") -> None:
-    with contextlib.suppress(OSError, ValueError):
-        print(without_controls(f"{prefix}{sentence}"), file=sys.stderr)  # noqa: T201 - the command line's own voice

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.options import DEFAULT_FILE, ConfigOption, NodeOption, Refused, load_configuration, own_node, refuse_unknown, say
+from agent.cli.defaults import DEFAULT_FILE
+from agent.cli.errors import Refused
+from agent.cli.options import ConfigOption, NodeOption, load_configuration, own_node, refuse_unknown, say
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 

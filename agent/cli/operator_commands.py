@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from agent.cli.errors import NobodyAnswered, Refused
 from agent.cli.operator_requests import (
     DetachOption,
     ReasonOption,
@@ -32,9 +33,7 @@ from agent.cli.options import (
     Asked,
     GroupArgument,
     GroupOrAllArgument,
-    NobodyAnswered,
     Output,
-    Refused,
     SiteOption,
     asking,
     note,

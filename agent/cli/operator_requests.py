@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.options import NobodyAnswered, note
+from agent.cli.errors import NobodyAnswered
+from agent.cli.options import note
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import has_passed

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from agent.cli import agent_start
-from agent.toolkit.errors import ConfigurationError, QuorateError, UsageError
+from agent.cli.defaults import DEFAULT_FILE, TOKEN_VARIABLE
+from agent.toolkit.errors import ConfigurationError, UsageError
 from agent.toolkit.words import escape_controls, without_controls
 
 if TYPE_CHECKING:  # the configuration's model and rich are slow to import; `--help` needs neither
@@ -29,8 +29,6 @@ if TYPE_CHECKING:  # the configuration's model and rich are slow to import; `--h
     from agent.cli.api_client import ApiClient
     from agent.configuration.model import Configuration
 
-DEFAULT_FILE = agent_start.DEFAULT_FILE
-TOKEN_VARIABLE = "QUORATE_TOKEN"  # noqa: S105 - a variable's name
 PIPE_COLUMNS = 200
 """Width of a table that nobody sees on a terminal."""
 
@@ -40,14 +38,6 @@ class Output(StrEnum):
 
     TABLE = "table"
     JSON = "json"
-
-
-class Refused(QuorateError):
-    """The request was refused, or the answer is no; exit code 1."""
-
-
-class NobodyAnswered(QuorateError):
-    """No agent could answer, so the result is unknown; exit code 3."""
 
 
 ConfigOption = Annotated[Path, typer.Option("--config", "-c", envvar="QUORATE_CONFIG", metavar="FILE", help="The configuration file.")]

@@ -7,8 +7,9 @@ from dataclasses import asdict, dataclass
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
+from agent.cli.errors import Refused
 from agent.cli.operator_requests import agrees, prompt, who
-from agent.cli.options import Output, Refused, note, say
+from agent.cli.options import Output, note, say
 from agent.toolkit.errors import UsageError
 
 if TYPE_CHECKING:

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from agent.cli.errors import Refused
 from agent.cli.operator_requests import ReasonOption, YesOption, refuse_stranger
 from agent.cli.options import (
     Asked,
     GroupArgument,
     GroupOrAllArgument,
     Output,
-    Refused,
     SiteOption,
     asking,
     refuse_unknown,

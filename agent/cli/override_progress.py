@@ -10,9 +10,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from agent.cli.api_client import ApiClient
-from agent.cli.main import CANNOT_TELL, INTERRUPTED, NO, OK
+from agent.cli.errors import CANNOT_TELL, INTERRUPTED, NO, OK, NobodyAnswered, Refused
 from agent.cli.operator_requests import POLL_S, WAIT_S, await_clients, who
-from agent.cli.options import NobodyAnswered, Refused, note
+from agent.cli.options import note
 from agent.decision.command import IntentOutcome
 from agent.decision.order import ABANDONED_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
 from agent.decision.view import RebuildProgress, ServiceState

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from agent.cli.defaults import DEFAULT_FILE
+from agent.cli.errors import NobodyAnswered, Refused
 from agent.cli.operator_requests import ReasonOption, who
-from agent.cli.options import DEFAULT_FILE, Asked, ConfigOption, NobodyAnswered, Output, Refused, asking, load_configuration, say, say_json
+from agent.cli.options import Asked, ConfigOption, Output, asking, load_configuration, say, say_json
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 
@@ -52,7 +54,7 @@ def _runs(client: ApiClient) -> tuple[RemediationStatus, ...]:
 
 def _say_steps(configuration: Configuration, run: RemediationStatus) -> None:
     """Print the remaining steps with their arguments, which the agents do not publish. One approval covers all of them."""
-    from agent.configuration.remediations import action_of  # noqa: PLC0415 - slow; only when a command runs
+    from agent.configuration.remediation_references import action_of  # noqa: PLC0415 - slow; only when a command runs
     from agent.toolkit.secrets import hide_secrets  # noqa: PLC0415 - the same
 
     remediation = configuration.remediations.get(run.remediation)
@@ -167,7 +169,7 @@ def try_message(
     """
     import asyncio  # noqa: PLC0415 - only this command needs these
 
-    from agent.configuration.remediations import places_of, remediation_specs  # noqa: PLC0415
+    from agent.configuration.remediation_references import places_of, remediation_specs  # noqa: PLC0415
     from agent.policies.alert_message import TRUNCATED  # noqa: PLC0415
     from agent.remediation.intake import calls_in_turns  # noqa: PLC0415
     from agent.toolkit.clock import SystemClock  # noqa: PLC0415

@@ -9,8 +9,9 @@ from typing import Annotated
 
 import typer
 
+from agent.cli.errors import Refused
 from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption
-from agent.cli.options import Asked, GroupArgument, Refused, asking
+from agent.cli.options import Asked, GroupArgument, asking
 from agent.cli.override_commands import AcceptOption, AssumeDownOption, DryRunOption
 from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, TimelineOption, target_of
 from agent.toolkit.errors import UsageError

@@ -14,10 +14,10 @@ from pathlib import Path
 import typer
 
 from agent.cli.api_client import ApiClient
+from agent.cli.errors import INTERRUPTED, NobodyAnswered, Refused
 from agent.cli.job_progress import QUIET_S, JobCommand, follow, report
-from agent.cli.main import INTERRUPTED
 from agent.cli.operator_requests import who
-from agent.cli.options import NobodyAnswered, Output, Refused, note, say
+from agent.cli.options import Output, note, say
 from agent.reporting.job_status import JobOutcome, JobStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError

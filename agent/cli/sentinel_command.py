@@ -11,7 +11,9 @@ from typing import Annotated
 
 import typer
 
-from agent.cli.options import DEFAULT_FILE, NobodyAnswered, Refused, load_configuration, note, own_node, say
+from agent.cli.defaults import DEFAULT_FILE
+from agent.cli.errors import NobodyAnswered, Refused
+from agent.cli.options import load_configuration, note, own_node, say
 from agent.toolkit.errors import UsageError
 
 AGAIN, NEVER_AGAIN = 1, 2

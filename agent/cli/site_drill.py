@@ -9,10 +9,10 @@ from typing import Self
 
 import typer
 
+from agent.cli.errors import CANNOT_TELL, NO, NobodyAnswered, Refused
 from agent.cli.job_progress import JobCommand, client_for, follow, result_lines
-from agent.cli.main import CANNOT_TELL, NO
 from agent.cli.operator_requests import agrees
-from agent.cli.options import Asked, NobodyAnswered, Output, Refused, note, say, say_json
+from agent.cli.options import Asked, Output, note, say, say_json
 from agent.reporting.job_status import JobOutcome, JobStatus
 
 

@@ -15,9 +15,9 @@ from functools import partial
 import typer
 
 from agent.cli.api_client import ApiClient
-from agent.cli.main import CANNOT_TELL, INTERRUPTED, OK
+from agent.cli.errors import CANNOT_TELL, INTERRUPTED, OK, NobodyAnswered, Refused
 from agent.cli.operator_requests import follow_intent, submit_intent
-from agent.cli.options import Asked, NobodyAnswered, Output, Refused, say, say_json
+from agent.cli.options import Asked, Output, say, say_json
 from agent.cli.orders import Arguments, Confirmation, plan_order, print_plan, submit_order, unconfirmed
 from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts, verify_result
 from agent.configuration.group_spec import consul_sites

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.options import Asked, GroupArgument, NobodyAnswered, Output, Refused, asking, console, note, refuse_unknown, say, say_json
+from agent.cli.errors import NobodyAnswered, Refused
+from agent.cli.options import Asked, GroupArgument, Output, asking, console, note, refuse_unknown, say, say_json
 
 if TYPE_CHECKING:
     from agent.cli.api_client import ApiClient

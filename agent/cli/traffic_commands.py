@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from agent.cli.errors import NobodyAnswered, Refused
 from agent.cli.job_progress import JobCommand, split_client
 from agent.cli.operator_requests import DetachOption, ReasonOption, who
-from agent.cli.options import Asked, NobodyAnswered, Output, Refused, asking, say, say_json
+from agent.cli.options import Asked, Output, asking, say, say_json
 from agent.cli.traffic_view import traffic_lines
 from agent.reporting.traffic_status import CONFIRM_S, SETTLE_S, TrafficStatus, WeightsAccepted
 from agent.toolkit.clock import SystemClock

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from agent.configuration.address import host_and_port, is_only_here
 from agent.configuration.document import Document, dotted
 from agent.configuration.engine_section import instance_of
-from agent.configuration.gates import named
+from agent.configuration.gate_references import named
 from agent.configuration.group_spec import NO_KEY, failsafe_absence
 from agent.configuration.model import Configuration, Lease
 from agent.configuration.wording import nearest

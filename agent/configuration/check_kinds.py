@@ -11,9 +11,9 @@ from collections.abc import Mapping
 
 from agent.configuration.document import Path, Problem, Spot
 from agent.configuration.engine_section import instance_of
-from agent.configuration.gates import checks_needed
+from agent.configuration.gate_references import checks_needed
 from agent.configuration.model import CheckEntry, Configuration
-from agent.configuration.remediations import checks_asked
+from agent.configuration.remediation_references import checks_asked
 from agent.configuration.validation import Section, validate
 from agent.configuration.wording import nearest
 from agent.decision.severity import Severity

@@ -12,7 +12,8 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.http_exchange import headers_of
 from agent.configuration.model import Configuration
-from agent.configuration.notifications import Webhook, is_address
+from agent.configuration.notification_references import is_address
+from agent.configuration.notifications import Webhook
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import exposure, read_small_file
 

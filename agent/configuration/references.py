@@ -16,12 +16,12 @@ from agent.configuration.document import Document, Path, Problem
 from agent.configuration.drill_references import judge_drills
 from agent.configuration.engine_section import merged_section
 from agent.configuration.followers import judge_followers
-from agent.configuration.gates import judge_gates
+from agent.configuration.gate_references import judge_gates
 from agent.configuration.group_spec import NO_KEY, failsafe_absence, has_sites
 from agent.configuration.instances import INSTANCES, Instance
 from agent.configuration.model import Configuration, ConsulConnection, Group, Node
-from agent.configuration.notifications import judge_notifications
-from agent.configuration.remediations import judge_remediations
+from agent.configuration.notification_references import judge_notifications
+from agent.configuration.remediation_references import judge_remediations
 from agent.configuration.remote_fence import judge_remote_fences
 from agent.configuration.traffic_references import traffic_problems
 from agent.configuration.wording import nearest, not_yet

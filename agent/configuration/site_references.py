@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from agent.configuration.document import Document, Path, Problem
-from agent.configuration.gates import check_of, named
+from agent.configuration.gate_references import check_of, named
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration, Consul, Group
 from agent.configuration.wording import nearest

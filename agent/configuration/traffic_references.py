@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from actions.loading import Folder, known_kinds
 from agent.configuration.document import Document, Path, Problem
-from agent.configuration.gates import check_of, condition_problems, named
+from agent.configuration.gate_references import check_of, condition_problems, named
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
 from agent.configuration.traffic import Split

@@ -27,6 +27,7 @@ from agent.jobs.workspace import Workspace, earlier_workspaces
 from agent.reporting.job_status import JobsStatus
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.restarting import keep_running
 from agent.toolkit.waiting import wait_for_event
 
 log = structlog.get_logger()
@@ -115,13 +116,9 @@ class JobRunner:
         return task
 
     async def _start(self) -> None:
-        async def keep_running(loop: Callable[[], Coroutine[None, None, None]]) -> None:
-            while True:  # a bug in a job must stop neither the agent nor later backups
-                await asyncio.wait({self._spawn(loop())})
-                await asyncio.sleep(REFRESH_S)
-
         self._workspaces = await asyncio.to_thread(earlier_workspaces, self._host.directory / "jobs")
-        await asyncio.gather(*(keep_running(partial(self._watch, watch)) for watch in self._watches), keep_running(self._schedule))
+        loops: list[Callable[[], Coroutine[None, None, None]]] = [*(partial(self._watch, watch) for watch in self._watches), self._schedule]
+        await asyncio.gather(*(keep_running(loop, REFRESH_S, "jobs.internal_error") for loop in loops))
 
     async def _schedule(self) -> None:
         while True:

@@ -16,7 +16,7 @@ from itertools import islice
 from types import FrameType
 
 from agent.configuration.model import Configuration
-from agent.configuration.remediations import places_of, remediation_specs
+from agent.configuration.remediation_references import places_of, remediation_specs
 from agent.coordination.coordinator import Committed, Coordinator
 from agent.coordination.remediation_runs import FOLDER, StoredRun, opened, runs_in, writing
 from agent.decision.event_kind import EventKind

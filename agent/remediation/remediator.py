@@ -17,18 +17,8 @@ import structlog
 
 from actions.base import ActionError
 from agent.configuration.model import Configuration, Group
-from agent.configuration.remediations import (
-    AGENT,
-    ALL,
-    Alerts,
-    Remediation,
-    Step,
-    action_of,
-    limits_of,
-    places_of,
-    remediation_specs,
-    way_of,
-)
+from agent.configuration.remediation_references import action_of, limits_of, places_of, remediation_specs, way_of
+from agent.configuration.remediations import AGENT, ALL, Alerts, Remediation, Step
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.health_report import ReportedCheck
 from agent.coordination.remediation_runs import FOLDER, MAX_SENTENCE, TURN_KEY, KeptRun, StoredPast, StoredRun, pause_in, runs_in, writing

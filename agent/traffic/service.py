@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
 from importlib import import_module
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
 from agent.configuration.traffic_references import proxy_nodes
-from agent.coordination.coordinator import Coordinator, Snapshot
+from agent.coordination.coordinator import Snapshot
 from agent.coordination.job_marker import TRAFFIC_FOLDER
-from agent.monitoring.gates import GateKeeper
-from agent.reporting.events import EventLog
 from agent.reporting.traffic_status import TrafficStatus
-from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.restarting import start_loop
+from agent.traffic.tools import Tools
 
 if TYPE_CHECKING:
     from agent.traffic.split import TrafficSplit
@@ -26,18 +22,6 @@ if TYPE_CHECKING:
 WAIT_S = 10.0
 RETRY_S = 1.0
 GAP_S = 0.05
-
-
-@dataclass(frozen=True, slots=True)
-class Tools:
-    """The parts of the agent that splits use. `directory` is this node's state directory."""
-
-    node: str
-    clock: Clock
-    coordinator: Coordinator
-    gates: GateKeeper
-    audit: EventLog
-    directory: Path
 
 
 class Traffic:

@@ -6,12 +6,12 @@ import asyncio
 import contextlib
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 import structlog
 
 from actions.loading import Folder, load_kind
-from agent.configuration.gates import needs_of
+from agent.configuration.gate_references import needs_of
 from agent.configuration.model import Configuration
 from agent.configuration.traffic_references import cloudspace_check, proxy_nodes
 from agent.coordination.coordinator import Snapshot
@@ -26,9 +26,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.waiting import wait_for_event
 from agent.traffic.proxy import OwnProxy
 from agent.traffic.state_file import StateFile
-
-if TYPE_CHECKING:
-    from agent.traffic.service import Tools
+from agent.traffic.tools import Tools
 
 log = structlog.get_logger()
 

@@ -13,7 +13,8 @@ import pytest
 
 from actions.base import ActionError
 from actions.endpoint import Leader
-from actions.proxies.pgbouncer import PgBouncerEndpoint, PgBouncerOptions
+from actions.proxies.pgbouncer import PgBouncerEndpoint
+from actions.proxies.pgbouncer_options import PgBouncerOptions
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async

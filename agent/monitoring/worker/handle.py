@@ -4,24 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from agent.monitoring.probing import Outcome
 from checks.base import AnyCheck, Level
-
-if TYPE_CHECKING:
-    from agent.monitoring.worker.pool import WorkerPool
 
 SHARED = "shared"
 PARALLEL = 32
 """Concurrent runs in one process. In a worker, health checks do not count."""
 
 
+class Pool(Protocol):
+    """What a handle needs from `pool.WorkerPool`."""
+
+    async def run(self, check: WorkerCheck, timeout_s: float) -> Outcome: ...
+
+    def release(self, check: WorkerCheck) -> None: ...
+
+
 @dataclass(eq=False, slots=True)
 class WorkerCheck:
     """The agent's handle of a check that runs in a worker."""
 
-    pool: WorkerPool
+    pool: Pool
     name: str
     kind: str
     level: Level

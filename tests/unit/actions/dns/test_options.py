@@ -6,8 +6,8 @@ from pydantic import ValidationError
 from actions.dns.consul import ConsulOptions
 from actions.dns.options import endpoint
 from actions.dns.powerdns import PowerDnsOptions
-from actions.dns.rfc2136 import Rfc2136Options
-from actions.dns.route53 import Route53Options
+from actions.dns.rfc2136_options import Rfc2136Options
+from actions.dns.route53_options import Route53Options
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from actions.base import ActionError
 from actions.dns import powerdns as dns_powerdns
 from actions.dns import rfc2136 as dns_rfc2136
 from actions.dns.powerdns import PowerDnsOptions
-from actions.dns.rfc2136 import Rfc2136Options
+from actions.dns.rfc2136_options import Rfc2136Options
 from actions.dns.zone import Place, RecordType
 from actions.endpoint import Leader, LeaderEndpoint
 from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking, send, told_by

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from actions.dns import rfc2136 as dns_rfc2136
-from actions.dns.rfc2136 import Rfc2136Options
+from actions.dns.rfc2136_options import Rfc2136Options
 from actions.endpoint import Leader, LeaderEndpoint
 from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking, told_by
 from tests.guards import GUARD

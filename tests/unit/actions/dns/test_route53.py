@@ -14,7 +14,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.dns import route53 as dns_route53
-from actions.dns.route53 import Route53Options
+from actions.dns.route53_options import Route53Options
 from actions.endpoint import Leader, LeaderEndpoint
 from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking
 from tests.guards import GUARD

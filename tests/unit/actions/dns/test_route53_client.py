@@ -7,7 +7,8 @@ import pytest
 from aiohttp import web
 
 from actions.base import ActionError
-from actions.dns.route53 import Route53, Route53Options
+from actions.dns.route53 import Route53
+from actions.dns.route53_options import Route53Options
 from actions.endpoint import AskedToWait, Leader
 from tests.servers.name_servers import ZONE
 

@@ -11,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 from actions.proxies.consul_service import ConsulServiceOptions
 from actions.proxies.haproxy import HAProxyOptions
 from actions.proxies.options import EndpointOptions
-from actions.proxies.pgbouncer import PgBouncerOptions
+from actions.proxies.pgbouncer_options import PgBouncerOptions
 from actions.proxies.traefik import TraefikConsulOptions, TraefikFileOptions
 from agent.configuration.schema import sentences
 

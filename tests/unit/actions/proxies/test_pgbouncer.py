@@ -4,7 +4,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
 from actions.endpoint import Leader
-from actions.proxies.pgbouncer import DatabaseTargets, PgBouncerEndpoint, PgBouncerOptions, _addresses
+from actions.proxies.pgbouncer import DatabaseTargets, PgBouncerEndpoint, _addresses
+from actions.proxies.pgbouncer_options import PgBouncerOptions
 from tests.contract.proxy_scenes import NODES, Scene
 from tests.plugins.left_out import require_part
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer, port_behind

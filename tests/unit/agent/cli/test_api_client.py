@@ -13,7 +13,8 @@ import trustme
 
 from agent.cli import api_client
 from agent.cli.api_client import ApiClient, client_of
-from agent.cli.options import Asked, NobodyAnswered, Refused, load_configuration
+from agent.cli.errors import NobodyAnswered, Refused
+from agent.cli.options import Asked, load_configuration
 from agent.configuration.model import Api, ApiTls
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
 from agent.web.access import Access

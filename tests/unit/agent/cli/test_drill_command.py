@@ -2,7 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.cli.main import USAGE, run
+from agent.cli.errors import USAGE
+from agent.cli.main import run
 
 
 @pytest.mark.parametrize("words", ["kill --repo 1", "switchover --allow-data-loss", "restore --now", "restore --repo 0", "reboot"])

@@ -12,7 +12,7 @@ import typer
 from agent import __version__
 from agent.cli import main
 from agent.cli.command_table import COMMANDS
-from agent.cli.options import NobodyAnswered, Refused
+from agent.cli.errors import NobodyAnswered, Refused
 from agent.toolkit.errors import AlreadyRunning, ConfigurationError, CoordinationError, CoordinationRefused, UsageError
 from tests.unit.agent.cli.conftest import Run
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.configuration.gates import MOST_COMPONENTS, check_of, gate_specs
+from agent.configuration.gate_references import check_of, gate_specs
+from agent.configuration.gates import MOST_COMPONENTS
 from agent.configuration.loader import parse
 from agent.policies.gates import Component, GateSpec, Needs
 from tests.unit.agent.configuration.conftest import Problems

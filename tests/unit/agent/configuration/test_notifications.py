@@ -2,7 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.configuration.notifications import DEFAULT_EVENTS, EVENTS, is_address
+from agent.configuration.notification_references import is_address
+from agent.configuration.notifications import DEFAULT_EVENTS, EVENTS
 from agent.notifications.troubles import is_wanted
 
 

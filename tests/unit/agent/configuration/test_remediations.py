@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.configuration.loader import parse
-from agent.configuration.remediations import limits_of, places_of, remediation_specs
+from agent.configuration.remediation_references import limits_of, places_of, remediation_specs
 from agent.policies.matchers import Matcher
 from agent.policies.remediation import THERE, Budget, Limits, Mode
 from agent.toolkit.errors import ConfigurationError

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from agent.configuration.engine_section import seen_from
-from agent.configuration.gates import gate_specs
+from agent.configuration.gate_references import gate_specs
 from agent.configuration.group_spec import group_spec_of, nodes_sharing_coordinator
 from agent.configuration.loader import parse
 from agent.configuration.shown import shown

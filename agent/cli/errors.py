@@ -1,0 +1,43 @@
+"""The errors of commands, their exit codes, and how they are printed."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+
+from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, UsageError
+from agent.toolkit.words import without_controls
+
+
+class Refused(QuorateError):
+    """The request was refused, or the answer is no; exit code 1."""
+
+
+class NobodyAnswered(QuorateError):
+    """No agent could answer, so the result is unknown; exit code 3."""
+
+
+OK = 0
+NO = 1
+CANNOT_TELL = 3
+USAGE = 64
+CONFIGURATION = 78
+INTERRUPTED = 130
+
+
+def say_error(error: QuorateError) -> int:
+    """Say what is wrong, on standard error; the exit code."""
+    if isinstance(error, ConfigurationError):
+        for problem in error.problems:
+            print_error(problem, prefix="")
+        return CONFIGURATION
+    print_error(str(error))
+    if isinstance(error, UsageError):
+        return USAGE
+    is_unknown = isinstance(error, (NobodyAnswered, CoordinationError)) and not isinstance(error, CoordinationRefused)
+    return CANNOT_TELL if is_unknown else NO
+
+
+def print_error(sentence: str, prefix: str = "quorate: ") -> None:
+    with contextlib.suppress(OSError, ValueError):
+        print(without_controls(f"{prefix}{sentence}"), file=sys.stderr)  # noqa: T201 - the command line's own voice

@@ -1,0 +1,23 @@
+"""What a traffic split gets from the agent."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.coordination.coordinator import Coordinator
+from agent.monitoring.gates import GateKeeper
+from agent.reporting.events import EventLog
+from agent.toolkit.clock import Clock
+
+
+@dataclass(frozen=True, slots=True)
+class Tools:
+    """The parts of the agent that splits use. `directory` is this node's state directory."""
+
+    node: str
+    clock: Clock
+    coordinator: Coordinator
+    gates: GateKeeper
+    audit: EventLog
+    directory: Path

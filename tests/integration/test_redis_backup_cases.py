@@ -289,8 +289,9 @@ async def test_damaged_metadata_does_not_silently_select_an_older_snapshot(tmp_p
     assert (labels[1] in refusal, refusal.split()[-2:]) == (True, ["--backup", labels[0]])
 
 
-async def test_copies_leave_production_alone(tmp_path: Path) -> None:
+async def test_copies_leave_production_alone(tmp_path_factory: pytest.TempPathFactory) -> None:
     """Every group has other ports. The copies keep nothing, so they would delete every snapshot that they could."""
+    tmp_path = tmp_path_factory.mktemp("copies")  # short enough for the socket of a restored copy
     repositories = ResticRepositories(tmp_path)
 
     def hosts(name: str) -> RedisGroup:

@@ -302,3 +302,13 @@ async def test_a_full_repository_is_named_and_keeps_its_backups(postgres_bin: Pa
             filler.unlink()
             await ready.run("backup", "setup", "main", "--node", leader)
             assert await asyncio.to_thread(ready.restored_rows) == "1"
+
+
+async def test_a_dump_without_room_is_refused_and_leaves_nothing(postgres_bin: Path, tmp_path: Path) -> None:
+    with Repositories() as repositories, small_file_system(scratch := repositories.directory / "scratch", 5):
+        async with backed_up_group(postgres_bin, repositories, drills={"restore": {"dir": str(scratch)}}) as ready:
+            (backup,) = (await json_of(ready, "backup", "run", "main"))["results"]["backups"]
+            dump = ("--database", "postgres", "--dump", str(tmp_path / "dump"))
+            ended = await json_of(ready, "restore", "main", "--to", backup["label"], *dump, code=1)
+            assert (ended["outcome"], f"disk space in {scratch}" in ended["sentence"]) == ("refused", True), ended
+            await eventually_async(lambda: not [*scratch.iterdir(), *tmp_path.iterdir()])

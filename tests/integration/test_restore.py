@@ -124,7 +124,7 @@ async def test_a_dropped_table_is_copied_out_and_then_restored(postgres_bin: Pat
 
 
 async def test_restores_keep_earlier_times_and_survive_a_failover_while_they_wait(postgres_bin: Path) -> None:
-    """Only one full backup is retained, and the replication role cannot log in at either target."""
+    """Only one full backup is retained, and the replication role cannot log in at the first two targets."""
     with Repositories() as repositories:
         repositories.options["repo1-retention-full"] = "1"
         async with backed_up_group(postgres_bin, repositories) as ready:
@@ -134,18 +134,24 @@ async def test_restores_keep_earlier_times_and_survive_a_failover_while_they_wai
             await sql(ready, leader, "INSERT INTO t VALUES (1), (2)")
             intact = await now(ready, leader)
             await sql(ready, leader, "DELETE FROM t WHERE n = 2")
-            too_late = await now(ready, leader)
+            await sql(ready, leader, "SELECT pg_create_restore_point('too late')")
             await sql(ready, leader, "ALTER ROLE replicator LOGIN")
 
-            await job(ready, "restore", "main", "--to", too_late, *CONFIRMED)
+            source = (await job(ready, "restore", "main", "--to", "name:too late", *CONFIRMED))["results"]["source"]
             await all_have(ready, "1")
-            await command(ready, "backup", "run", "main", "--type", "full")
+            (abandoned,) = (await job(ready, "backup", "run", "main", "--type", "full"))["results"]["backups"]
+            await ready.check(leader, lambda status: len(status.repositories[0].backups) == 3)
+            plan = await job(ready, "restore", "main", "--to", intact, "--dry-run", "--node", leader)
+            assert source["backup"]["label"] in " ".join(plan["lines"])
 
             staged = await job(ready, "restore", "main", "--to", intact, "--stage-only")
             replaced = await timeline_of(ready, await fail_over(ready))
             await command(ready, "job", "confirm", staged["identity"], *CONFIRMED)
             await job(ready, "job", "show", staged["identity"], "--follow")
             assert await timeline_of(ready, await all_have(ready, "1,2")) > replaced
+
+            await job(ready, "restore", "main", "--to", abandoned["label"], *CONFIRMED)
+            await all_have(ready, "1")
 
 
 async def test_restores_across_failovers_survive_a_killed_agent_at_each_step(postgres_bin: Path) -> None:

@@ -54,7 +54,7 @@ async def run(
     when this is cancelled. `more`: of its environment.
     """
     command = (str(find_program(instance, program)), *arguments)
-    return await run_words(instance, command, timeout_s, {**_environment(login), **more}, said)
+    return await run_words(instance, command, timeout_s, {**program_environment(login), **more}, said)
 
 
 async def run_words(
@@ -65,7 +65,7 @@ async def run_words(
     said: Tail | None = None,
 ) -> Finished:
     """The same for any program, as the server's user."""
-    environment, said = environment or _environment(None), said or Tail(KEPT_BYTES)
+    environment, said = environment or program_environment(None), said or Tail(KEPT_BYTES)
     try:
         code = await run_to_end(command, environment, timeout_s, said, umask=0o077, **_rights(instance.os_user))
     except TimeoutError:  # an OSError, too: it goes first
@@ -88,7 +88,7 @@ def launch(instance: PostgresInstance, program: str, *arguments: str) -> subproc
             stderr=log,
             start_new_session=True,
             cwd="/",
-            env=dict(_environment(None)),
+            env=dict(program_environment(None)),
             umask=0o077,
             **_rights(instance.os_user),
         )
@@ -108,7 +108,7 @@ def find_program(instance: PostgresInstance, program: str) -> Path:
     return Path(found)
 
 
-def _environment(login: Login | None) -> Mapping[str, str]:
+def program_environment(login: Login | None) -> Mapping[str, str]:
     """Without libpq's variables, and without NOTIFY_SOCKET: systemd accepts notifications only from the agent."""
     kept = {
         name: value

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import os
 import re
 import shlex
 import shutil
@@ -18,7 +17,7 @@ from typing import Any
 from actions.base import ActionError
 from actions.postgres import files
 from actions.postgres.archive_history import Backup, History, history_name
-from actions.postgres.commands import KEPT_BYTES, Finished, run_words
+from actions.postgres.commands import KEPT_BYTES, Finished, program_environment, run_words
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.pgbackrest_config import Config, Problem, example, read_config
 from actions.postgres.process import end_leftovers
@@ -48,7 +47,6 @@ _PERCENT = re.compile(rb", (\d+(?:\.\d+)?)%\)")
 _NO_STANZA = "the stanza does not exist; check that the repository is mounted, or run: quorate backup setup {group}"
 _WRONG_KEY = "the encryption key is wrong or missing; check cipher-type and cipher-pass in pgbackrest.conf"
 OTHER_CLUSTER = "the stanza belongs to another cluster or Postgres version; after pg_upgrade, run pgbackrest stanza-upgrade"
-_MAKE_ROOM = "enlarge it, or lower the retention and run pgbackrest expire"
 _CAUSES = (
     (r"No space left on device|Disk quota exceeded", "a disk is full ({found})"),
     (
@@ -180,7 +178,8 @@ class Stanza:
                 async with asyncio.timeout(STATFS_TIMEOUT_S):
                     free_bytes = (await in_thread(lambda: shutil.disk_usage(directory))).free
                 if free_bytes < FULL_BYTES:
-                    return f"the file system of {directory} is full ({size_text(free_bytes)} free); {_MAKE_ROOM}"
+                    remedy = "enlarge it, or lower the retention and run pgbackrest expire"
+                    return f"the file system of {directory} is full ({size_text(free_bytes)} free); {remedy}"
         return ""
 
     async def info(self, number: int) -> Repository:
@@ -268,13 +267,12 @@ class Stanza:
         """Switch to a new WAL segment, and wait until the old one is in every repository. Run this on the primary."""
         await self.run("check", "--no-backup-standby", timeout_s=WRITE_TIMEOUT_S)
 
-    async def push(self, segment: Path, number: int | None = None, wrapper: tuple[str, ...] = ()) -> None:
-        """Archive a file in one repository, or in all. It is harmless if a repository already has it with the same content.
+    async def push(self, segment: Path, number: int, wrapper: tuple[str, ...] = ()) -> None:
+        """Archive a file in one repository. It is harmless if the repository already has it with the same content.
 
         archive-push has no option that selects a repository, so it gets its configuration from the environment, without the others.
         """
-        inherited = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET" and not name.startswith("PG")}
-        environment = inherited | (await self.read_config()).push_variables(number) | {"LC_ALL": "C"}
+        environment = {**program_environment(None), **(await self.read_config()).push_variables(number)}
         options = ("--no-config", f"--stanza={self.name}", "--no-archive-async", "--log-level-console=off", "--log-level-stderr=error")
         command = (*wrapper, self._program, *options, "archive-push", str(segment))
         self._output_of(await run_words(self.instance, command, WRITE_TIMEOUT_S, environment))

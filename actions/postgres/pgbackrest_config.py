@@ -75,12 +75,12 @@ class Config:
         location = dict(zip(_LOCATION, self._locations("backup").get(number, ()), strict=False))
         return Path(location["path"] or "/") if location.get("type") in ("posix", "cifs") and not location["host"] else None
 
-    def push_variables(self, number: int | None) -> dict[str, str]:
+    def push_variables(self, number: int) -> dict[str, str]:
         """The options of archive-push as environment variables, without other repositories and without the limit that discards WAL."""
         return {
             f"PGBACKREST_{name.upper().replace('-', '_')}": value
             for name, value in self.options("archive-push").items()
-            if name != "archive-push-queue-max" and (number is None or not (match := _REPOSITORY.match(name)) or int(match[1]) == number)
+            if name != "archive-push-queue-max" and (not (match := _REPOSITORY.match(name)) or int(match[1]) == number)
         }
 
     def problems(self, instance: PostgresInstance, version: tuple[int, ...], *, from_standby: bool) -> list[Problem]:

@@ -247,6 +247,11 @@ class Stage:
         return self.directory if postmaster is None else Path(f"/proc/{postmaster.pid}/cwd/..")
 
     @property
+    def client_options(self) -> tuple[str, ...]:
+        """The options with which one of Postgres's programs connects to the copy."""
+        return f"--host={self.socket_dir}", f"--port={self.instance.port}", f"--username={self.instance.admin.user}"
+
+    @property
     def _is_short(self) -> bool:
         return len(os.fsencode(self.directory)) <= MAX_SOCKET_DIR_BYTES and not re.search(r"[,\s]", str(self.directory))
 

@@ -82,12 +82,10 @@ async def dump(stage: Stage, selection: Selection, file: Path, reserve_bytes: in
 
 async def _run_pg_dump(stage: Stage, selection: Selection, file: Path) -> None:
     """The database is named in the environment, because pg_dump would read an argument as a connection string."""
-    instance = stage.instance
-    server = (f"--host={stage.socket_dir}", f"--port={instance.port}", f"--username={instance.admin.user}")
     tables = (f"--table={_literal_pattern(schema)}.{_literal_pattern(name)}" for schema, name in selection.tables)
     output = ("--format=custom", "--compress=1", f"--file={file}")
-    environment = {"PGDATABASE": selection.database}
-    done = await commands.run(instance, "pg_dump", *server, *output, "--strict-names", *tables, timeout_s=TIMEOUT_S, more=environment)
+    arguments = (*stage.client_options, *output, "--strict-names", *tables)
+    done = await commands.run(stage.instance, "pg_dump", *arguments, timeout_s=TIMEOUT_S, more={"PGDATABASE": selection.database})
     if done.code != 0:
         raise ActionError(f"cannot dump the restored copy: {clean(done.last_words, 400)}")
 

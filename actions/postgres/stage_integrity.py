@@ -22,9 +22,8 @@ async def check_integrity(stage: Stage, progress: Callable[[str, float | None], 
     ((has_checksums, has_amcheck),) = await stage.rows(FEATURES)
     used = []
     if has_amcheck and await asyncio.to_thread(_is_installed, stage, "pg_amcheck"):
-        instance = stage.instance
-        server = (f"--host={stage.socket_dir}", f"--port={instance.port}", f"--username={instance.admin.user}")
-        await _run(stage, progress, "pg_amcheck", *server, f"--maintenance-db={instance.database}", "--all", "--install-missing")
+        databases = (f"--maintenance-db={stage.instance.database}", "--all")
+        await _run(stage, progress, "pg_amcheck", *stage.client_options, *databases, "--install-missing")
         used.append("pg_amcheck")
     if has_checksums and await asyncio.to_thread(_is_installed, stage, "pg_checksums"):
         await stage.stop()

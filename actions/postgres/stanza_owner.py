@@ -82,7 +82,7 @@ def _write(file: Path, claim: Claim, owner_uid: int) -> None:
 
 
 async def last_write_wall_s(stanza: Stanza, repositories: Sequence[Repository]) -> float:
-    """When anybody last archived WAL or a claim. Versions before 0.3 write no claims."""
+    """When any server last archived WAL or a claim. Release 0.2.0 writes no claims."""
     times = [0.0]
     for repository in repositories:
         times += (await stanza.archived(repository)).values()

@@ -141,5 +141,5 @@ def load_instructions(file: Path, database: str, *, has_tables: bool) -> list[st
 
 
 def _connection_string(database: str) -> str:
-    """Libpq reads an argument with an equals sign as a connection string."""
+    """pg_restore reads an argument with an equals sign as a connection string."""
     return "dbname='" + database.replace("\\", "\\\\").replace("'", "\\'") + "'" if "=" in database else database

@@ -71,7 +71,7 @@ def action_of(step: Step | None, *, in_full: bool = False) -> str:
 
 
 def checks_asked(configuration: Configuration) -> frozenset[str]:
-    """Those that remediations look at, as far as somebody configured them."""
+    """The checks that the configured remediations refer to."""
     asked = {check for each in configuration.remediations.values() for check in (*each.confirm, *each.only_while)}
     return frozenset(asked & configuration.checks.keys())
 

@@ -91,7 +91,7 @@ def follow_sentinel(
     is_member = node in configuration.groups[group].members
     loop = SentinelLoop(configuration, group, node, clock, audit, remembered, hooks if is_member else ())
     if routes:
-        from agent.routing.vips import Vips  # noqa: PLC0415 - it writes to the log, and whoever judges a file writes none
+        from agent.routing.vips import Vips  # noqa: PLC0415 - it needs the logger, which validation does not load
 
         loop.follower.vips = Vips(routes, clock, loop.vips_changed)
     return loop

@@ -11,6 +11,7 @@ from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
 from agent.group.loop import GroupLoop
 from agent.groups import Groups
+from agent.reporting.backup_status import RepositoryStatus
 from agent.reporting.events import EventLog
 from agent.reporting.status import GroupStatus, StatusDocument
 from agent.toolkit.clock import Clock
@@ -43,6 +44,10 @@ class Host:
     def has(self, subject: str) -> bool:
         """Whether this node takes part in the jobs of this group or traffic split."""
         return self.groups.has(subject) or subject in self.splits
+
+    def repositories(self, group: str) -> list[RepositoryStatus]:
+        """As the group's backup check has last reported them."""
+        return [each for status in self.status().backups if status.group == group for each in status.repositories]
 
     def knows(self, subject: str) -> bool:
         return subject in self.configuration.groups or subject in self.configuration.traffic

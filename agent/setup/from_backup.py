@@ -89,7 +89,8 @@ async def create(configuration: Configuration, group: str, node: str, request: R
         raise QuorateError(f"cannot restore {group} into {stanza.instance.data_dir}: {error}") from None
     lines = (*restored, *([COPY_NOTE] if request.is_copy else []), next_step(group, node, has_lease=has_lease))
     if faults:
-        tell("\n".join(lines))
+        for line in lines:
+            tell(line)
         raise QuorateError(f"the data was installed, but {'; '.join(faults)}")
     return "\n".join(lines)
 

@@ -55,7 +55,8 @@ async def test_a_backup_is_listed_and_each_failure_names_its_cause(monkeypatch):
             await stanza.back_up(2, "diff", from_standby=False, on_progress=fractions.append)
             history = server.data_dir / "pg_wal" / "00000002.history"
             history.write_text("1\t0/9000000\treason\n")
-            await stanza.push(history)
+            for number in await stanza.repository_numbers():
+                await stanza.push(history, number)
             repository = await stanza.info(2)
             (backup,) = repository.backups
             assert (backup.type, backup.has_damaged_pages, fractions[-1]) == ("full", False, 1.0)

@@ -113,7 +113,7 @@ async def test_a_restore_has_the_newest_rows_despite_a_skipped_and_a_foreign_tim
         foreign.start()
         foreign.psql("INSERT INTO t VALUES (99)")
         stanza = replace(scene.stanza, config=scene.repositories.configure(foreign))
-        await stanza.push(files.history_path(foreign.data_dir, 4))
+        await stanza.push(files.history_path(foreign.data_dir, 4), 1)
         await stanza.check()
     await scene.insert(3)
     with pytest.raises(ActionError, match=r"timeline 3, which left 1 .*timeline 4, which left 3 .*--timeline"):

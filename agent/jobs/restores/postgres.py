@@ -18,14 +18,14 @@ from actions.postgres.session import PostgresSession
 from actions.postgres.stage import Stage
 from actions.postgres.stage_repair import missing_roles, set_logins
 from agent.engines.postgres.adapter import FLUSH_S
-from agent.engines.postgres.backups import group_logins, stanza_of
+from agent.engines.postgres.backups import group_logins
 from agent.jobs.backups.parameters import BackupParameters
 from agent.jobs.backups.postgres import LEADER_WAIT_S, STALLED_S, BackupResults, PostgresBackup
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
 from agent.jobs.record import Place, Step
 from agent.jobs.restores.installation import HOUR_S, MINUTE_S, SHARED_STEPS, GroupRestore, InstallationParameters, RestoreResults, refusing
 from agent.jobs.restores.postgres_source import SourceParameters, archive_newest_wal, locate_source, plan_source, search_of, stage_copy
-from agent.jobs.restores.postgres_staging import history_of, job_stage, query, require_backups
+from agent.jobs.restores.postgres_staging import history_of, job_stage, own_stanza, query, require_backups
 
 IS_INVALID = "SELECT EXISTS (SELECT FROM pg_database WHERE datname = %s AND datconnlimit = -2)"
 
@@ -78,8 +78,7 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
 
     @property
     def _stanza(self) -> Stanza:
-        require_backups(self.host, self.subject)
-        return stanza_of(self.host.configuration, self.subject, self.host.node)
+        return own_stanza(self.host, self.subject)
 
     async def _stage(self, context: Context) -> Stage:
         stanza = self._stanza

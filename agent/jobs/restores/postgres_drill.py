@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, ClassVar
@@ -18,12 +17,12 @@ from actions.postgres.restore_target import Target
 from actions.postgres.stage import Stage, staged_bytes
 from actions.postgres.stage_integrity import check_integrity
 from agent.configuration.drills import Drills, RestoreDrill
-from agent.engines.postgres.backups import stanza_of
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
 from agent.jobs.record import Place, Step
 from agent.jobs.restores import drill_rules
 from agent.jobs.restores.drill_rules import Parameters
-from agent.jobs.restores.postgres_staging import history_of, job_stage, query, require_backups, wait_until_archived
+from agent.jobs.restores.postgres_staging import history_of, job_stage, own_stanza, query, require_backups, wait_until_archived
+from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.words import clean, counted, size_text
@@ -91,8 +90,7 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
 
     @property
     def _stanza(self) -> Stanza:
-        require_backups(self.host, self.subject)
-        return stanza_of(self.host.configuration, self.subject, self.host.node)
+        return own_stanza(self.host, self.subject)
 
     async def mark(self, context: Context) -> None:
         """The WAL segment is not switched, so the wait is what an application's write would see."""
@@ -166,9 +164,7 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
             if has_standbys and self.subject in self.host.groups.led_by(self.host.node):
                 raise JobUndecided(f"the drill was ended because {self.host.node} has become the leader")
 
-        if not await asyncio.to_thread(parent.is_dir):
-            raise JobRefused(f"the directory {parent} does not exist on {self.host.node}. Create it, or change drills.restore.dir")
-        total_bytes = (await asyncio.to_thread(shutil.disk_usage, parent)).total
+        total_bytes = await file_system_bytes(parent, self.host.node)
         stage = await job_stage(context, stanza, parent, require_standby, total_bytes // 20)
         await stage.discard()  # of an earlier attempt
         try:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, ClassVar
@@ -15,13 +14,13 @@ from actions.postgres.pgbackrest import Stanza
 from actions.postgres.stage import Stage
 from actions.postgres.stage_dump import Selection, dump, select_tables
 from actions.relocation import delete
-from agent.engines.postgres.backups import stanza_of
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, Plan
 from agent.jobs.record import Place, Step
 from agent.jobs.restores import drill_rules
 from agent.jobs.restores.installation import HOUR_S, MINUTE_S, refusing
 from agent.jobs.restores.postgres_source import SourceParameters, archive_newest_wal, locate_source, plan_source, search_of, stage_copy
-from agent.jobs.restores.postgres_staging import job_stage, query, require_backups
+from agent.jobs.restores.postgres_staging import job_stage, own_stanza, query, require_backups
+from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.group_status import has_primary
 from agent.toolkit.time_text import format_time
 from agent.toolkit.words import clean, size_text
@@ -91,8 +90,7 @@ class PostgresDump(Kind[DumpParameters, Results]):
 
     @property
     def _stanza(self) -> Stanza:
-        require_backups(self.host, self.subject)
-        return stanza_of(self.host.configuration, self.subject, self.host.node)
+        return own_stanza(self.host, self.subject)
 
     @property
     def _parent(self) -> Path:
@@ -105,9 +103,7 @@ class PostgresDump(Kind[DumpParameters, Results]):
     async def dump(self, context: Context) -> None:
         """The member shares its disk with the copy, so the work ends before that is full."""
         stanza, parent = self._stanza, self._parent
-        if not await asyncio.to_thread(parent.is_dir):
-            raise JobRefused(f"the directory {parent} does not exist on {self.host.node}. Create it, or change drills.restore.dir")
-        reserve_bytes = min((await asyncio.to_thread(shutil.disk_usage, parent)).total // 20, MAX_RESERVE_BYTES)
+        reserve_bytes = min(await file_system_bytes(parent, self.host.node) // 20, MAX_RESERVE_BYTES)
         stage = await job_stage(context, stanza, parent, reserve_bytes=reserve_bytes)
         file = stage.directory / FILE_NAME
         with refusing(f"on {self.host.node}, "):

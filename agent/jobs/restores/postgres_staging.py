@@ -20,6 +20,7 @@ from actions.postgres.instance import PostgresInstance
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.session import PostgresSession, words_of
 from actions.postgres.stage import Stage, Supervision
+from agent.engines.postgres.backups import stanza_of
 from agent.jobs.contract import JobContext, JobRefused
 from agent.jobs.host import Host
 
@@ -32,6 +33,12 @@ def require_backups(host: Host, group: str) -> None:
     backups = host.configuration.groups[group].backups
     if backups is None or backups.pgbackrest is None:
         raise JobRefused(f"{group} has no backups. Set groups.{group}.backups.pgbackrest, and run: quorate backup setup {group}")
+
+
+def own_stanza(host: Host, group: str) -> Stanza:
+    """On a member. Raises JobRefused if a reload has removed the group's backups."""
+    require_backups(host, group)
+    return stanza_of(host.configuration, group, host.node)
 
 
 async def query(instance: PostgresInstance, statement: LiteralString, parameters: Sequence[object] = ()) -> TupleRow:
@@ -61,18 +68,10 @@ async def wait_until_archived(stanza: Stanza, segment: str, timeout_s: float) ->
         while not await asyncio.to_thread(is_archived):  # noqa: ASYNC110 (another process changes it)
             await asyncio.sleep(POLL_S)
 
-    async def wait_for_repository(number: int) -> None:
-        """While another repository is down, the archiver never reports success."""
-        while True:
-            await asyncio.sleep(LIST_S)
-            if await asyncio.to_thread((wal / "archive_status" / f"{segment}.ready").exists):
-                repository = await stanza.info(number)
-                with contextlib.suppress(ActionError):
-                    if not repository.problem and segment in await stanza.archived(repository):
-                        return
-
     numbers = await stanza.repository_numbers()
-    tasks = [asyncio.ensure_future(wait) for wait in (wait_for_archiver(), *map(wait_for_repository, numbers))]
+    tasks = [asyncio.ensure_future(wait_for_archiver())]
+    if len(numbers) > 1:
+        tasks += [asyncio.ensure_future(_wait_for_repository(stanza, number, segment)) for number in numbers]
     try:
         done, _ = await asyncio.wait(tasks, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
         for task in done:
@@ -82,6 +81,18 @@ async def wait_until_archived(stanza: Stanza, segment: str, timeout_s: float) ->
             task.cancel()
         await asyncio.wait(tasks)
     return bool(done)
+
+
+async def _wait_for_repository(stanza: Stanza, number: int, segment: str) -> None:
+    """While another repository is down, the archiver never reports success."""
+    ready = stanza.instance.data_dir / "pg_wal" / "archive_status" / f"{segment}.ready"
+    while True:
+        await asyncio.sleep(LIST_S)
+        if await asyncio.to_thread(ready.exists):
+            repository = await stanza.info(number)
+            with contextlib.suppress(ActionError):
+                if not repository.problem and segment in await stanza.archived(repository):
+                    return
 
 
 async def job_stage(

@@ -69,7 +69,7 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         )
         way_back = f"The restore is complete. Take a backup: quorate backup run {self.subject}"
         afterwards = (Step("back_up", "take a backup", Place.LEADER, LIMIT_S, wait_s=WAIT_S, way_back=way_back),)
-        reported = [each for status in self.host.status().backups if status.group == self.subject for each in status.repositories]
+        reported = self.host.repositories(self.subject)
         return self.plan_with(Results(node), staging, afterwards, source=expected_source(reported, self._search))
 
     @property

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import shutil
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
@@ -19,6 +17,7 @@ from agent.jobs.restores import drill_rules
 from agent.jobs.restores.drill_rules import Parameters
 from agent.jobs.restores.redis_source import find_source
 from agent.jobs.restores.redis_staging import job_stage, require_backups
+from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.words import counted, size_text
@@ -66,8 +65,7 @@ class RedisRestoreDrill(Kind[Parameters, Results]):
         results = context.results
         restic, started, started_wall_s = restic_of(self.host.configuration, self.subject, self.host.node), clock.now(), clock.wall_s()
         parent = settings.dir or restic.instance.data_dir
-        if not await asyncio.to_thread(parent.is_dir):
-            raise JobRefused(f"the directory {parent} does not exist on {self.host.node}. Create it, or change drills.restore.dir")
+        total_bytes = await file_system_bytes(parent, self.host.node)
         snapshot = (await find_source(self.host.configuration, restic, Search(results.repo), context.event)).snapshot
         rpo_s = round(max(0.0, started_wall_s - snapshot.wall_s), 2)
         context.record(replace(results, backup=snapshot.label, size_bytes=snapshot.size_bytes, rpo_s=rpo_s))
@@ -77,7 +75,7 @@ class RedisRestoreDrill(Kind[Parameters, Results]):
                 raise JobUndecided(f"the drill was ended because {self.host.node} has become the leader")
             context.progress(text, fraction)
 
-        stage, total_bytes = await job_stage(context, restic, parent), (await asyncio.to_thread(shutil.disk_usage, parent)).total
+        stage = await job_stage(context, restic, parent)
         try:
             await stage.fetch(results.repo, snapshot, progress, copies=1, reserve_bytes=total_bytes // 10)
             expired = await stage.load(snapshot, progress)

@@ -156,7 +156,8 @@ def _path(name: str) -> str:
 
 
 def _container(said: Any) -> Container:
-    state, host = said["State"], said.get("HostConfig") or {}
+    state = said["State"]
+    host = said.get("HostConfig") or {}
     return Container(
         ContainerState(state["Status"]),
         str(said["Id"]),

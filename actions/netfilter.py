@@ -21,10 +21,17 @@ from enum import IntEnum
 from ipaddress import IPv4Address, IPv6Address
 
 NETLINK_NETFILTER = 12
-SOL_NETLINK, NETLINK_CAP_ACK = 270, 10
+SOL_NETLINK = 270
+NETLINK_CAP_ACK = 10
 SUBSYSTEM = 10
-BATCH_BEGIN, BATCH_END, ERROR = 0x10, 0x11, 0x02
-REQUEST, ACK, EXCLUSIVE, CREATE, APPEND = 0x1, 0x4, 0x200, 0x400, 0x800
+BATCH_BEGIN = 0x10
+BATCH_END = 0x11
+ERROR = 0x02
+REQUEST = 0x1
+ACK = 0x4
+EXCLUSIVE = 0x200
+CREATE = 0x400
+APPEND = 0x800
 NESTED = 0x8000
 FAMILY_INET = 1
 LARGEST_ANSWER = 1 << 16
@@ -142,7 +149,9 @@ def flush_chain(table: str, chain: str) -> Message:
 
 def new_port_set(table: str, name: str) -> Message:
     """Make a set of ports whose elements may expire, unless it is there."""
-    timeouts, port_type, port_size = 0x10, 13, 2
+    timeouts = 0x10
+    port_type = 13
+    port_size = 2
     shape = _u32(3, timeouts) + _u32(4, port_type) + _u32(5, port_size) + _u32(10, 1)
     return Message(Kind.NEW_SET, CREATE, _text(1, table) + _text(2, name) + shape)
 
@@ -297,7 +306,8 @@ class Netfilter:
 
     def close(self) -> None:
         """End the line. What was changed stays."""
-        link, self._link = self._link, None
+        link = self._link
+        self._link = None
         if link is not None:
             link.close()
 

@@ -20,7 +20,8 @@ class UrlRotation:
 
     async def send(self, request: Callable[[str], Awaitable[HttpResponse]]) -> HttpResponse:
         """Call `request` with the current URL. A server error, an exception and the caller's timeout all count as failures."""
-        url, has_failed = self._urls[0], True
+        url = self._urls[0]
+        has_failed = True
         try:
             response = await request(url)
             has_failed = response.status >= SERVER_ERROR

@@ -209,7 +209,9 @@ class App:
     def _build_sentinel_group(self, parts: Parts, spec: GroupSpec) -> SentinelLoop:
         from agent.engines.sentinel.reporter import SentinelReporter  # noqa: PLC0415 - only if there is such a group
 
-        name, node, group = spec.name, parts.node, parts.configuration.groups[spec.name]
+        name = spec.name
+        node = parts.node
+        group = parts.configuration.groups[spec.name]
         routes = build_vips(name, group, node, spec.site_of(node)) if node in group.members else ()
         remembered = PersistentGroupState(parts.folder, name)
         loop = follow_sentinel(parts.configuration, name, node, parts.clock, parts.audit, remembered, hooks_of(group), routes)
@@ -232,7 +234,8 @@ class App:
         coordinator = parts.coordinator if active_site is None else ActiveSiteCoordinator(parts.coordinators, active_site)
         is_member = parts.node in spec.members
         group = parts.configuration.groups[spec.name]
-        kernel, absence = None, ""
+        kernel = None
+        absence = ""
         if is_member:
             on_cut = partial(parts.metrics.service_fenced, spec.name, FenceLayer.KERNEL)
             kernel, absence = kernel_lease_of(parts.configuration, spec, parts.node, parts.clock, on_cut)
@@ -298,7 +301,8 @@ class App:
 
     async def _await_first_renewal(self, loop: GroupLoop, inherited: Instant | None) -> None:
         """Wait until the watchdog, the kernel fence and the VIPs have a deadline that replaces the inherited one."""
-        knowledge, clock = loop.tools.knowledge, loop.tools.clock
+        knowledge = loop.tools.knowledge
+        clock = loop.tools.clock
         if inherited is None:
             return
         limit = inherited.earlier(clock.now().after(FIRST_RENEWAL_S))
@@ -313,7 +317,8 @@ class App:
     async def _drop(self, parts: Parts, cut_short: tuple[JournalEntry, ...]) -> None:
         """What an earlier life left in the journal is not resumed: the core decides anew from what it sees, which finishes or undoes it."""
         for entry in cut_short:
-            begun, last = entry.begun, entry.steps[-1] if entry.steps else "begin"
+            begun = entry.begun
+            last = entry.steps[-1] if entry.steps else "begin"
             sentence = (
                 f"{begun.command} in epoch {begun.epoch} was interrupted at step {last} and is not resumed; the agent re-evaluates the "
                 "state"

@@ -71,7 +71,9 @@ class Groups:
     def busy(self, node: str) -> str:
         """Why a group of the node must not be disturbed now; empty: nothing speaks against it."""
         for name, loop in self._loops.items():
-            decision, view, job = loop.decision, loop.view, self.open_job(name)
+            decision = loop.decision
+            view = loop.view
+            job = self.open_job(name)
             if view is not None and node in view.group.members and job is not None and job.is_disruptive:
                 return f"group {name}: the {job.kind} {job.identity} is running"
             if decision is not None and view is not None and node in view.group.members and decision.situation in CHANGING:
@@ -106,7 +108,8 @@ class Groups:
 
     def open_job(self, group: str) -> JobMarker | None:
         """A job stays in the site in which it began, which may be the standby site by now."""
-        knowledge, view = self._loops[group].tools.knowledge, self._loops[group].view
+        knowledge = self._loops[group].tools.knowledge
+        view = self._loops[group].view
         readings = [knowledge.reading]
         if knowledge.standby_site is not None and view is not None and sites.is_reachable(view, self._clock.now()):
             readings.append(knowledge.standby_site.reading)

@@ -145,7 +145,9 @@ class Services:
                 return True
             await write_result(parts.folder.path, ReloadResult(began_wall_s, tuple(self._refused or error.problems)))
             return False
-        parts.configuration, self._access.tokens, self._refused[:] = fresh.configuration, tokens, ()
+        parts.configuration = fresh.configuration
+        self._access.tokens = tokens
+        self._refused[:] = ()
         for name, loop in parts.groups.items():
             loop.reconfigure(fresh.groups[name])
             await loop.tools.remembered.note_shared(loop.tools.knowledge.group.shared)

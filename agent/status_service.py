@@ -118,7 +118,8 @@ class StatusService:
         """Everything this node has to say, as of now."""
         now = self._clock.now()
         age_s = self._answered_age_s(now)
-        gates, is_cut_off = self.gates(), any(each is not None and each.is_cut_off for each in (self._gates, self.traffic))
+        gates = self.gates()
+        is_cut_off = any(each is not None and each.is_cut_off for each in (self._gates, self.traffic))
         document = StatusDocument(
             version=agent.__version__,
             node=self._node,
@@ -152,7 +153,8 @@ class StatusService:
         return await self._gates.overviews.read(node.name for node in self._gates.others() if node.configured_checks)
 
     async def _own_overview(self) -> NodeOverview:
-        states, now = sorted(self._scheduler.states().items()), self._clock.now()
+        states = sorted(self._scheduler.states().items())
+        now = self._clock.now()
         records = [(self._check(state, now), state.recent, self._history.ring(name)) for name, state in states]
         descriptions = descriptions_of(state for _, state in states)
         return await asyncio.to_thread(node_overview, self._node, self._clock.wall_s(), records, descriptions)
@@ -196,7 +198,8 @@ class StatusService:
         status = build_group_status(view, decision.situation.value, report, rule, decision.outlook.blocking, now)
         blockers = tuple(dict.fromkeys(reason.blocker.value for reason in decision.outlook.reasons))
         members = tuple(self._as_heard(member, now) for member in status.members)
-        waits, restart = sync_wait_status(decision.sync_wait, now), loop.tools.knowledge.restart_wanted
+        waits = sync_wait_status(decision.sync_wait, now)
+        restart = loop.tools.knowledge.restart_wanted
         whole = replace(status, members=members, blockers=blockers, sync_wait=waits, restart_wanted=restart)
         watch = self._watches.setdefault(name, GroupWatch())
         watch.look(view, decision.sync_wait, now, self._clock.wall_s())
@@ -215,7 +218,8 @@ class StatusService:
         return check_report(self._check(state, self._clock.now()), state, day_of(self._history.ring(name), self._clock.wall_s()))
 
     def _check(self, state: CheckState, now: Instant) -> CheckStatus:
-        last, since = state.last, state.since
+        last = state.last
+        since = state.since
         return CheckStatus(
             name=state.name,
             kind=state.scheduled.check.kind,
@@ -262,7 +266,8 @@ class StatusService:
         if loop is None or loop.decision is None or status is None:
             return None
         explanation = build_explanation(group, self._node, loop.decision, loop.tools.knowledge.namesakes(self._clock.now()))
-        errors, writes = tuple((member.name, member.last_error) for member in status.members if member.last_error), status.writes
+        errors = tuple((member.name, member.last_error) for member in status.members if member.last_error)
+        writes = status.writes
         refused = f"{writes.node}: {writes.sentence}" if writes is not None and writes.cause else ""
         return replace(explanation, last_errors=errors, warnings=status.warnings, writes_refused=refused)
 

@@ -117,7 +117,8 @@ db-name:
         super().__init__(level, options, f"the name {options.name}")
 
     async def _ask(self, progress: Progress) -> Result:
-        options, servers = self.options, await self._servers()
+        options = self.options
+        servers = await self._servers()
         expected_kinds = {dns.rdatatype.AAAA if ":" in address else dns.rdatatype.A for address in options.expect}
         kinds = sorted(expected_kinds or {dns.rdatatype.A, dns.rdatatype.AAAA})
         failures: list[Failure] = []

@@ -116,12 +116,14 @@ web:
         return conclude(findings, joined(findings), facts)
 
     def _findings(self, facts: HttpFacts, timeout_s: float) -> Iterator[Finding]:
-        options, is_deep = self.options, self._is_deep
+        options = self.options
+        is_deep = self._is_deep
         slow_after_s = timeout_s / 2 if is_deep and options.slow_after is None else options.slow_after
         if slow_after_s is not None and facts.took_s > slow_after_s:
             yield degraded(Cause.SLOW_RESPONSE, f"the response took {facts.took_s * 1000:.0f} ms (slow_after: {slow_after_s * 1000:g} ms)")
         if is_deep and options.verify and facts.certificate_expires_wall_s is not None:
-            left_s, limit_s = facts.certificate_expires_wall_s - time(), options.degraded_before_expiry
+            left_s = facts.certificate_expires_wall_s - time()
+            limit_s = options.degraded_before_expiry
             if left_s < limit_s:
                 words = f"its certificate expires in {time_left(left_s)} (degraded_before_expiry: {time_left(limit_s)})"
                 yield degraded(Cause.CERTIFICATE_EXPIRES_SOON, words)

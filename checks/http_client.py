@@ -152,7 +152,9 @@ class HttpSession:
         """A long page of which only the lines that begin so are kept. Raises ProbeFailed(LOCAL) when it is longer than PAGE_LIMIT_BYTES."""
         self.progress.enter(f"requesting {path or self.url}")
         began_s = self.progress.elapsed_s
-        kept, rest, read_bytes = bytearray(), b"", 0
+        kept = bytearray()
+        rest = b""
+        read_bytes = 0
         async with self.session.get(f"{self.url}{path}", allow_redirects=False) as response:
             self.progress.awaits = ""
             async for block in response.content.iter_chunked(_LINE_LIMIT_BYTES):

@@ -33,8 +33,12 @@ class HttpRequest:
 
     def __init__(self, client: HttpClient, method: str, url: str, headers: Mapping[str, str]) -> None:
         parsed = URL(url)
-        self._client, self._name, self._method = client, client.name, method
-        self._host, self._port, self._is_tls = parsed.raw_host or "", parsed.port or 0, parsed.scheme == "https"
+        self._client = client
+        self._name = client.name
+        self._method = method
+        self._host = parsed.raw_host or ""
+        self._port = parsed.port or 0
+        self._is_tls = parsed.scheme == "https"
         self._is_address = is_address(self._host)
         self._bytes = _encode(method, parsed, headers)
 
@@ -75,7 +79,8 @@ class HttpRequest:
 
     async def _connect(self, context: ssl.SSLContext | None, progress: Progress) -> tuple[asyncio.Transport, ResponseHandler]:
         """Connect to the first address that accepts the connection and completes the TLS handshake."""
-        loop, server_name = asyncio.get_running_loop(), None if context is None else self._host.rstrip(".")
+        loop = asyncio.get_running_loop()
+        server_name = None if context is None else self._host.rstrip(".")
         remaining = [_address_info(address, self._port) for address in await self._addresses(progress)]
         while True:
             try:

@@ -178,7 +178,8 @@ class Progress:
 
     def enter(self, step: str, *, ours: Reason | None = None) -> None:
         """A new step begins; `ours`: a deadline that passes in it is our fault, for this reason."""
-        self.step, self.ours = step, ours
+        self.step = step
+        self.ours = ours
         self.log.add(f"{self.elapsed_s:.3f} s: {step}")
 
     @property

@@ -156,16 +156,19 @@ shared-files:
         return self._judge(said, facts).result(facts)
 
     def _judge(self, said: dict[str, object], facts: StorageFacts | None) -> Finding:
-        options, error = self.options, clean(str(said.get("error", "no response")))
+        options = self.options
+        error = clean(str(said.get("error", "no response")))
         if facts is None:
             return unhealthy(Cause.FILE_SYSTEM_ERROR, f"cannot access {options.path}: {error}")
         if options.mounted and not said["mounted"]:
             return unhealthy(Cause.NOT_MOUNTED, f"nothing is mounted at {options.path}; if it is an ordinary directory, set mounted: false")
         least = min(facts.room_percent, facts.inodes_percent)
-        full, almost_full = Cause.DISK_FULL, Cause.DISK_ALMOST_FULL
+        full = Cause.DISK_FULL
+        almost_full = Cause.DISK_ALMOST_FULL
         if facts.inodes_percent < facts.room_percent and facts.inodes_percent <= options.degraded_below_percent:
             sentence = f"{options.path} has {least:.0f}% of its inodes free"
-            full, almost_full = Cause.INODES_EXHAUSTED, Cause.INODES_ALMOST_EXHAUSTED
+            full = Cause.INODES_EXHAUSTED
+            almost_full = Cause.INODES_ALMOST_EXHAUSTED
         elif facts.free_bytes == 0:
             sentence = f"{options.path} is full, with 0 B free"
         else:
@@ -182,7 +185,8 @@ shared-files:
 
 def _facts(said: dict[str, object]) -> StorageFacts | None:
     """None if the file system could not be accessed."""
-    blocks, inodes = said.get("blocks"), said.get("inodes")
+    blocks = said.get("blocks")
+    inodes = said.get("inodes")
     if not isinstance(blocks, list) or not isinstance(inodes, list):
         return None
     free, total, block_bytes = blocks

@@ -92,7 +92,8 @@ exporter:
             return _of_all(tuple(line.split()[0] for line in output.splitlines() if line.strip()))
         found = (await _show(progress, SHOWN, unit))[0]
         restarts = int(found.get("NRestarts") or 0)
-        before, self._restarts = self._restarts, restarts
+        before = self._restarts
+        self._restarts = restarts
         finding = judge(unit, self.level, found, 0 if before is None else restarts - before)
         instances = [name for name in found.get("ConsistsOf", "").split() if name.startswith(f"{unit.removesuffix('.service')}@")]
         if finding.status is Status.HEALTHY and found.get("SubState") == "exited" and instances:

@@ -13,7 +13,8 @@ from checks.base import CheckOptions
 from checks.findings import Cause
 from checks.network import Failure, ProbeFailed, Reason
 
-EXPIRED, OTHER_NAMES = 10, 62
+EXPIRED = 10
+OTHER_NAMES = 62
 """OpenSSL's numbers: the certificate is over; it is good, but not for this name."""
 DAY_S = 86400.0
 _CLIENT_REJECTED = re.compile(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED)")

@@ -26,7 +26,8 @@ NODE_ADDRESS = "127.0.0.1"
 """Nobody is sent there: each service has an address of its own."""
 TAG = "quorate"
 """Tells its instances from others of a service with the same name: the prepared query sends clients to these alone."""
-EPOCH, LEADER = "quorate-epoch", "quorate-node"
+EPOCH = "quorate-epoch"
+LEADER = "quorate-node"
 """Keys of the meta data."""
 CONFLICT = 409
 

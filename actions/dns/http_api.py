@@ -54,12 +54,14 @@ class HttpApi:
         from agent.toolkit.http_session import open_session  # noqa: PLC0415 - the same
 
         headers = {**self._headers(), **({} if body is None else {"Content-Type": "application/json"})}
-        target, text = f"{path}{'?' if query else ''}{urlencode(query or {})}", "" if body is None else json.dumps(body)
+        target = f"{path}{'?' if query else ''}{urlencode(query or {})}"
+        text = "" if body is None else json.dumps(body)
         session = self._session = self._session or open_session()
         answer = await self._urls.send(
             lambda url: ask(session, self.name, Request(method, f"{url}{target}", text, tls=self._tls), headers, ASK_WITHIN_S)
         )
-        status, retry_after = answer.status, answer.headers.get("Retry-After", "")
+        status = answer.status
+        retry_after = answer.headers.get("Retry-After", "")
         if status == TOO_MANY:
             wait_s = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else WAIT_S
             raise AskedToWait(f"{self.name} is rate limiting requests and asks for a delay of {wait_s:g} s", wait_s)

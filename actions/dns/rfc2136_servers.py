@@ -95,7 +95,8 @@ class ZoneServers:
         return {place: records for place, records in zip(places, found, strict=True) if records is not None}
 
     async def _read_one(self, server: tuple[str, int], place: Place) -> Records | None:
-        name, kind = dns.name.from_text(place.name), dns.rdatatype.from_text(place.type)
+        name = dns.name.from_text(place.name)
+        kind = dns.rdatatype.from_text(place.type)
         answer = await self._ask(server, name, kind)
         if answer.rcode() not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN) or not answer.flags & dns.flags.AA:
             raise ActionError(f"{server[0]} gave no authoritative answer for {self._options.zone} ({dns.rcode.to_text(answer.rcode())})")
@@ -163,7 +164,8 @@ def _adds_alias(change: Change) -> bool:
 
 def _put(update: dns.update.UpdateMessage, change: Change) -> None:
     """Add one replacement. Only the epoch's record is compared, because the other answers may have come from a wildcard."""
-    name, kind = dns.name.from_text(change.place.name), change.place.type
+    name = dns.name.from_text(change.place.name)
+    kind = change.place.type
     if kind is RecordType.TXT and change.before is not None:
         update.present(name, kind.value, *as_written(kind, change.before))
     elif kind is RecordType.TXT:

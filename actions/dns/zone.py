@@ -139,7 +139,8 @@ class DnsEndpoint(LeaderEndpoint[ZonedOptionsT]):
 
     def _wanted(self, leader: Leader) -> dict[Place, Records | None]:
         """The record sets that lead clients to this leader. None means that the set must not exist."""
-        addresses, ttl = addresses_of(self._options, leader), self._options.ttl
+        addresses = addresses_of(self._options, leader)
+        ttl = self._options.ttl
         wanted: dict[Place, Records | None] = {
             Place(name, kind): Records(values, ttl) if values else None
             for name in self._options.full_names

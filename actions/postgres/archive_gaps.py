@@ -173,7 +173,8 @@ class _Audit:
 
 def send_again(data_dir: Path, names: Iterable[str]) -> tuple[str, ...]:
     """Make a primary's archiver send these files, and return those that it does not have. The archive must accept duplicates."""
-    absent, is_changed = [], False
+    absent = []
+    is_changed = False
     try:
         for name in names:
             if not (data_dir / "pg_wal" / name).is_file():

@@ -50,8 +50,10 @@ def bypasses_lock(archive_command: str) -> bool:
 
 async def relay(stanza: Stanza, failed: str) -> None:
     """Send the primary's waiting files until the archiver can get past the file `failed`. Raises ActionError."""
-    config, data_dir = await stanza.read_config(), stanza.instance.data_dir
-    options, numbers = config.options("archive-push"), config.repository_numbers("archive-push")
+    config = await stanza.read_config()
+    data_dir = stanza.instance.data_dir
+    options = config.options("archive-push")
+    numbers = config.repository_numbers("archive-push")
     if len(numbers) < 2 or options.get("archive-async") != "y":
         return
     stored: dict[int, set[str]] = {number: set() for number in numbers}
@@ -96,7 +98,8 @@ def _restart_archiving(data_dir: Path, failed: str) -> None:
 
 async def _keep_sending(stanza: Stanza, config: Config, number: int, stored: set[str]) -> None:
     """Send the waiting files to one repository in order, and note them in `stored`. One that does not answer never gets the lock."""
-    logged, is_listed = "", False
+    logged = ""
+    is_listed = False
     while True:
         try:
             repository = await stanza.info(number)

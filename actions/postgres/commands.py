@@ -65,11 +65,13 @@ async def run_words(
     said: Tail | None = None,
 ) -> Finished:
     """The same for any program, as the server's user."""
-    environment, said = environment or program_environment(None), said or Tail(KEPT_BYTES)
+    environment = environment or program_environment(None)
+    said = said or Tail(KEPT_BYTES)
     try:
         code = await run_to_end(command, environment, timeout_s, said, umask=0o077, **_rights(instance.os_user))
     except TimeoutError:  # an OSError, too: it goes first
-        last, program = said.text[-200:].strip(), Path(command[0]).name
+        last = said.text[-200:].strip()
+        program = Path(command[0]).name
         raise ActionTimeout(f"{program} was killed after the timeout of {timeout_s:g} s{': ' if last else ''}{last}") from None
     except OSError as error:
         raise ActionError(f"cannot run {command[0]}: {error.strerror}") from error

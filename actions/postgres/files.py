@@ -343,7 +343,8 @@ def complete_first_segment(data_dir: Path, reached_lsn: int = 0) -> None:
 
     `reached_lsn`: where this instance has come to; beyond the switch nothing is missing.
     """
-    wal, timeline = data_dir / "pg_wal", newest_timeline(data_dir)
+    wal = data_dir / "pg_wal"
+    timeline = newest_timeline(data_dir)
     history = read_history(data_dir, timeline)
     segments = [name for name in _names(wal) if _SEGMENT.match(name) and name.startswith(f"{timeline:08X}")]
     if len(segments) != 1 or not history or reached_lsn > history[-1][1]:  # with a second one the first is whole
@@ -362,7 +363,8 @@ def _fill(path: Path, source: Path, length: int) -> None:
         missing = []
         for start in range(0, length, PIECE):
             size = min(PIECE, length - start)
-            wanted, there = old.read(size), new.read(size)
+            wanted = old.read(size)
+            there = new.read(size)
             if wanted != there:
                 if not _is_unwritten(there, wanted):
                     return

@@ -31,7 +31,8 @@ def leaves_its_file(data_dir: Path, timeline: int, switch_lsn: int) -> bool:
         path = _segment(data_dir, timeline, switch_lsn)
         with path.open("rb") as file:
             size, page_size = map(int, _FILE.unpack(file.read(_PAGE.size + _FILE.size)[_PAGE.size :])[1:])
-            begin, last_page = switch_lsn % size, size - page_size
+            begin = switch_lsn % size
+            last_page = size - page_size
             if begin % page_size == 0:
                 begin += _PAGE.size if begin else _PAGE.size + _FILE.size
             file.seek(begin)
@@ -48,7 +49,9 @@ def leaves_its_file(data_dir: Path, timeline: int, switch_lsn: int) -> bool:
 def begin_timeline(data_dir: Path, parent: int, switch_lsn: int, child: int) -> None:
     """Give `child` its first file, from its parent's. The server has to be down, and to have come to `switch_lsn`."""
     old = _segment(data_dir, parent, switch_lsn)
-    size, draft = old.stat().st_size, old.with_name("xlogtemp.quorate")  # a start removes what begins like this
+    # a start removes what begins like this
+    size = old.stat().st_size
+    draft = old.with_name("xlogtemp.quorate")
     draft.unlink(missing_ok=True)
     with created(draft, data_dir.stat()) as file:
         with old.open("rb") as source:

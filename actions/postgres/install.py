@@ -25,7 +25,8 @@ _MOVING = threading.Lock()
 
 def require_room(instance: PostgresInstance, restored_bytes: int, *, is_staging_here: bool) -> None:
     """Raises ActionError unless this member can take restored data and keep its own."""
-    data_dir, parent = instance.data_dir, instance.data_dir.parent
+    data_dir = instance.data_dir
+    parent = instance.data_dir.parent
     if not replaced_data.is_possible(data_dir):
         raise ActionError(f"cannot keep the present data, because the agent may not create directories in {parent}")
     if places.has_tablespaces(data_dir):
@@ -43,12 +44,15 @@ def require_room(instance: PostgresInstance, restored_bytes: int, *, is_staging_
 
 def hand_over(instance: PostgresInstance, staged: Path) -> Path:
     """Move a staged data directory to where a base backup would have been written, and return that. It can be repeated."""
-    data_dir, staging, done = instance.data_dir, rejoin.staging_folder(instance.data_dir), staged.with_name(HANDED_OVER)
+    data_dir = instance.data_dir
+    staging = rejoin.staging_folder(instance.data_dir)
+    done = staged.with_name(HANDED_OVER)
     if not done.exists():
         rejoin.make_staging(data_dir, instance.owner_uid).rmdir()  # it creates a missing data directory, and removes an earlier copy
         files.write_durably(done, b"")
     move(staged, staging)
-    wal, own = staging / places.WAL, places.place_of(data_dir, places.WAL)
+    wal = staging / places.WAL
+    own = places.place_of(data_dir, places.WAL)
     if own is not None and not wal.is_symlink():
         fresh = places.fresh_place(own, instance.node)
         if wal.exists():

@@ -21,7 +21,8 @@ SLOT_PREFIX = "quorate_"
 STREAM_PREFIX = "quorate/"
 """Of the name that a member's receiver bears at its upstream, and that commits wait for."""
 MAX_NAME_BYTES = 63
-ADMIN, REPLICATOR = Login("postgres"), Login("replicator")
+ADMIN = Login("postgres")
+REPLICATOR = Login("replicator")
 
 
 @dataclass(frozen=True, slots=True)

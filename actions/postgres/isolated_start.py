@@ -49,7 +49,8 @@ class StartIsolated(Start):
         self._to_archive: frozenset[str] = frozenset()
 
     async def _apply(self, guard: Guard) -> Process:
-        instance, data_dir = self.instance, self.instance.data_dir
+        instance = self.instance
+        data_dir = self.instance.data_dir
         if self._finishes:
             await self._refuse_unfinished_restore()
         if await self._must_stop():

@@ -62,7 +62,8 @@ def end_keeping(data_dir: Path) -> None:
 def copy_own_files(source: Path, target: Path) -> None:
     """Copy the member's own files that stand in `source`; a link (to a place outside) is copied as a link."""
     for name in own_files(source):
-        path, copy = source / name, target / name
+        path = source / name
+        copy = target / name
         with contextlib.suppress(FileNotFoundError):
             for folder in reversed([path.parent, *path.parent.parents]):
                 if folder.is_relative_to(source) and folder != source and not (target / folder.relative_to(source)).is_dir():

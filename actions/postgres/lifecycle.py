@@ -216,7 +216,8 @@ class Start(PostgresAction[Process]):
 
     async def _start_server(self, more: Mapping[str, str]) -> Finished:
         """By pg_ctl, which waits until it answers. An archive that hangs meanwhile is left out."""
-        instance, settings = self.instance, {**self._options, **({} if self._has_archive else NO_ARCHIVE), **more}
+        instance = self.instance
+        settings = {**self._options, **({} if self._has_archive else NO_ARCHIVE), **more}
         options = [f"-c {name}={value}" for name, value in settings.items()]
         options += [] if instance.config_file is None else [f"-c config_file='{_shell_safe(instance.config_file)}'"]
         wait_s = max(1, round(min(self.timeout_s, self._stuck_s) if self._is_stuck else self.timeout_s))

@@ -24,8 +24,10 @@ _LINE = re.compile(r"^\s*([A-Za-z_]+)\s*=?\s*'((?:[^'\\]|''|\\.)*)'")
 
 def own_files(data_dir: Path) -> tuple[str, ...]:
     """Their paths below the directory, sorted; those that are usual, whether they are there or not."""
-    root, found = data_dir.resolve(), dict.fromkeys(USUAL)
-    waiting, read = [root / ROOT], set()
+    root = data_dir.resolve()
+    found = dict.fromkeys(USUAL)
+    waiting = [root / ROOT]
+    read = set()
     while waiting and len(found) < MOST_FILES:
         file = waiting.pop()
         if file in read:

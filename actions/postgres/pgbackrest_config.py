@@ -105,7 +105,8 @@ class Config:
             yield f"{self.path} sets pg1-host, but pg1 must be this member's own server; renumber the servers", ()
 
     def _repository_problems(self, version: tuple[int, ...]) -> Iterator[Problem]:
-        options, numbers = self.options("backup"), self.repository_numbers()
+        options = self.options("backup")
+        numbers = self.repository_numbers()
         if other := [command for command in _REPOSITORY_COMMANDS if self._locations(command) != self._locations("backup")]:
             yield f"{self.path} gives {other[0]} other repositories than backup; define them in [global] or [{self.stanza}]", ()
         for number in numbers:

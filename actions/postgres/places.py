@@ -18,7 +18,8 @@ OURS = "quorate-"
 
 def fresh_place(place: Path, node: str) -> Path:
     """Where a copy's files go that belong in `place`: not where this member has them now, nor where another one of this host may."""
-    one, other = f"{OURS}{node}-1", f"{OURS}{node}-2"
+    one = f"{OURS}{node}-1"
+    other = f"{OURS}{node}-2"
     if place.name in (one, other):
         return place.with_name(other if place.name == one else one)
     return place / one

@@ -54,7 +54,8 @@ def remove_stale_locks(data_dir: Path, socket_dir: Path, port: int) -> None:
     reaped yet. It also refuses an empty lock, which a server killed in its first instants leaves. The shared memory of the dead is found
     again by the directory's inode, so nothing is lost with the file.
     """
-    lock, socket_lock = data_dir / "postmaster.pid", socket_dir / f".s.PGSQL.{port}.lock"
+    lock = data_dir / "postmaster.pid"
+    socket_lock = socket_dir / f".s.PGSQL.{port}.lock"
     if processes_of(data_dir):
         return
     if _is_empty(socket_lock) or _lines(socket_lock)[1:2] == [os.fsencode(data_dir.resolve())]:

@@ -87,7 +87,8 @@ async def needs_more_wal(instance: PostgresInstance) -> bool:
 
 async def _had_a_large_transaction(instance: PostgresInstance, facts: OfflineFacts) -> bool:
     """Whether the last checkpoint could not name all that was open."""
-    begin, end = max(facts.redo_lsn, facts.checkpoint_lsn - NEAR), facts.checkpoint_lsn
+    begin = max(facts.redo_lsn, facts.checkpoint_lsn - NEAR)
+    end = facts.checkpoint_lsn
     if begin == end:  # a shutdown's: nothing was open
         return False
     done = await local_wal.dump(instance, facts.checkpoint_timeline, begin, "-e", format_lsn(end), "-r", "Standby")

@@ -185,7 +185,9 @@ class Rewind(_Rejoin):
             raise ActionError(f"cannot read the timeline of the last checkpoint on {self.upstream.node}: {words_of(error)}") from None
 
     async def _rewind(self) -> None:
-        instance, data_dir, said = self.instance, self.instance.data_dir, self._begin("rewinding")
+        instance = self.instance
+        data_dir = self.instance.data_dir
+        said = self._begin("rewinding")
         source = f"--source-server={instance.remote_conninfo(self.upstream, self._login, instance.database)}"
         arguments = ["-D", str(data_dir), source, "--no-ensure-shutdown", "--progress"]
         try:
@@ -295,7 +297,8 @@ class Copy(_Rejoin):
 
         Raises ActionError when the upstream must be asked and cannot be, or when both have their files in one folder of one host.
         """
-        instance, data_dir = self.instance, self.instance.data_dir
+        instance = self.instance
+        data_dir = self.instance.data_dir
         wal = places.place_of(data_dir, places.WAL)
         try:
             async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication, UPSTREAM_S) as source:
@@ -314,7 +317,8 @@ class Copy(_Rejoin):
 
     async def _find_room(self, *, may_discard: bool = False) -> bool:
         """Whether the old data is to be deleted first. Raises ActionError if the copy does not fit. Removes an earlier attempt."""
-        instance, data_dir = self.instance, self.instance.data_dir
+        instance = self.instance
+        data_dir = self.instance.data_dir
         needed = await self._size_bytes() + SPARE_BYTES
         await asyncio.to_thread(shutil.rmtree, staging_folder(data_dir), ignore_errors=True)
         place = backup_place(data_dir)

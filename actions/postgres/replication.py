@@ -358,7 +358,8 @@ class Follow(PostgresAction[None]):
 
     async def _look_at_replay(self) -> None:
         """What it finds here or in an archive brings this one nearer, up to where the upstream was at first. Raises ReinitRequired."""
-        before, self._replayed = self._replayed, (await read_recovery_status(self.session)).replayed_lsn
+        before = self._replayed
+        self._replayed = (await read_recovery_status(self.session)).replayed_lsn
         self._vain_nudges = 0 if self._replayed > before else self._vain_nudges + 1
         if before < self._replayed <= self._upstream_lsn or await replay_is_delayed(self.session):
             self.goes_on()
@@ -386,7 +387,8 @@ class Follow(PostgresAction[None]):
             self._calm_polls = 0
             return Receiver.ABSENT
         flushed = 0 if rows[0][2] is None else parse_lsn(str(rows[0][2]))
-        moved, self._flushed = 0 < self._flushed < flushed, flushed
+        moved = 0 < self._flushed < flushed
+        self._flushed = flushed
         is_calm = rows[0][3] == "WalReceiverMain" and int(rows[0][1] or 0) >= self._timeline
         self._calm_polls += is_calm
         return Receiver.STREAMS if moved or (is_calm and (rows[0][4] or self._calm_polls >= CALM_POLLS)) else Receiver.BUSY
@@ -410,7 +412,8 @@ async def sends_wal_from(connection: psycopg.AsyncConnection[TupleRow], timeline
 
     psycopg speaks no streaming replication, so the question goes through libpq itself. The connection is of no use afterwards.
     """
-    wire, command = connection.pgconn, f"START_REPLICATION PHYSICAL {format_lsn(lsn)} TIMELINE {timeline}"
+    wire = connection.pgconn
+    command = f"START_REPLICATION PHYSICAL {format_lsn(lsn)} TIMELINE {timeline}"
     wire.send_query(command.encode())
     with contextlib.suppress(TimeoutError):  # neither WAL nor a word against it: it waits to have some
         async with asyncio.timeout(FIRST_WAL_S):

@@ -48,7 +48,8 @@ def choose_history(backups: Sequence[Backup], archived: Mapping[str, float], his
 
     After a failover, the old timeline ends where the new one begins. Anything else may come from a test restore, so it is not guessed.
     """
-    size, newest = segment_bytes_of(backups), max(histories, key=lambda history: history.timeline)
+    size = segment_bytes_of(backups)
+    newest = max(histories, key=lambda history: history.timeline)
     ends = {history.timeline: max(name for name in archived if _is_segment_of(name, history.timeline)) for history in histories}
     forks = dict(newest.ancestors)
     has_ended = all(own in forks and segment_number(end, size) < forks[own] // size for own, end in ends.items() if own != newest.timeline)
@@ -60,7 +61,8 @@ def choose_history(backups: Sequence[Backup], archived: Mapping[str, float], his
 
 def candidate_timelines(backups: Sequence[Backup], archived: Mapping[str, float]) -> tuple[int, ...]:
     """The timelines whose histories `choose_history` needs: from the newest backup's on, and earlier ones that have continued."""
-    timelines, size = timelines_in(archived), segment_bytes_of(backups)
+    timelines = timelines_in(archived)
+    size = segment_bytes_of(backups)
     earlier = (own for own, later in pairwise(timelines) if own < backups[-1].timeline and _has_continued(archived, own, later, size))
     return (*earlier, *(own for own in timelines if own >= backups[-1].timeline))
 
@@ -114,7 +116,8 @@ def most_complete(sources: Sequence[tuple[Source, History]]) -> Source:
 
 
 def _newest_source(repository: int, backups: Sequence[Backup], archived: Mapping[str, float], history: History, target: Target) -> Source:
-    found, size = coverage(backups, archived, history), segment_bytes_of(backups)
+    found = coverage(backups, archived, history)
+    size = segment_bytes_of(backups)
     if not found.backups:
         raise ActionError(f"no backup with its WAL belongs to the history of timeline {history.timeline}")
     if target.wall_s is not None:

@@ -101,7 +101,8 @@ async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Sourc
 
 def _refuse_earlier_cluster(repository: Repository, search: Search) -> None:
     """A time between the upgrade and the first backup after it is refused here too, since nothing can restore it."""
-    wall_s, first_wall_s = search.target.wall_s, min((backup.ended_wall_s for backup in repository.backups), default=math.inf)
+    wall_s = search.target.wall_s
+    first_wall_s = min((backup.ended_wall_s for backup in repository.backups), default=math.inf)
     for earlier in reversed(repository.earlier_backups):
         is_named = earlier.backup.label in (search.label, search.target.backup)
         if is_named or (wall_s is not None and earlier.backup.ended_wall_s <= wall_s < first_wall_s):

@@ -58,7 +58,8 @@ def parse_target(text: str) -> Target:
     text = text.strip()
     kind, _, value = text.partition(":")
     if _LABEL.fullmatch(text) or _LSN.fullmatch(text):
-        kind, value = "lsn" if "/" in text else "backup", text
+        kind = "lsn" if "/" in text else "backup"
+        value = text
     if kind == "backup":
         if not _LABEL.fullmatch(value):
             raise _expected("a label from `quorate backup list`, such as backup:20270103-010002F", text)

@@ -92,7 +92,8 @@ class PostgresSession:
 
     async def drop(self) -> None:
         """Close the connection; the next question opens a new one."""
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             await connection.close()
 

@@ -125,11 +125,14 @@ async def startup_has_taken(instance: PostgresInstance, session: PostgresSession
     """
     startup, _ = await _where(session, "startup")
     signal_member(startup, instance.data_dir, signal.SIGHUP)
-    replayed, turns, naps = await _replayed(session), 0, nap(startup) or 0
+    replayed = await _replayed(session)
+    turns = 0
+    naps = nap(startup) or 0
     for polls in itertools.count():
         asleep = await _sleeps_in(session, "startup", STARTUP_IDLE, DELAYED)
         now = await _replayed(session)
-        turns, replayed = turns + (now > replayed), now
+        turns = turns + (now > replayed)
+        replayed = now
         woke_twice = await _sleeps_in(session, "startup", "RecoveryPause") and (nap(startup) or 0) >= naps + 2
         receiver, _ = await _where(session, "walreceiver")
         if receiver == 0 and (asleep or turns >= 2 or woke_twice):
@@ -148,7 +151,8 @@ async def replay_is_at_the_end(instance: PostgresInstance, session: PostgresSess
 
     A receiver is started only after that; on a busy upstream the startup process is never idle again.
     """
-    progress, end = ReplayProgress(session, goes_on), ReplayEnd(instance, session)
+    progress = ReplayProgress(session, goes_on)
+    end = ReplayEnd(instance, session)
     while not await end.is_reached() and not (await _where(session, "walreceiver"))[0]:
         await progress.look()
         await asyncio.sleep(POLL_S)
@@ -159,7 +163,8 @@ async def has_replayed_all(instance: PostgresInstance, session: PostgresSession,
 
     Between two sleeps the startup process asks the archive, too: `polls` says for how long that is waited for.
     """
-    end, replayed = ReplayEnd(instance, session), await _replayed(session)
+    end = ReplayEnd(instance, session)
+    replayed = await _replayed(session)
     for poll in range(max(polls, GRACE_POLLS)):
         if await end.is_reached():
             return True
@@ -233,9 +238,11 @@ class ReplayProgress:
 
     async def look(self) -> None:
         """Once at each poll."""
-        before, replayed = self._replayed, await _replayed(self._session)
+        before = self._replayed
+        replayed = await _replayed(self._session)
         if replayed > before:
-            self._replayed, self._stuck_polls = replayed, 0
+            self._replayed = replayed
+            self._stuck_polls = 0
             if before >= 0:  # the first look tells of no progress
                 self._goes_on()
             return

@@ -379,7 +379,8 @@ class Stage:
                 return replayed
             restored = _RESTORED.findall("\n".join(await asyncio.to_thread(last_lines, self.instance.log_file)))
             if restored and source is not None:
-                first, current = source.backup.start_lsn // source.segment_bytes, segment_number(restored[-1], source.segment_bytes)
+                first = source.backup.start_lsn // source.segment_bytes
+                current = segment_number(restored[-1], source.segment_bytes)
                 fraction = (current - first) / max(1, source.last_segment + 1 - first)
                 self._supervision.progress(f"replaying WAL segment {restored[-1]}", max(0.0, min(1.0, fraction)))
             await asyncio.sleep(POLL_S)
@@ -420,7 +421,8 @@ class Stage:
             await session.drop()
 
     def _error(self) -> ActionError:
-        cause, lines = start_error(self.instance), last_lines(self.instance.log_file)
+        cause = start_error(self.instance)
+        lines = last_lines(self.instance.log_file)
         if "before consistent recovery point" in cause:
             return TargetBeforeBackup("the target is before the end of the backup. Choose a later time")
         if "recovery ended before configured recovery target" in cause:
@@ -434,7 +436,9 @@ class Stage:
 
     async def _watched(self, work: Awaitable[T]) -> T:
         """End the work if it fills the disk or stalls, or if the caller's check raises."""
-        task, logged_bytes, silent_s = asyncio.ensure_future(work), 0, 0.0
+        task = asyncio.ensure_future(work)
+        logged_bytes = 0
+        silent_s = 0.0
         try:
             while not (await asyncio.wait({task}, timeout=WATCH_S))[0]:
                 self._supervision.check()

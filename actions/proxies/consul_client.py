@@ -98,7 +98,8 @@ class ConsulClient:
     async def _ask(self, method: str, path: str, body: object) -> HttpResponse:
         from actions.http_exchange import Request, exchange  # noqa: PLC0415 - validating a configuration must not import aiohttp
 
-        options, text = self._options, "" if body is None else json.dumps(body)
+        options = self._options
+        text = "" if body is None else json.dumps(body)
 
         async def send(url: str) -> HttpResponse:
             self._name = f"Consul at {url}"

@@ -151,7 +151,8 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
         return str(self._options.include or self._options.prepared).replace("{node}", leader.node)
 
     async def _bearings(self, console: Console, leader: Leader) -> DatabaseTargets:
-        wanted, port = self._options.databases, port_of(leader, self._options.port)
+        wanted = self._options.databases
+        port = port_of(leader, self._options.port)
         addresses = await addresses_of(leader.address, console.timeout_s)
         known = {str(row["name"]): row for row in await console.ask("SHOW DATABASES")}
         astray = {name: "no server" for name in wanted if name not in known}

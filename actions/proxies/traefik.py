@@ -97,7 +97,8 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
     def __init__(self, options: TraefikConsulOptions) -> None:
         super().__init__(options)
         self._client = ConsulClient(options)
-        section, service = _section(options.protocol), options.service
+        section = _section(options.protocol)
+        service = options.service
         self._folder = f"{options.root}/{section}/services/{service}/"
         self._epoch_key = f"{options.epoch_root}/{options.root}/{section}/{service}"
 

@@ -70,7 +70,8 @@ class Catalog:
     def rival(self, lineage: str) -> Entry | None:
         """The newest snapshot of another group, unless it is a day older than this group's newest."""
         own = self.restorable(lineage)
-        since_wall_s, identities = (own[-1].snapshot.wall_s - DAY_S if own else -math.inf), {each.snapshot.identity for each in own}
+        since_wall_s = own[-1].snapshot.wall_s - DAY_S if own else -math.inf
+        identities = {each.snapshot.identity for each in own}
         others = (each for each in reversed(self.snapshots) if each.snapshot.identity not in identities)
         return next((each for each in others if each.snapshot.wall_s > since_wall_s), None)
 
@@ -80,7 +81,8 @@ class Catalog:
 
     def continuation(self, restored: Entry, members: frozenset[str], new_lineage: str, now_wall_s: float) -> Entry | None:
         """The entry with which these members continue from a restored snapshot. None if this is the repository of an unrelated group."""
-        here, own = self.copy_of(restored.snapshot), self.lineage_naming(members)
+        here = self.copy_of(restored.snapshot)
+        own = self.lineage_naming(members)
         parent = self.lineage_of(restored.members) if here is None else here.lineage
         if own is not None and (here is None or here in self.restorable(own)):
             return self.restore_entry(members, own, now_wall_s)

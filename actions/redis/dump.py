@@ -35,7 +35,8 @@ async def dump(instance: RedisInstance, tls: Tls | None, file: Path) -> Snapshot
     needed_bytes = int((await local_info(instance))["used_memory"]) + RESERVE_BYTES
     await asyncio.to_thread(file.unlink, missing_ok=True)
     await asyncio.to_thread(require_space, file.parent, needed_bytes, "a snapshot")
-    output, password = Tail(programs.OUTPUT_BYTES), instance.local.login.password
+    output = Tail(programs.OUTPUT_BYTES)
+    password = instance.local.login.password
     command = (client, *_connection(instance, tls), "--rdb", str(file))
     if await programs.run(instance, command, COPY_S, output, {} if password is None else {"REDISCLI_AUTH": password}) != 0:
         raise ActionError(f"cannot copy the data of Redis on {instance.node}: {clean(programs.last_line(output))}")

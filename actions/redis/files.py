@@ -32,10 +32,13 @@ DATA = {"dbfilename": "dump.rdb", "appenddirname": "appendonlydir"}
 HALF = re.compile(r"temp-(\d+(\.\d+)?\.rdb|rewriteaof-(bg-)?\d+\.aof)")
 """What Redis calls a save, a copy or a rewritten append-only file until it is whole."""
 KEPT_BRANCHES = 32
-LEADER, STANDBY = "leader", "standby"
+LEADER = "leader"
+STANDBY = "standby"
 REPLICAOF = frozenset({"replicaof", "slaveof"})
 MOST_BYTES = 1 << 22
-_SEALING, _NOTING_ROLE, _NOTING_LINE = threading.Lock(), threading.Lock(), threading.Lock()
+_SEALING = threading.Lock()
+_NOTING_ROLE = threading.Lock()
+_NOTING_LINE = threading.Lock()
 """One writer of each file at a time, in the order they came. A promotion and the reader of facts write from threads of their own, and
 where a disk hangs, the thread outlives the action that ran out of time."""
 

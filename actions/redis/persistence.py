@@ -30,7 +30,8 @@ class Persistence:
 
 def persistence_of(instance: RedisInstance) -> Persistence:
     """Raises ActionError. Blocks."""
-    values, lines = {**NAMES, "appendonly": "no"}, []
+    values = {**NAMES, "appendonly": "no"}
+    lines = []
     for name, value, line in _directives(instance.config_file, instance.data_dir, []):
         values[name] = value
         if name in FORMAT:

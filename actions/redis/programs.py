@@ -52,7 +52,8 @@ async def run(
     stdin: int = asyncio.subprocess.DEVNULL,
 ) -> int:
     """The exit code. Raises ActionError."""
-    name, variables = Path(command[0]).name, {"PATH": os.environ.get("PATH", os.defpath), **(environment or {})}
+    name = Path(command[0]).name
+    variables = {"PATH": os.environ.get("PATH", os.defpath), **(environment or {})}
     try:
         rights = await asyncio.to_thread(rights_of, instance)
         return await run_to_end(command, variables, timeout_s, output, umask=0o077, stdin=stdin, **rights)

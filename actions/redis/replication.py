@@ -242,7 +242,8 @@ class Promote(RedisAction[Line]):
             raise ActionError(f"cannot promote Redis: the server that responds is not the one running in {self.instance.data_dir}")
         if info["loading"] != "0" or (info["master_host"], int(info["master_port"])) != NOBODY:
             raise ActionError("cannot promote Redis: it is still replicating or loading its dataset")
-        needed, lag_s = self.instance.min_replicas, self.instance.min_replicas_max_lag_s
+        needed = self.instance.min_replicas
+        lag_s = self.instance.min_replicas_max_lag_s
         own_fence = () if needed is None else ("min-replicas-to-write", needed, "min-replicas-max-lag", lag_s)
         await session.do("CONFIG", "SET", *own_fence, "repl-backlog-ttl", 0)
         if info["aof_enabled"] == "0" and not await setting(session, "save"):  # it would come back with the data of before, as if of now
@@ -262,7 +263,8 @@ class Promote(RedisAction[Line]):
         known = {each.replication_id: each.timeline for each in await asyncio.to_thread(files.read_history, instance.data_dir)}
         parent = known.get(parent_id, 0)
         if not parent and (date := await asyncio.to_thread(last_date, instance.config_file, instance.data_dir)) is not None:
-            parent, end = date.timeline, date.offset
+            parent = date.timeline
+            end = date.offset
         line = Line("", self._timeline, parent, max(1, end))
         await publish(session, line)
         return line

@@ -57,7 +57,8 @@ class RedisSession:
 
     async def _answer(self, command: str) -> RedisReply:
         line = (await self._reader.readuntil(b"\r\n"))[:-2].decode("utf-8", "replace")
-        kind, rest = line[:1], line[1:]
+        kind = line[:1]
+        rest = line[1:]
         if kind == "-":
             raise RedisRefused(f"{self._name} rejected {command}: {rest}", rest.partition(" ")[0])
         if kind == "+":

@@ -45,7 +45,8 @@ class Stage:
     """One staged copy. All its state is in `directory`, so another process can continue with it. Methods raise ActionError."""
 
     def __init__(self, restic: Restic, directory: Path) -> None:
-        self._restic, self._instance = restic, restic.instance
+        self._restic = restic
+        self._instance = restic.instance
         self.directory = directory
         self.socket = directory / "redis.sock"
         self.finished = directory / "finished"
@@ -81,7 +82,8 @@ class Stage:
             return info["loading"] == "0"
 
         info = await self._wait(is_loaded, "load the snapshot")
-        loaded, expired = int(info["rdb_last_load_keys_loaded"]), int(info["rdb_last_load_keys_expired"])
+        loaded = int(info["rdb_last_load_keys_loaded"])
+        expired = int(info["rdb_last_load_keys_expired"])
         if loaded + expired != snapshot.keys:
             raise ActionError(f"snapshot {snapshot.label} has {loaded + expired} keys, but had {snapshot.keys} when it was taken")
         return expired
@@ -100,7 +102,8 @@ class Stage:
         await asyncio.to_thread(move, self._data, self.finished)
 
     async def stop(self) -> None:
-        server, self._server = self._server, None
+        server = self._server
+        self._server = None
         if server is not None:
             server.cancel()
             await asyncio.gather(server, return_exceptions=True)

@@ -70,7 +70,8 @@ class NetlinkVip:
     async def renew(self, lifetime: Lifetime) -> bool:
         """Give the address that stands a new lifetime; False: it does not stand here, and nothing was done. Raises ActionError."""
         async with conversation() as kernel:
-            link, standings = await _link(self.vip, kernel), await kernel.standings()
+            link = await _link(self.vip, kernel)
+            standings = await kernel.standings()
             if not any(standing.index == link.index and standing.interface == self.vip.address for standing in standings):
                 return False
             async with _in_time(self.vip, kernel, lifetime):

@@ -13,7 +13,8 @@ from actions.vip.address import Vip
 from actions.vip.external import ExternalVip
 from actions.vip.options import ExecVipOptions
 
-HERE, ELSEWHERE = 0, 1
+HERE = 0
+ELSEWHERE = 1
 """What `check` says by its exit code."""
 LOOK_S = 0.1
 """A check that is quick has its say at once, each second; what a slow one says counts from the next look on."""
@@ -65,7 +66,8 @@ class ExecVip(ExternalVip):
             )
 
     async def _look(self) -> bool:
-        check, options = f"{self.name}: check {self._options.check[0]}", self._options
+        check = f"{self.name}: check {self._options.check[0]}"
+        options = self._options
         ended = await run_command(check, options.check, self._environment, options.timeout)
         if ended.code not in (HERE, ELSEWHERE):
             raise ended_badly(check, ended)

@@ -32,7 +32,8 @@ class KeepalivedVip(ExternalVip):
 
     async def is_here(self) -> bool:
         """File and address agree on it. Where they do not, that is told: a leader then asks anew, and everybody else forbids it anew."""
-        value, does_stand = (await self._file.read()).strip(), await self._netlink.points_here()
+        value = (await self._file.read()).strip()
+        does_stand = await self._netlink.points_here()
         if value == str(self._options.leader if does_stand else self._options.others):
             return does_stand
         where = "is assigned to this host" if does_stand else "is not assigned to this host"

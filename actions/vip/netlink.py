@@ -186,7 +186,8 @@ _NOWHERE = {4: ip_address(0), 6: IPv6Address(0)}
 def _key(route: Route) -> dict[str, object]:
     """What the kernel knows it by."""
     priority = {"priority": route.metric} if route.metric else {}
-    to, family = str(route.to), _FAMILIES[route.to.version]
+    to = str(route.to)
+    family = _FAMILIES[route.to.version]
     return {"family": family, "dst": to, "gateway": str(route.via), "table": route.table, "proto": _OUR_ROUTES, **priority}
 
 
@@ -195,7 +196,8 @@ def _route(message: dict[str, object]) -> Route:
     attribute = message.get_attr  # type: ignore[attr-defined]  # a pyroute2 message is a dict with more to it
     version = 4 if message["family"] == AF_INET else 6
     to = ip_network(f"{attribute('RTA_DST') or _NOWHERE[version]}/{message['dst_len']}")
-    source, via = attribute("RTA_PREFSRC"), attribute("RTA_GATEWAY")
+    source = attribute("RTA_PREFSRC")
+    via = attribute("RTA_GATEWAY")
     return Route(
         index=attribute("RTA_OIF"),
         to=to,

@@ -20,7 +20,8 @@ _UNKNOWN = b"\x00" * 6
 _NOBODY = b"\x00" * 4
 _ARP = struct.Struct("!HHBBH6s4s6s4s")
 _ETHERNET_IPV4 = (1, 0x0800, 6, 4)
-_REQUEST, _REPLY = 1, 2
+_REQUEST = 1
+_REPLY = 2
 _ICMPV6 = 58
 _HOP_LIMIT = 255
 """Only neighbours may speak of neighbours: a router would have lowered it."""

@@ -81,7 +81,8 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
             return ProxyState()
 
     async def update(self, weights: Weights) -> None:
-        options, (text, answer) = self._options, self._text(weights)
+        options = self._options
+        (text, answer) = self._text(weights)
         before = await read_own(self._file)
         if before != text:
             await self._file.write(text)

@@ -41,7 +41,8 @@ class PostgresServer:
 
     async def _log_in(self) -> Connection:
         """The name is resolved here, because psycopg would use the event loop's threads for it."""
-        host, problem = self.parameters.get("hostaddr") or self.parameters["host"], ""
+        host = self.parameters.get("hostaddr") or self.parameters["host"]
+        problem = ""
         for address in [""] if host.startswith(("/", "@")) else await addresses_of(host):
             conninfo = make_conninfo("", **{**self.parameters, "hostaddr": address})
             try:

@@ -61,7 +61,8 @@ def setup(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: NodeO
 
     configuration = load_configuration(config)
     _refuse_unconfigured(configuration, group)
-    here, members = own_node(configuration, node), configuration.groups[group].members
+    here = own_node(configuration, node)
+    members = configuration.groups[group].members
     if here not in members:
         raise UsageError(f"{here} is not a member of {group}; run this command on each of {', '.join(members)}")
     try:

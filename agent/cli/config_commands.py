@@ -97,7 +97,8 @@ def _report_sites(file: Path, configuration: Configuration, *, asks_consul: bool
     from agent.configuration import site_loss  # noqa: PLC0415 - only for a file that has sites
 
     servers = asyncio.run(_consul_servers(configuration)) if asks_consul and not consul_sites(configuration) else ()
-    hosts, what = servers or site_loss.configured_servers(configuration), "Consul servers" if servers else "URLs of Consul"
+    hosts = servers or site_loss.configured_servers(configuration)
+    what = "Consul servers" if servers else "URLs of Consul"
     for caution in (*site_loss.site_cautions(configuration), *site_loss.server_cautions(configuration, hosts, what)):
         note(f"{file}: warning: {caution}")
     for line in site_loss.site_losses(configuration, hosts):

@@ -34,7 +34,8 @@ def files(
 
     Example: quorate files config/systemd --to /etc/systemd/system
     """
-    known, wanted = shipped.paths_below(shipped.directory()), PurePosixPath(name)
+    known = shipped.paths_below(shipped.directory())
+    wanted = PurePosixPath(name)
     chosen = [path for path in known if path.is_relative_to(wanted)]
     if not chosen:
         raise UsageError(f"quorate has no file or directory {name}; to list them, run: quorate files")

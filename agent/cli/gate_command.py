@@ -25,7 +25,8 @@ if TYPE_CHECKING:
 POLL_S = 1.0
 STILL_S = 60.0
 """A line is printed after this long without a change, because CI systems end a silent job."""
-GATE, UNREACHABLE = "", "unreachable"
+GATE = ""
+UNREACHABLE = "unreachable"
 """The gate's own key among the states of its needs, and its state while no agent answers."""
 CLOSED = 503
 EXIT_CODES = {"open": 0, "closed": 1, "unknown": 3}
@@ -49,7 +50,8 @@ def gate(
 
     Example: quorate gate ha --wait 75m && terragrunt apply
     """
-    wait_s, configuration = _seconds(wait), asked.configuration()
+    wait_s = _seconds(wait)
+    configuration = asked.configuration()
     refuse_unknown("gate", name, configuration.gates)
     client = asked.client(configuration)
     found = _ask(client, name) if wait_s is None else _wait(client, name, wait_s)

@@ -161,7 +161,8 @@ def _report(draft: Draft) -> None:
 def _ask(draft: Draft, wishes: InitOptions) -> InitOptions:
     """What no file and no server knows. An empty answer: nothing more."""
     say(f"Detected group {', '.join(draft.groups())} with the nodes {', '.join(draft.nodes())}.")
-    members, witnesses = list(wishes.members), list(wishes.witnesses)
+    members = list(wishes.members)
+    witnesses = list(wishes.witnesses)
     for question, answers in (
         ("Add a database host (NAME=ADDRESS; empty to continue)", members),
         ("Add a witness, which only votes (NAME=ADDRESS; empty to continue)", witnesses),
@@ -199,7 +200,8 @@ def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
     from agent.setup.page import page  # noqa: PLC0415 - the same
     from agent.setup.whole_files import owned_by, put_file, put_whole  # noqa: PLC0415 - the same
 
-    text, folder = page(draft.keys), output.absolute().parent
+    text = page(draft.keys)
+    folder = output.absolute().parent
     made = [path for path in (folder, output) if not path.exists()]
     for name, secret in draft.secrets.items():
         path = folder / name

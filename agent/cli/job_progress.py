@@ -126,10 +126,13 @@ def follow(
 
 class _Follower:
     def __init__(self, client: ApiClient, job: JobStatus, after_event: int) -> None:
-        self._client, self.job, self._clock = client, job, SystemClock()
+        self._client = client
+        self.job = job
+        self._clock = SystemClock()
         self._path = f"/api/v1/jobs/{job.identity}"
         self._heard = self._printed = self._clock.now()
-        self._event, self._line = after_event, ""
+        self._event = after_event
+        self._line = ""
 
     def follow(self, answer: Callable[[JobStatus], bool | None] | None) -> JobStatus:
         while True:

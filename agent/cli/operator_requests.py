@@ -80,7 +80,9 @@ def follow_intent(
     """Poll until the request has ended, and print each change after `label`. None after an interrupt. Raises NobodyAnswered."""
     from agent.coordination.intents import StoredIntent  # noqa: PLC0415 - slow; only when a command runs
 
-    shown, silence, clock = "", "", SystemClock()
+    shown = ""
+    silence = ""
+    clock = SystemClock()
     end = clock.now().after(WAIT_S)
     while not has_passed(end, clock.now()):
         if interrupted():

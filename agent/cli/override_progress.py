@@ -86,7 +86,11 @@ class OrderWatch:
     """Polls one order and its group, and prints each change after `label`."""
 
     def __init__(self, client: ApiClient, group: str, order: OrderStatus, interrupted: Callable[[], bool], label: str = "") -> None:
-        self._client, self._group, self._order, self._interrupted, self._label = client, group, order, interrupted, label
+        self._client = client
+        self._group = group
+        self._order = order
+        self._interrupted = interrupted
+        self._label = label
         self._path = f"/api/v1/groups/{group}/orders/{order.identity}"
         self._see = f"See: quorate status {group}"
         self._clock = SystemClock()
@@ -136,7 +140,8 @@ class OrderWatch:
 
     def _is_promotion_over(self, status: GroupStatus) -> bool:
         """Also if the new primary runs, but rejects or blocks writes."""
-        order, writes = self._order, status.writes
+        order = self._order
+        writes = status.writes
         if status.epoch is None or status.epoch < order.epoch or writes is None:
             return False
         if status.leader != order.node:

@@ -174,7 +174,8 @@ def try_message(
     from agent.remediation.intake import calls_in_turns  # noqa: PLC0415
     from agent.toolkit.clock import SystemClock  # noqa: PLC0415
 
-    configuration, message = load_configuration(config), _message(file)
+    configuration = load_configuration(config)
+    message = _message(file)
     firing = [alert.labels for alert in message.alerts if alert.is_firing]
     calls = asyncio.run(calls_in_turns(SystemClock(), remediation_specs(configuration), places_of(configuration), firing))
     if message.is_cut:

@@ -117,7 +117,8 @@ def _different(replayed: dict[str, Replayed]) -> int:
 def _as_json(file: str, replayed: Replayed) -> dict[str, object]:
     from agent.toolkit.codec import to_json  # noqa: PLC0415 - slow; only when a command runs
 
-    record, decision = replayed.record, replayed.decision
+    record = replayed.record
+    decision = replayed.decision
     return {
         "file": file,
         "wall_s": record.wall_s,

@@ -87,8 +87,10 @@ def _require_absent(file: Path) -> None:
 
 
 def _download(client: ApiClient, job: JobStatus, draft: Path, file: Path) -> None:
-    clock, digest = SystemClock(), hashlib.sha256()
-    size_bytes, printed = int(str(job.results["size_bytes"])), clock.now()
+    clock = SystemClock()
+    digest = hashlib.sha256()
+    size_bytes = int(str(job.results["size_bytes"]))
+    printed = clock.now()
     try:
         with draft.open("wb") as output:
             while output.tell() < size_bytes and (part := _part(client, job, output.tell())):

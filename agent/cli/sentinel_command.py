@@ -16,7 +16,8 @@ from agent.cli.errors import NobodyAnswered, Refused
 from agent.cli.options import load_configuration, note, own_node, say
 from agent.toolkit.errors import UsageError
 
-AGAIN, NEVER_AGAIN = 1, 2
+AGAIN = 1
+NEVER_AGAIN = 2
 RECONFIG_WORDS = 7
 EVENT_WORDS = 2
 

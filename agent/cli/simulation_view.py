@@ -27,7 +27,9 @@ from agent.toolkit import codec
 from agent.toolkit.codec import Json
 from agent.toolkit.errors import UsageError
 
-OK, NO, INTERRUPTED = 0, 1, 130
+OK = 0
+NO = 1
+INTERRUPTED = 130
 LAST_LINES = 40
 STYLES = {Tone.FAULT: "yellow", Tone.GOOD: "green", Tone.BAD: "red", Tone.PLAIN: ""}
 BAR_WIDTH = 40

@@ -29,7 +29,8 @@ class SiteDrill:
         """For the groups that `quorate switchover --site` would move. Raises UsageError."""
         from agent.configuration.site_choice import groups_for_site  # noqa: PLC0415 - slow; only when a command runs
 
-        configuration, parameters = asked.configuration(), {**parameters, "site": site}
+        configuration = asked.configuration()
+        parameters = {**parameters, "site": site}
         names = groups_for_site(configuration, site, group)
         return cls(
             site, tuple(JobCommand(client_for(asked, configuration, name), name, "site-drill", parameters) for name in names), asked.output

@@ -93,7 +93,8 @@ def move_to_site(request: SiteRequest, given: Confirmation, asked: Asked) -> Non
 
 def _plan_all(configuration: Configuration, request: SiteRequest, client: ApiClient) -> list[Move]:
     groups = groups_for_site(configuration, request.site, request.group)
-    there, down = nodes_named(configuration, (request.site,)), nodes_named(configuration, request.assume_down)
+    there = nodes_named(configuration, (request.site,))
+    down = nodes_named(configuration, request.assume_down)
     if there <= down:
         raise UsageError(f"site {request.site} cannot be both promoted and assumed down")
     nearest_first = replace(client, addresses=tuple(sorted(client.addresses, key=lambda address: address[0] not in there)))
@@ -110,13 +111,15 @@ def _plan_all(configuration: Configuration, request: SiteRequest, client: ApiCli
 def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient, group: str) -> Move:
     """The agents that are assumed down are not asked."""
     nodes = {*configuration.groups[group].members, *configuration.groups[group].witnesses}
-    there, down = nodes_named(configuration, (request.site,)), nodes_named(configuration, request.assume_down) & nodes
+    there = nodes_named(configuration, (request.site,))
+    down = nodes_named(configuration, request.assume_down) & nodes
     client = client.among(nodes - down)
     arguments = Arguments("recover" if request.kind == SWITCHOVER else request.kind, None, tuple(sorted(down)))
     planner, plan = plan_order(client, group, arguments, request.site)
     client = client.preferring(planner)
     status = client.read(GroupStatus, f"/api/v1/groups/{group}")
-    move, primary = Move(group, client, planner, replace(arguments, node=plan.node)), running_primary(status)
+    move = Move(group, client, planner, replace(arguments, node=plan.node))
+    primary = running_primary(status)
     has_one_consul = not consul_sites(configuration)
     if primary in there and (plan.refusal or request.kind == SWITCHOVER):
         return replace(move, result=Result("skipped", f"{primary} in site {request.site} is already the leader", OK))

@@ -78,7 +78,8 @@ def _show_status(client: ApiClient, group: str | None, output: Output, *, watch:
         return
     from agent.cli.status_view import render  # noqa: PLC0415 - rich is slow; only for tables
 
-    screen, histories = console(), _histories_of_paused(client.only(document.node), document, group)
+    screen = console()
+    histories = _histories_of_paused(client.only(document.node), document, group)
     if watch:
         screen.clear()
     screen.print(render(document, group, columns=screen.width, details=details, histories=histories))

@@ -15,7 +15,8 @@ POSTGRES_KEYS = ("read_from", "clone")
 def backup_problems(configuration: Configuration) -> Iterator[Problem]:
     stanzas: dict[tuple[object, ...], str] = {}
     for name, group in configuration.groups.items():
-        backups, base = group.backups, ("groups", name, "backups")
+        backups = group.backups
+        base = ("groups", name, "backups")
         if backups is None:
             continue
         if group.engine not in TOOL_KEYS:

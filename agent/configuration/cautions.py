@@ -124,7 +124,8 @@ def device_cautions(configuration: Configuration) -> Iterator[str]:
                 or node.watchdog.timeout <= longest_s(group.lease)
             ):
                 continue
-            given, most = format_duration(node.watchdog.timeout), format_duration(longest_s(group.lease))
+            given = format_duration(node.watchdog.timeout)
+            most = format_duration(longest_s(group.lease))
             yield (
                 f"node {name}: watchdog.timeout {given} exceeds the lease margin of group {group_name} (ttl + fence_budget - renew = "
                 f"{most}), so another member may be promoted before this host is reset"

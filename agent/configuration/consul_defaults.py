@@ -46,7 +46,8 @@ def with_consul_defaults(values: Entry, environment: Mapping[str, str], site: st
 def _inherit(entry: Entry, consuls: list[ConsulConnection], url: Tree, *, has_token: bool = False) -> None:
     """The first of `consuls` is the node's own."""
     if "url" not in entry:
-        entry["url"], own = url, consuls[0]
+        entry["url"] = url
+        own = consuls[0]
         if not has_token:
             token = None if own.token is None or own.token_file is not None else own.token.get_secret_value()
             _default(entry, token=token, token_file=own.token_file)

@@ -24,7 +24,8 @@ def judge_drills(configuration: Configuration, document: Document) -> Iterator[P
     """The drills that could never run as they are configured."""
     gates = document.names("gates")
     for name, group in configuration.groups.items():
-        drills, base = group.drills, ("groups", name, "drills")
+        drills = group.drills
+        base = ("groups", name, "drills")
         if drills is None:
             continue
         if drills.only_while is not None and drills.only_while not in gates:

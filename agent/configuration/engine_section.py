@@ -59,7 +59,8 @@ def merged_section(group: Group, node: str, name: str, spots: Mapping[Path, Spot
     section = group.section()
     whole = section.others if section else {}
     own = group.members[node].others
-    at_group, at_member = ("groups", name, group.engine), ("groups", name, "members", node)
+    at_group = ("groups", name, group.engine)
+    at_member = ("groups", name, "members", node)
     given = Section(spots, ("merged",), tuple(Member.model_fields), merged_from=(at_member, at_group))
     merged = validate(INSTANCES[group.engine], {**whole, **own}, given)
 

@@ -59,7 +59,8 @@ class OptionsOf:
 
 def _by_name(model: type[BaseModel]) -> CoreSchema:
     """The model as a part that has its name in the schema; pydantic alone would dissolve it where it stands."""
-    schema, name = TypeAdapter(model).core_schema, f"{model.__module__}.{model.__name__}:0"
+    schema = TypeAdapter(model).core_schema
+    name = f"{model.__module__}.{model.__name__}:0"
     if schema["type"] == "definitions":
         return schema
     return core_schema.definitions_schema(core_schema.definition_reference_schema(name), [{**schema, "ref": name}])
@@ -71,7 +72,8 @@ def _provider(value: object) -> str:
         raise PydanticKnownError("model_attributes_type")
     if CHOOSER not in value:
         raise PydanticKnownError("union_tag_not_found", {"discriminator": repr(CHOOSER)})
-    chosen, known = str(value[CHOOSER]), known_kinds(Folder.DNS)
+    chosen = str(value[CHOOSER])
+    known = known_kinds(Folder.DNS)
     if chosen not in known:
         tags = ", ".join(map(repr, known))
         raise PydanticKnownError("union_tag_invalid", {"discriminator": repr(CHOOSER), "tag": chosen, "expected_tags": tags})

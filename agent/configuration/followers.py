@@ -105,7 +105,8 @@ def _sites_of_members(configuration: Configuration, group: Group) -> list[str]:
 
 
 def _site(at: Path, group: Group, options: object, configuration: Configuration) -> Iterator[Problem]:
-    site, sites = getattr(options, "site", None), _sites_of_members(configuration, group)
+    site = getattr(options, "site", None)
+    sites = _sites_of_members(configuration, group)
     if site is not None and group.sites is None:
         yield Problem((*at, "site"), NEEDS_SITES)
     elif site not in (None, *sites):

@@ -22,7 +22,8 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
     """The group as the core reads it. Raises UsageError for an unknown group, naming the nearest."""
     if group_name not in configuration.groups:
         raise UsageError(f"unknown group {group_name}{nearest(group_name, configuration.groups) or _list(configuration.groups)}")
-    group, absence = configuration.groups[group_name], failsafe_absence(configuration, group_name)
+    group = configuration.groups[group_name]
+    absence = failsafe_absence(configuration, group_name)
     spec = GroupSpec(
         name=group_name,
         engine=group.engine,

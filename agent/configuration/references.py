@@ -141,7 +141,8 @@ def _checks(configuration: Configuration, document: Document, *, skip_plugins: b
 
 def _requires(configuration: Configuration, checks: tuple[str, ...]) -> Iterator[Problem]:
     required = {name: entry.requires for name, entry in configuration.checks.items()}
-    known, hints = frozenset(checks), 0
+    known = frozenset(checks)
+    hints = 0
     for name, wanted in required.items():
         for place, other in enumerate(wanted):
             if other not in known:
@@ -226,7 +227,8 @@ def _fences(base: Path, group: Group, nodes: Mapping[str, Node]) -> Iterator[Pro
 
 def _limits(base: Path, group: Group) -> Iterator[Problem]:
     """The relations of the time limits; they judge values of the same section, so a mistake in one of them voids the judgement."""
-    lease, at = group.lease, (*base, "lease")
+    lease = group.lease
+    at = (*base, "lease")
     ttl = format_duration(lease.ttl)
     if lease.ttl < SHORTEST_TTL_S:
         yield Problem((*at, "ttl"), f"expected at least {format_duration(SHORTEST_TTL_S)}, not {ttl}", (at,))
@@ -277,7 +279,8 @@ def _engines(configuration: Configuration, document: Document) -> Iterator[Probl
 
 def _judged(configuration: Configuration, document: Document, path: Path, node: str, instance: Instance) -> Iterator[Problem]:
     """What a member's section says of other parts of the file: its checks, and whose acknowledgement counts."""
-    group, at = configuration.groups[str(path[1])], path[:2]
+    group = configuration.groups[str(path[1])]
+    at = path[:2]
     known = document.names("checks")
     for name in instance.judged_by:
         entry = configuration.checks.get(name)

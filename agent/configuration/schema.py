@@ -85,7 +85,9 @@ def schema() -> Schema:
 
 def _add_engines(definitions: Schema) -> None:
     """Each engine's section has its own keys. A member may override any of them: those of its group's engine, as `config check` says."""
-    section, group, member = definitions.pop("EngineSection"), definitions["Group"], definitions["Member"]
+    section = definitions.pop("EngineSection")
+    group = definitions["Group"]
+    member = definitions["Member"]
     keys: Schema = {}
     for engine, model in INSTANCES.items():
         name = f"engine_{engine}"

@@ -21,7 +21,8 @@ def shown(configuration: Configuration) -> Shown:
     """A tree of plain values with the file's own keys. Each member shows its whole engine section, so the group's own is left out."""
     tree = _dump(configuration)
     tree["checks"] = {name: _check(entry, configuration.defaults) for name, entry in configuration.checks.items()}
-    consul, has_two_consuls = configuration.coordination.consul, bool(consul_sites(configuration))
+    consul = configuration.coordination.consul
+    has_two_consuls = bool(consul_sites(configuration))
     tree["groups"] = {name: _group(group, has_two_consuls=has_two_consuls) for name, group in configuration.groups.items()}
     if consul is not None and consul.sites:
         tree["coordination"] = {"consul": {"sites": {site: _dump(consul.in_site(site)) for site in consul.sites}}}

@@ -29,7 +29,8 @@ def groups_for_site(configuration: Configuration, site: str, group: str | None =
 
 def nodes_named(configuration: Configuration, names: Collection[str]) -> set[str]:
     """The nodes with these names or in these sites. Raises UsageError for an unknown name."""
-    sites, nodes = _sites(configuration), sorted(configuration.nodes)
+    sites = _sites(configuration)
+    nodes = sorted(configuration.nodes)
     for name in names:
         if name not in (*sites, *nodes):
             known = f"sites: {', '.join(sites)}; nodes: {', '.join(nodes)}"

@@ -59,7 +59,8 @@ def _vital_to_consul(configuration: Configuration, hosts: Sequence[str]) -> dict
 
 def site_losses(configuration: Configuration, servers: Sequence[str]) -> Iterator[str]:
     """A heading for each site, and under it a line for each group. `servers`: the hosts of Consul's servers."""
-    groups, vital = _spanning(configuration), _vital_to_consul(configuration, servers)
+    groups = _spanning(configuration)
+    vital = _vital_to_consul(configuration, servers)
     for site in sorted({site for group in groups for site in _sites(group)}):
         yield f"If site {site} is lost:"
         for group in groups:

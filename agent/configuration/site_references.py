@@ -98,7 +98,8 @@ def _two_consuls(consul: Consul) -> Iterator[Problem]:
 def _nodes_in_two_sites(configuration: Configuration, two: tuple[str, ...]) -> Iterator[Problem]:
     """A site that no node has is taken for the typing error, instead of every node that has the intended name."""
     used = {node.site for node in configuration.nodes.values() if node.site is not None}
-    unused, strange = [site for site in two if site not in used], sorted(used - set(two))
+    unused = [site for site in two if site not in used]
+    strange = sorted(used - set(two))
     is_misspelt = len(unused) == len(strange) == 1 and sum(node.site in strange for node in configuration.nodes.values()) > 1
     for site in unused if is_misspelt or not strange else ():
         hint = nearest(site, strange) or "; set the key site of its nodes"
@@ -124,7 +125,8 @@ def _without_sites(base: Path, group: Group, configuration: Configuration) -> It
 
 def _with_two_consuls(base: Path, group: Group, configuration: Configuration, two: tuple[str, ...]) -> Iterator[Problem]:
     assert group.sites is not None
-    at, first = (*base, "sites"), group.sites.first
+    at = (*base, "sites")
+    first = group.sites.first
     if first is None:
         yield Problem(at, f"the key first is required; set it to the site that has the primary now, {' or '.join(two)}")
     elif first not in two and not any(node.site == first for node in configuration.nodes.values()):

@@ -32,7 +32,8 @@ _LISTS = frozenset({"tuple_type", "list_type"})
 
 def meant(fault: ErrorDetails, value: Tree) -> Meant:
     """What `value` says where `fault` was found; None: nobody can tell."""
-    kind, context = fault["type"], fault.get("ctx", {})
+    kind = fault["type"]
+    context = fault.get("ctx", {})
     if kind in _SECTIONS:
         return {} if value is None else None
     if kind == "dict_type":

@@ -194,7 +194,8 @@ def _services(configuration: Configuration, node: str) -> Iterator[str]:
         instance = instance_of(group, node) if node in group.members else None
         if not isinstance(instance, (Postgres, Redis)):
             continue
-        place, folder = f"groups.{name}.{group.engine}", instance.bin_dir
+        place = f"groups.{name}.{group.engine}"
+        folder = instance.bin_dir
         programs = POSTGRES_PROGRAMS if isinstance(instance, Postgres) else (Path(program_in(folder, instance.control)).name,)
         if missing := [program for program in programs if shutil.which(program, path=folder and str(folder)) is None]:
             found = sorted(str(home) for pattern in POSTGRES_HOMES for home in Path("/").glob(pattern)) if "pg_ctl" in missing else []
@@ -206,7 +207,8 @@ def _services(configuration: Configuration, node: str) -> Iterator[str]:
                 f"{place}: {instance.data_dir} is owned by {owner}. The agent and the watchdog must run as {owner}, unless os_user is set"
             )
         elif isinstance(instance, Postgres) and instance.os_user is None and not os.access(instance.data_dir.parent, os.W_OK | os.X_OK):
-            own, above = _own_name(), instance.data_dir.parent
+            own = _own_name()
+            above = instance.data_dir.parent
             yield (
                 f"{place}.data_dir: user {own} cannot write to {above}, where the server log, the password file and files saved by a "
                 f"rewind are kept. Run `chown {own} {above}` as root, or move the data to a subdirectory such as "

@@ -72,7 +72,8 @@ def _proxy(base: Path, split: Split) -> Iterator[Problem]:
     if len(split.proxies) != 1:
         yield Problem(base, f"expected exactly one of the keys {', '.join(kinds)}", tuple((*base, kind) for kind in kinds))
     for kind, options in split.proxies.items():
-        path, given = (*base, kind, options.sides_key), getattr(options, options.sides_key)
+        path = (*base, kind, options.sides_key)
+        given = getattr(options, options.sides_key)
         if given.keys() != split.sides.keys() and len(split.sides) == 2:
             yield Problem(path, f"expected one entry for each of the sides {' and '.join(split.sides)}", (path, (*base, "sides")))
         names = Counter(name for each in given.values() for name in ((each,) if isinstance(each, str) else each))
@@ -82,7 +83,8 @@ def _proxy(base: Path, split: Split) -> Iterator[Problem]:
 
 
 def _rollout(base: Path, split: Split) -> Iterator[Problem]:
-    rollout, grounds = split.rollout, ((*base, "counts"), (*base, "balance"), (*base, "rollout"))
+    rollout = split.rollout
+    grounds = ((*base, "counts"), (*base, "balance"), (*base, "rollout"))
     if rollout.patience <= rollout.hold:
         sentence = f"patience ({format_duration(rollout.patience)}) must be longer than hold ({format_duration(rollout.hold)})"
         yield Problem((*base, "rollout"), sentence)

@@ -93,7 +93,8 @@ def place_of(tree: Tree, loc: tuple[str | int, ...]) -> Path:
         inside = isinstance(tree, dict) and step in tree
         inside |= isinstance(tree, list) and isinstance(step, int) and step < len(tree)
         if inside:
-            tree, path = _at(tree, (step,)), (*path, step)
+            tree = _at(tree, (step,))
+            path = (*path, step)
     return path
 
 
@@ -114,14 +115,17 @@ def _is_at_fault(path: Path, problems: tuple[Problem, ...] | None) -> bool:
 
 def _mend(tree: dict[str, Tree], faults: list[ErrorDetails], mended: dict[Path, Tree]) -> bool:
     """Write what is plain in the spelling that the model wants, each place once: `mended` keeps what stood there. Whether anything was."""
-    before, places = len(mended), [place_of(tree, fault["loc"]) for fault in faults]
+    before = len(mended)
+    places = [place_of(tree, fault["loc"]) for fault in faults]
     for fault, place in zip(faults, places, strict=True):
-        path, value = place, _at(tree, place)
+        path = place
+        value = _at(tree, place)
         is_one_of_many = isinstance(value, str) and fault["type"] == "tuple_type" and places.count(place) > 1  # `fence: atuo` is no list
         other = None if is_one_of_many else meant(fault, value)
         if fault["type"] == "union_tag_invalid" and isinstance(value, dict):
             key, other = chosen(fault, value) or ("", None)
-            path, value = (*path, key), value.get(key)
+            path = (*path, key)
+            value = value.get(key)
         if other is not None and path and path not in mended:
             mended[path] = value
             _put(tree, path, other)

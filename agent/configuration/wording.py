@@ -73,7 +73,9 @@ def sentence_of(fault: ErrorDetails, path: Path, written: str | None, value: Tre
 
     `written`: the scalar as in the file, if it is one; `value`: what became of it, which is never shown.
     """
-    kind, context, shown = fault["type"], fault.get("ctx", {}), quoted(path, written)
+    kind = fault["type"]
+    context = fault.get("ctx", {})
+    shown = quoted(path, written)
     if fault["loc"] and fault["loc"][-1] == "[key]":
         return _NAME_WANTED + _as_a_name(str(path[-1]) if path else "")
     if kind == "extra_forbidden":

@@ -99,7 +99,8 @@ def hear(before: Mapping[str, ReceivedHealthReport] | None, snapshot: Snapshot, 
     """The bulletin of each node after one more reading; `before` None: it is the first one. What comes late says nothing."""
     heard = {}
     for key, entry in snapshot.entries.items():
-        node, bulletin = key.removeprefix(FOLDER), decode(NodeHealthReport, entry.value)
+        node = key.removeprefix(FOLDER)
+        bulletin = decode(NodeHealthReport, entry.value)
         if bulletin is None:
             continue
         known = None if before is None else before.get(node)

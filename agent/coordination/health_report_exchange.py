@@ -70,7 +70,10 @@ class HealthReportExchange:
 
     async def stop(self) -> None:
         """Fall silent; the others notice by themselves."""
-        tasks, self._tasks, self._heard, self.is_cut_off = self._tasks, (), None, False
+        tasks = self._tasks
+        self._tasks = ()
+        self._heard = None
+        self.is_cut_off = False
         for task in tasks:
             task.cancel()
         if tasks:
@@ -101,7 +104,8 @@ class HealthReportExchange:
         await self._coordinator.transact((Operation(Verb.SET, bulletin_key(self._node), value=value),), TELL_S)
 
     async def _listen(self) -> None:
-        trouble, index = RepeatedWarning("checks.not_heard", "", self._clock), 0
+        trouble = RepeatedWarning("checks.not_heard", "", self._clock)
+        index = 0
         while True:
             try:
                 ask = self._coordinator.read(FOLDER, WAIT_S) if self._heard is None else self._coordinator.wait(FOLDER, index, WAIT_S)
@@ -114,7 +118,8 @@ class HealthReportExchange:
                 await asyncio.sleep(TRY_AGAIN_S)
                 continue
             before = self._lives()
-            index, self._heard = snapshot.index, hear(self._heard, snapshot, self._clock.now())
+            index = snapshot.index
+            self._heard = hear(self._heard, snapshot, self._clock.now())
             self._listens.set()
             if not self._lives() <= before:
                 self.tell_soon()

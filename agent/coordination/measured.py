@@ -74,7 +74,8 @@ class MeasuredCoordinator:
         await self._inner.close()
 
     async def _timed(self, request: Request, question: Awaitable[T]) -> T:
-        began, outcome = self._clock.now(), RequestOutcome.UNKNOWN
+        began = self._clock.now()
+        outcome = RequestOutcome.UNKNOWN
         try:
             answer = await question
             outcome = RequestOutcome.REFUSED if isinstance(answer, Refused) else RequestOutcome.ANSWERED

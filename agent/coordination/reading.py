@@ -115,7 +115,8 @@ def read_group(
     if record is not None and entry is not None:
         sight = look(before.sight, record, entry.index, arrived)
     members, moved = _members(folder, before, arrived)
-    same, changed = last or NOTHING, folder.changed
+    same = last or NOTHING
+    changed = folder.changed
     intents = tuple(_intents(folder, before, arrived)) if "intents" in changed else same.intents
     reading = GroupReading(
         index=snapshot.index,
@@ -143,7 +144,8 @@ class _Folder:
 
     def __init__(self, group: str, snapshot: Snapshot, last: GroupReading | None) -> None:
         self.last = last
-        self._group, self._entries = group, snapshot.entries
+        self._group = group
+        self._entries = snapshot.entries
         before = NOTHING.entries if last is None else last.entries
         self._new = {key for key, entry in snapshot.entries.items() if (old := before.get(key)) is not entry and old != entry}
         self.changed = {_place(group, key)[0] for key in self._new | (before.keys() - snapshot.entries.keys())}
@@ -179,7 +181,8 @@ def _members(folder: _Folder, before: Sightings, arrived: Instant) -> tuple[dict
     for name, entry, is_known in folder.below("members"):
         known = before.moved.get(name)
         if is_known and known is not None and known.index == entry.index and folder.last is not None:
-            members[name], moved[name] = folder.last.members[name], known
+            members[name] = folder.last.members[name]
+            moved[name] = known
             continue
         value = decode(MemberValue, entry.value)
         if value is None:

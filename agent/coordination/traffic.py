@@ -59,10 +59,12 @@ class SplitKeys:
 
 
 def keys_in(split: str, snapshot: Snapshot) -> SplitKeys:
-    entries, proxies = snapshot.entries, f"{TRAFFIC_FOLDER}{split}/proxies/"
+    entries = snapshot.entries
+    proxies = f"{TRAFFIC_FOLDER}{split}/proxies/"
     decoded = ((key.removeprefix(proxies), decode(ProxyReport, entry.value)) for key, entry in entries.items() if key.startswith(proxies))
     reports = {node: report for node, report in decoded if report is not None}
-    wanted, job = entries.get(f"{TRAFFIC_FOLDER}{split}/wanted"), entries.get(marker_key(split, "rollout"))
+    wanted = entries.get(f"{TRAFFIC_FOLDER}{split}/wanted")
+    job = entries.get(marker_key(split, "rollout"))
     marker = None if job is None else decode(JobMarker, job.value)
     shared = Shared(
         None if wanted is None else decode(TrafficRecord, wanted.value),
@@ -76,7 +78,8 @@ class SplitStore:
     """Every method raises `CoordinationError` if the outcome is unknown."""
 
     def __init__(self, coordinator: Coordinator, split: str) -> None:
-        self._coordinator, self._split = coordinator, split
+        self._coordinator = coordinator
+        self._split = split
 
     async def read(self) -> SplitKeys:
         return keys_in(self._split, await self._coordinator.read(f"{TRAFFIC_FOLDER}{self._split}/", TIMEOUT_S))

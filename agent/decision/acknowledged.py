@@ -61,11 +61,14 @@ def loss(view: View, record: LeaseRecord, candidates: Container[str], engine: En
 
     The verdict is final only once the standby has replayed all the WAL that it has.
     """
-    service, own = view.service, view.members[view.node]
+    service = view.service
+    own = view.members[view.node]
     if record.acknowledged is None or service.state is not ServiceState.STANDBY or own.position is None:
         return None
-    was_primary, is_sync = record.acknowledged.node == view.node, record.sync_set is not None
-    others, missing = last_words(view, now), missing_bytes(own, record)
+    was_primary = record.acknowledged.node == view.node
+    is_sync = record.sync_set is not None
+    others = last_words(view, now)
+    missing = missing_bytes(own, record)
     standbys = [member for member in others.values() if member is not None and member.state is ServiceState.STANDBY]
     ahead = [m.name for m in standbys if was_primary and _is_ahead(m, own, record, engine) and (is_sync or m.name in candidates)]
     cause = engine.divergence(own, record)

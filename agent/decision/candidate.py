@@ -328,5 +328,6 @@ def _position(member: MemberView) -> Position:
 
 
 def _sort_key(member: MemberView, group: GroupSpec, record: LeaseRecord) -> tuple[bool, int, int, int, str]:
-    position, name = _position(member), member.name
+    position = _position(member)
+    name = member.name
     return (group.are_apart(name, record.holder), -position.timeline, -position.lsn, -group.members[name].priority, name)

@@ -163,7 +163,8 @@ def disconnect(ctx: Context) -> tuple[Command, ...]:
 
 def keep_diverged(ctx: Context) -> tuple[Command, ...]:
     """A server that was running before it was held may still have an upstream, and the WAL archive."""
-    service, last = ctx.view.service, ctx.view.outcomes.get(StartService.stored_as)
+    service = ctx.view.service
+    last = ctx.view.outcomes.get(StartService.stored_as)
     if ctx.state is not ServiceState.STANDBY:
         return ()
     if service.upstream is not None or service.receiving:
@@ -193,7 +194,8 @@ def set_sync_names(ctx: Context) -> tuple[Command, ...]:
 
 def vote(down: bool) -> Callable[[Context], tuple[Command, ...]]:
     def commands(ctx: Context) -> tuple[Command, ...]:
-        vote, seen = own_vote(ctx), ctx.view.observation
+        vote = own_vote(ctx)
+        seen = ctx.view.observation
         return (CastVote(conditions.epoch(ctx), down, 0 if vote is None else vote.index, "" if seen is None else seen.sentence),)
 
     return commands

@@ -69,7 +69,8 @@ def may_form(ctx: Context) -> bool:
 
 def must_relock(ctx: Context) -> bool:
     """The key is no longer locked by this node's session, though the record is still its own."""
-    entry, tenure = ctx.view.lease.entry, ctx.tenure
+    entry = ctx.view.lease.entry
+    tenure = ctx.tenure
     return entry is not None and tenure is not None and entry.index >= tenure.index and entry.session != ctx.view.coordination.session
 
 
@@ -226,7 +227,8 @@ def must_prove_down(ctx: Context) -> bool:
 
 def hung_limit_s(ctx: Context) -> float:
     """How long the service may fail to respond. A leader that is working, on a long script for example, gets as long as a standby."""
-    ttl_s, patience_s = ctx.group.terms.ttl_s, ctx.group.patience_s
+    ttl_s = ctx.group.terms.ttl_s
+    patience_s = ctx.group.patience_s
     if ctx.tenure is None:
         return patience_s
     return max(ttl_s, patience_s) if ctx.view.service.is_busy else ttl_s
@@ -248,7 +250,8 @@ def cannot_be_ended(ctx: Context) -> bool:
 
     Only without this lease can another member lead; the other layers keep clients away from what is left here.
     """
-    last, since = ctx.view.outcomes.get(FenceService.stored_as), ctx.view.service.since
+    last = ctx.view.outcomes.get(FenceService.stored_as)
+    since = ctx.view.service.since
     if ctx.state not in (ServiceState.HUNG, ServiceState.CRASHED) or last is None or last.ok or since is None or paused(ctx):
         return False
     return observer_elapsed_s(since, last.ended) >= ctx.group.terms.ttl_s + ctx.group.patience_s
@@ -342,7 +345,8 @@ def is_force_held(ctx: Context) -> bool:
 
 def must_prove_over(ctx: Context) -> bool:
     """The lease was taken over this node's head: whatever the service looks like, one fence since then proves it over."""
-    since, last = ctx.memory.owed_since, ctx.view.outcomes.get(FenceService.stored_as)
+    since = ctx.memory.owed_since
+    last = ctx.view.outcomes.get(FenceService.stored_as)
     fenced = since is not None and last is not None and last.ok and observer_elapsed_s(since, last.ended) >= 0
     return bool(ctx.own_receipt_due) and not fenced and (ctx.may_be_writable or ctx.may_try(FenceService))
 

@@ -153,13 +153,15 @@ class Context:
     @property
     def is_promised_to_holder(self) -> bool:
         """It forbids to vote against the epoch that is read, and to take it over. A give-up of that epoch has ended it already."""
-        promise, record = self.view.promise, self.record
+        promise = self.view.promise
+        record = self.record
         return self.is_bound and promise is not None and record is not None and failsafe.speaks_of(promise, record.epoch)
 
     @property
     def is_promised_to_predecessor(self) -> bool:
         """It forbids to promote in the own epoch: whoever it was given to may still take writes."""
-        promise, tenure = self.view.promise, self.tenure
+        promise = self.view.promise
+        tenure = self.tenure
         return self.is_bound and promise is not None and tenure is not None and (promise.epoch is None or promise.epoch < tenure.epoch)
 
     # -------------------------------------------------------------- the service
@@ -172,7 +174,8 @@ class Context:
     @property
     def fenced_since_crash(self) -> bool:
         """A fence succeeded after the service was first seen as it is now."""
-        outcome, since = self.view.outcomes.get("FenceService"), self.view.service.since
+        outcome = self.view.outcomes.get("FenceService")
+        since = self.view.service.since
         return outcome is not None and outcome.ok and since is not None and observer_elapsed_s(since, outcome.ended) >= 0
 
     def must_stand(self, layer: FenceLayer) -> bool:
@@ -205,8 +208,10 @@ class Context:
         """What the holder's service, which was started anew, has lost; None: nothing, or it takes writes."""
         if self.tenure is None or self.state not in (ServiceState.STANDBY, ServiceState.DOWN):
             return None
-        record, candidates = self.tenure.record, () if self.record is None else self.prospects.order
-        override, position = self.own_override(record), self.view.service.position
+        record = self.tenure.record
+        candidates = () if self.record is None else self.prospects.order
+        override = self.own_override(record)
+        position = self.view.service.position
         if position is None and not candidates:
             return None  # it is restarted, and compared then
         if override is not None and position is not None and self.state is ServiceState.STANDBY:
@@ -274,7 +279,8 @@ class Context:
     @property
     def is_restored(self) -> bool:
         """The store tells of a past that this node, or anybody alive, has left: nobody takes over."""
-        coordination, record = self.view.coordination, self.record
+        coordination = self.view.coordination
+        record = self.record
         heard = (coordination.heard_epoch, coordination.heard_sequence)
         return coordination.went_back or (record is not None and heard > (record.epoch, record.sequence))
 
@@ -286,7 +292,9 @@ class Context:
         can carry a lease by their promises may do just that, out of this node's sight; unless its own record says that nobody else was
         ever eligible.
         """
-        since, record, members = self.view.coordination.since, self.record, self.view.members
+        since = self.view.coordination.since
+        record = self.record
+        members = self.view.members
         if since is None or record is None:
             return False
         others = [voter for voter in record.voters if voter != self.view.node]
@@ -314,7 +322,8 @@ class Context:
 
         A renewal that was on its way commits in a restored store as if nothing had happened, and would give a lease back that is over.
         """
-        since, began = self.view.coordination.since, None if self.tenure is None else self.tenure.began
+        since = self.view.coordination.since
+        began = None if self.tenure is None else self.tenure.began
         is_older = since is not None and began is not None and observer_elapsed_s(began, since) > 0
         return is_older and self.record is not None and not self.has_heard_the_others
 
@@ -365,7 +374,8 @@ class Context:
     @property
     def force_wait_s(self) -> float:
         """How long a holder that is called has to step down, and how long it is waited for when it did not."""
-        sight, record = self.view.lease.sight, self.record
+        sight = self.view.lease.sight
+        record = self.record
         waits_s = [self.group.terms.takeover_wait_s]
         waits_s += [] if sight is None else [sight.wait_s]
         waits_s += [] if record is None else [record.longest_wait_s]
@@ -374,7 +384,8 @@ class Context:
     @once
     def is_forceable(self) -> bool:
         """The holder renews, was called unusable for long enough, and did not step down: its lease may be taken over its head."""
-        record, since = self.record, self.memory.called_since
+        record = self.record
+        since = self.memory.called_since
         if record is None or since is None or not self.is_called or not self.is_led_by_other or self.hold is not None:
             return False
         moves = self.lease_silence_s < self.group.terms.ttl_s / 2 and not self.view.coordination.lags
@@ -447,7 +458,8 @@ class Context:
     @property
     def is_proven_over(self) -> bool:
         """A fence succeeded since the record was first seen to wait for this node, and nothing was started since."""
-        since, outcome = self.memory.owed_since, self.view.outcomes.get(FenceService.stored_as)
+        since = self.memory.owed_since
+        outcome = self.view.outcomes.get(FenceService.stored_as)
         fenced = since is not None and outcome is not None and outcome.ok and observer_elapsed_s(since, outcome.ended) >= 0
         return fenced and not self.may_be_writable and not self.is_busy(Resource.SERVICE)
 
@@ -515,7 +527,8 @@ class Context:
     @once
     def heir_to_catch_up(self) -> str | None:
         """Whom a switchover names that streams, and lacks nothing but a place in the sync set: it gets that first."""
-        intent, record = self.intent(IntentKind.SWITCHOVER), self.record
+        intent = self.intent(IntentKind.SWITCHOVER)
+        record = self.record
         if intent is None or intent.node is None or record is None or intent.epoch != record.epoch or record.paused:
             return None
         if candidate.has_replay_backlog(self.view.members.get(intent.node)):

@@ -73,7 +73,8 @@ def _first(ctx: Context, rows: tuple[Rule, ...]) -> Rule | None:
 
 def _remember(ctx: Context) -> Memory:
     """Carry on the timers: each runs from the turn in which its condition was first seen, and ends with it. Mostly nothing changes."""
-    tenure, memory = ctx.tenure, ctx.memory
+    tenure = ctx.tenure
+    memory = ctx.memory
     writable = ctx.state is ServiceState.PRIMARY
 
     def since(holds: bool, before: Instant | None) -> Instant | None:

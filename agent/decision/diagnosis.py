@@ -41,7 +41,8 @@ def _has_crashed(ctx: Context) -> bool:
     """A service that the agent stopped for a switchover or a shutdown has not crashed."""
     if not _leads(ctx) or ctx.state not in (ServiceState.DOWN, ServiceState.CRASHED):
         return False
-    last, since = ctx.view.outcomes.get(StopService.stored_as), ctx.view.service.since
+    last = ctx.view.outcomes.get(StopService.stored_as)
+    since = ctx.view.service.since
     was_stopped = last is not None and last.ok and since is not None and observer_elapsed_s(since, last.ended) >= 0
     return not ((was_stopped or ctx.in_flight(StopService)) and _steps_down(ctx))
 

@@ -21,7 +21,8 @@ def fork_of(member: MemberView, base: MemberView) -> Position:
     """The last position of `member` that is also in the history of `base`; EMPTY if they share none."""
     if None not in (member.system_identifier, base.system_identifier) and member.system_identifier != base.system_identifier:
         return EMPTY
-    own, other = _timelines(member), _timelines(base)
+    own = _timelines(member)
+    other = _timelines(base)
     shared = (t for t in own.keys() & other.keys() if t and (None in (own[t][0], other[t][0]) or own[t][0] == other[t][0]))
     timeline = max(shared, default=0)
     return Position(timeline, min(own[timeline][1], other[timeline][1])) if timeline else EMPTY
@@ -65,7 +66,8 @@ def _has_passed(view: View, override: Override) -> bool:
 
 def held(view: View, record: LeaseRecord) -> Divergence | None:
     """Why the local service must not follow, be rewound or be elected; None if it may."""
-    service, overrides = view.service, pending(view, record)
+    service = view.service
+    overrides = pending(view, record)
     if not (overrides or view.group.holds_diverged) or not service.initialised or service.position == EMPTY:
         return None
     leader = view.members.get(record.holder) if record.state is LeaseState.HELD and record.holder != view.node else None
@@ -91,7 +93,8 @@ def _compared(view: View, leader: MemberView) -> Divergence | None:
     own = view.members[view.node]
     if own.position is None or leader.position is None or is_on_the_timeline_of(own, leader):
         return None
-    fork, extra = fork_of(own, leader), extra_bytes(own, leader)
+    fork = fork_of(own, leader)
+    extra = extra_bytes(own, leader)
     if fork == EMPTY:
         return Divergence(f"its data shares no known history with that of {leader.name}", may_rewind=False)
     if extra:

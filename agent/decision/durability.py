@@ -159,7 +159,8 @@ def _plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing: Ins
 
 def _plan_alone(group: GroupSpec, service: ServiceView, missing: Instant | None) -> SyncPlan:
     """Nobody streams. A fresh leader gives the standby that it waits for sync_timeout to come before it goes on alone."""
-    names, alone = service.sync_names, names_when_alone(group)
+    names = service.sync_names
+    alone = names_when_alone(group)
     is_expected = bool(names) and NO_STANDBY not in names and not _has_nosync(group, names)
     if names == alone or (is_expected and silence_s(missing, service) < group.sync_timeout_s):
         return SyncPlan()
@@ -170,7 +171,8 @@ def best_replica(group: GroupSpec, holder: str, service: ServiceView) -> Replica
     """The live streaming member to wait for. The one that is already waited for gives way only to one in the preferred site."""
 
     def rank(r: Replica) -> tuple[object, ...]:
-        is_settled, is_new = _is_settled(group, holder, r, service), r.name not in service.sync_names
+        is_settled = _is_settled(group, holder, r, service)
+        is_new = r.name not in service.sync_names
         return not is_settled, is_new, not is_preferred(group, holder, r.name), -group.members[r.name].priority, -r.flushed_lsn, r.name
 
     return min(_live_candidates(group, holder, service), key=rank, default=None)

@@ -276,7 +276,8 @@ def with_promise(tenure: Tenure, voter: str, asked: Instant) -> Tenure:
     promises = dict(tenure.promises)
     if voter not in promises or promises[voter].boot_ns < asked.boot_ns:
         promises[voter] = asked
-    since, before = extended_from(promises, voter_sets(tenure)), tenure.promised
+    since = extended_from(promises, voter_sets(tenure))
+    before = tenure.promised
     if since is None or (before is not None and since.boot_ns < before.boot_ns):
         since = before
     return replace(tenure, promises=tuple(sorted(promises.items())), promised=since)

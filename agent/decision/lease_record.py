@@ -13,7 +13,8 @@ from typing import Any, ClassVar, cast
 
 RATE_ERROR = 0.01
 """The largest error of a clock's rate that safety is promised for."""
-FASTEST, SLOWEST = 1 + RATE_ERROR, 1 - RATE_ERROR
+FASTEST = 1 + RATE_ERROR
+SLOWEST = 1 - RATE_ERROR
 
 RECORD_VERSION = 2
 """The form of the record that is written. 1: one debt, no shared terms, nothing of forced takeovers; it is still read."""
@@ -284,7 +285,8 @@ def _record_of(raw: dict[str, object]) -> LeaseRecord:
 
 def _override_of(raw: list[object]) -> Override:
     epoch, node, timeline, position, is_recovery, copy_all, assumed_down = raw
-    at, down = Position(*map(_whole, _list(position))), tuple(map(_text, _list(assumed_down)))
+    at = Position(*map(_whole, _list(position)))
+    down = tuple(map(_text, _list(assumed_down)))
     return Override(_whole(epoch), _text(node), _whole(timeline), at, _flag(is_recovery), _flag(copy_all), down)
 
 

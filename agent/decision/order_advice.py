@@ -34,7 +34,8 @@ def advice(ctx: Context, wall_s: float) -> Advice | None:
     """None while the group is well or is recovering by itself, and while an order is open."""
     if ctx.view.standby_site is not None and ctx.is_blind:
         ctx = _from_the_other_site(ctx)
-    since, wait_s = ctx.view.coordination.since, ctx.group.terms.takeover_wait_s
+    since = ctx.view.coordination.since
+    wait_s = ctx.group.terms.takeover_wait_s
     if ctx.is_blind or sites.current_orders(ctx.view, ctx.now) or since is None or observer_elapsed_s(since, ctx.now) < wait_s:
         return None
     found = _for_the_standby_site(ctx) if ctx.view.is_of_standby_site else _for_the_group(ctx) or _for_a_member(ctx)
@@ -68,7 +69,9 @@ def _silent(ctx: Context) -> tuple[str, ...]:
 def _for_the_standby_site(ctx: Context) -> tuple[str, OrderRequest] | None:
     """The active site's coordinator does not answer."""
     assert ctx.view.standby_site is not None
-    lost, silent, best = ctx.view.standby_site, _silent(ctx), best_in_site(ctx, ctx.group.active_site or "")
+    lost = ctx.view.standby_site
+    silent = _silent(ctx)
+    best = best_in_site(ctx, ctx.group.active_site or "")
     answered = lost.coordination.answered
     if best is None or (answered is not None and observer_elapsed_s(answered, ctx.now) < ctx.group.terms.takeover_wait_s):
         return None
@@ -87,7 +90,8 @@ def _site_command(ctx: Context, request: OrderRequest) -> str:
 
 
 def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
-    record, best = ctx.record, _best_for_the_group(ctx)
+    record = ctx.record
+    best = _best_for_the_group(ctx)
     if best is None or _bootstraps_by_itself(ctx):
         return None
     silent = _silent(ctx)
@@ -137,7 +141,8 @@ def _is_stuck(ctx: Context, record: LeaseRecord) -> bool:
         voters = [name for name in record.voters if name != record.holder and name in reachable(ctx)]
         lacks_voters = not ctx.has_heard_the_others if record.is_vacant else len(voters) < record.votes_needed
         return lacks_voters or (not ctx.ranking.eligible_soon and (ctx.is_vacancy or record.holder in reachable(ctx)))
-    holder, seen = reachable(ctx).get(record.holder), ctx.view.observation
+    holder = reachable(ctx).get(record.holder)
+    seen = ctx.view.observation
     since = ctx.memory.unwritable_since or (seen.since if seen is not None and seen.writable is False else None)
     is_overdue = since is not None and observer_elapsed_s(since, ctx.now) >= ctx.group.restart_timeout_s
     return holder is not None and (is_overdue or bool(holder.problem)) and not ctx.prospects.order

@@ -57,7 +57,9 @@ def running_primary(ctx: Context) -> MemberView | None:
 
 def common_refusal(ctx: Context, node: str) -> str:
     """What forbids any order."""
-    name, entry, nodes = ctx.group.name, ctx.view.lease.entry, reachable(ctx)
+    name = ctx.group.name
+    entry = ctx.view.lease.entry
+    nodes = reachable(ctx)
     if node not in ctx.group.members:
         return f"{node} is not a member of {name}; members: {', '.join(sorted(ctx.group.members))}"
     if ctx.is_blind and ctx.group.active_site is not None:
@@ -87,7 +89,8 @@ def failover_refusal(ctx: Context, node: str) -> str:
 
 
 def lease_is_not_free(ctx: Context, node: str) -> str:
-    record, name = ctx.record, ctx.group.name
+    record = ctx.record
+    name = ctx.group.name
     recover = f"Use `quorate recover {name} --to {node}`"
     if record is None or is_untrusted(ctx):
         return f"the coordinator has no valid lease for {name}. {recover}"
@@ -128,7 +131,8 @@ def recovery_refusal(ctx: Context, request: OrderRequest) -> str:
     """Every node must either take part or be assumed down, and nothing may contradict that assumption."""
     if refusal := common_refusal(ctx, request.node):
         return refusal
-    nodes, named = known_nodes(ctx), ctx.view.members[request.node]
+    nodes = known_nodes(ctx)
+    named = ctx.view.members[request.node]
     if unknown := [name for name in request.assume_down if name not in nodes]:
         return f"--assume-down: {unknown[0]} is not a node of {ctx.group.name}; nodes: {', '.join(nodes)}{_sites_text(ctx)}"
     silent = tuple(name for name in nodes if name not in reachable(ctx))
@@ -174,7 +178,8 @@ def silence_s(ctx: Context, node: str) -> float:
 
 def signs_of_life(ctx: Context, node: str) -> Iterator[Instant]:
     """When its heartbeat and its lease last changed, and when it was last seen as the primary."""
-    member, sight = ctx.view.members.get(node), ctx.view.lease.sight
+    member = ctx.view.members.get(node)
+    sight = ctx.view.lease.sight
     if member is not None:
         yield member.moved
     if sight is not None and ctx.record is not None and ctx.record.holder == node:

@@ -140,7 +140,8 @@ def _missing_bytes(ctx: Context, named: MemberView, *, restored: bool = False) -
     recorded += [member.leader_wrote_to for member in reachable(ctx).values()]
     members = _others(ctx, ctx.view.members, named)
     if has_the_newest_data(ctx, named) and not restored:  # its own position may be old
-        members, recorded = [member for member in members if not is_on_the_timeline_of(member, named)], []
+        members = [member for member in members if not is_on_the_timeline_of(member, named)]
+        recorded = []
     return max([0, *(extra_bytes(member, named) for member in members), *(_behind(named, at) for at in recorded if at is not None)])
 
 
@@ -221,7 +222,8 @@ def was_last_primary(ctx: Context, member: MemberView) -> bool:
 
 def _loses_nothing(ctx: Context, named: MemberView) -> bool:
     """A prediction. The named member verifies it with the final positions."""
-    others, primary = _others(ctx, reachable(ctx), named), running_primary(ctx)
+    others = _others(ctx, reachable(ctx), named)
+    primary = running_primary(ctx)
     source = primary if primary is not None and named.receiving and named.upstream == primary.name else named
     if has_the_newest_data(ctx, source):
         return all(is_on_the_timeline_of(member, source) or not extra_bytes(member, source) for member in others)
@@ -235,7 +237,9 @@ def _loses_nothing(ctx: Context, named: MemberView) -> bool:
 def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
     if refusal := order_checks.recovery_refusal(ctx, request) or _needs_no_recovery(ctx, request):
         return OrderPlan(request, refusal=refusal)
-    named, nodes, epoch = ctx.view.members[request.node], tuple(reachable(ctx)), order_checks.highest_epoch(ctx)
+    named = ctx.view.members[request.node]
+    nodes = tuple(reachable(ctx))
+    epoch = order_checks.highest_epoch(ctx)
     known = named.recollection
     is_plain = not request.assume_down and not request.restored
     if is_plain and named.state is ServiceState.PRIMARY and known is not None and known.leads and known.epoch == epoch:
@@ -265,7 +269,8 @@ def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
 
 def _recovery_epoch(ctx: Context, request: OrderRequest, wall_s: float) -> int:
     """Of two independent recoveries, the later one wins. Two sites never choose the same number."""
-    group, highest = ctx.group, order_checks.highest_epoch(ctx)
+    group = ctx.group
+    highest = order_checks.highest_epoch(ctx)
     if not request.assume_down and ctx.view.standby_site is None:
         return highest + 1
     epoch = int(wall_s) if int(wall_s) > highest else highest + (EPOCH_MARGIN if request.assume_down else 1)
@@ -275,7 +280,9 @@ def _recovery_epoch(ctx: Context, request: OrderRequest, wall_s: float) -> int:
 
 
 def _needs_no_recovery(ctx: Context, request: OrderRequest) -> str:
-    primary, record, name = running_primary(ctx), ctx.record, ctx.group.name
+    primary = running_primary(ctx)
+    record = ctx.record
+    name = ctx.group.name
     if request.restored:
         return "" if ctx.engine.has_data else f"--restored does not apply to {name}, which has no data"
     if primary is None or record is None or order_checks.is_untrusted(ctx) or record.state is not LeaseState.HELD:
@@ -329,8 +336,10 @@ def _reinit(ctx: Context, request: OrderRequest, _wall_s: float) -> OrderPlan:
     if refusal := order_checks.reinit_refusal(ctx, request.node):
         return OrderPlan(request, refusal=refusal)
     assert ctx.record is not None
-    named, leader = ctx.view.members[request.node], ctx.view.members[ctx.record.holder]
-    source, free_bytes = leader.storage or Storage(0, 0), None if named.storage is None else named.storage.free_bytes
+    named = ctx.view.members[request.node]
+    leader = ctx.view.members[ctx.record.holder]
+    source = leader.storage or Storage(0, 0)
+    free_bytes = None if named.storage is None else named.storage.free_bytes
     is_foreign = named.system_identifier != leader.system_identifier or (named.diverged is not None and not named.diverged.may_rewind)
     may_rewind = request.rewind and ctx.engine.survives_a_crash
     rewinds = may_rewind and not is_foreign and named.state is not ServiceState.STARTING

@@ -39,7 +39,8 @@ def _own(ctx: Context, kind: OrderKind) -> OpenOrder | None:
 
 
 def _with_override(ctx: Context, record: LeaseRecord, order: Order) -> LeaseRecord:
-    request, position = order.request, ctx.view.service.position or EMPTY
+    request = order.request
+    position = ctx.view.service.position or EMPTY
     timeline = max((promotion.timeline for promotion in record.promotions), default=0)
     is_recovery = request.kind is OrderKind.RECOVER
     override = Override(record.epoch, request.node, timeline, position, is_recovery, order.copy_all, request.assume_down)
@@ -72,7 +73,8 @@ def failover_obstacle(ctx: Context, order: Order) -> str:
 
 
 def force(ctx: Context) -> tuple[Command, ...]:
-    found, entry = _own(ctx, OrderKind.FAILOVER), ctx.view.lease.entry
+    found = _own(ctx, OrderKind.FAILOVER)
+    entry = ctx.view.lease.entry
     assert found is not None
     assert entry is not None
     record = _with_override(ctx, records.taken_record(ctx, ""), found.order)
@@ -123,7 +125,8 @@ def _last_start(ctx: Context) -> Outcome | None:
 
 def prepare_service(ctx: Context) -> tuple[Command, ...]:
     """The next step towards a read-only service whose position is final. The commands carry the order's epoch, which is never stale."""
-    order, service = _recovery(ctx), ctx.view.service
+    order = _recovery(ctx)
+    service = ctx.view.service
     if _must_stop(ctx):
         is_primary = ctx.state is ServiceState.PRIMARY
         return (StopService(order.epoch, "recovery", hurry=not is_primary, saves=is_primary),) if ctx.may_try(StopService) else ()
@@ -155,7 +158,8 @@ def consent(ctx: Context) -> tuple[Command, ...]:
 
 
 def others_are_not_ready(ctx: Context) -> str:
-    order, nodes = _recovery(ctx), order_checks.reachable(ctx)
+    order = _recovery(ctx)
+    nodes = order_checks.reachable(ctx)
     for name in order.nodes:
         member = nodes.get(name)
         if name == ctx.view.node:
@@ -169,7 +173,8 @@ def others_are_not_ready(ctx: Context) -> str:
 
 def _recovery_obstacle(ctx: Context) -> str:
     """What the named member is still waiting for."""
-    order, node = _recovery(ctx), ctx.view.node
+    order = _recovery(ctx)
+    node = ctx.view.node
     if waiting := others_are_not_ready(ctx):
         return waiting
     if not _has_consented(ctx):
@@ -233,7 +238,9 @@ def follow_site(ctx: Context) -> tuple[Command, ...]:
 
 def recovered_record(ctx: Context, order: Order) -> LeaseRecord:
     """Only the named member is eligible until it has led, in `async` too. Members that are assumed down are waited for, and watched."""
-    node, position, before = ctx.view.node, ctx.view.service.position or EMPTY, ctx.record
+    node = ctx.view.node
+    position = ctx.view.service.position or EMPTY
+    before = ctx.record
     wait_s = max(ctx.group.terms.takeover_wait_s, 0.0 if before is None else before.longest_wait_s)
     reserved = Promotion(order.epoch, node, order_checks.highest_timeline(ctx) + 1, position.timeline, RESERVED)
     voters = tuple(name for name in order.nodes if name in ctx.group.voters or name not in ctx.group.nodes)
@@ -304,7 +311,9 @@ def _judge_rebuild(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] 
 
 def why_void(ctx: Context, found: OpenOrder) -> str:
     """Why the named member must no longer act on what the operator confirmed. An order found after a gap may be hours old."""
-    order, record, since = found.order, ctx.record, ctx.view.coordination.since
+    order = found.order
+    record = ctx.record
+    since = ctx.view.coordination.since
     if order.request.kind is OrderKind.REINIT:
         return "the leader has changed since the plan was made" if record is None or record.epoch != order.epoch else ""
     if order.request.kind is OrderKind.FAILOVER and (record is None or record.nonce != order.nonce):
@@ -329,7 +338,8 @@ def _judge_promotion(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str
 def _judge(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] | None:
     request = found.order.request
     if request.node != ctx.view.node:
-        member, since = ctx.view.members.get(request.node), ctx.view.coordination.since
+        member = ctx.view.members.get(request.node)
+        since = ctx.view.coordination.since
         heard = (found.seen, since, None if member is None else member.moved)
         is_abandoned = all(moment is None or observer_elapsed_s(moment, ctx.now) >= ABANDONED_S for moment in heard)
         return (IntentOutcome.EXPIRED, f"the agent on {request.node} is unreachable") if is_abandoned else None

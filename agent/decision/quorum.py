@@ -45,7 +45,8 @@ def counted_votes(record: LeaseRecord, view: View, now: Instant) -> tuple[Counte
     if not against:
         return ()
     heard = ((voter, view.members.get(voter)) for voter in sorted(record.voters) if voter in against)
-    since, renew_s = view.coordination.since, view.group.renew_s
+    since = view.coordination.since
+    renew_s = view.group.renew_s
     return tuple(CountedVote(voter, against[voter]) for voter, m in heard if is_fresh(m, renew_s, now) and has_spoken(m, since))
 
 

@@ -24,7 +24,9 @@ def first_record(ctx: Context) -> LeaseRecord:
 
     A witness remembers; and the votes, the receipts and the last word of whoever is away still lie there.
     """
-    votes, receipts, nodes = ctx.view.votes.values(), ctx.view.receipts.values(), ctx.view.members.values()
+    votes = ctx.view.votes.values()
+    receipts = ctx.view.receipts.values()
+    nodes = ctx.view.members.values()
     seen = (*(vote.epoch for vote in votes), *(each.receipt.epoch for each in receipts), *(node.highest_epoch for node in nodes))
     epoch = 1 + max(seen, default=0)
     return LeaseRecord(
@@ -49,7 +51,8 @@ def first_record(ctx: Context) -> LeaseRecord:
 
 def _first_promotions(ctx: Context, epoch: int) -> tuple[Promotion, ...]:
     """A number for the promotion that follows; of a service that takes writes already the last one that it made, if any."""
-    position, history = ctx.view.service.position, ctx.view.service.history
+    position = ctx.view.service.position
+    history = ctx.view.service.history
     if ctx.state is not ServiceState.PRIMARY or position is None:
         return _with_reservation(ctx, epoch, ())
     return tuple(Promotion(epoch, ctx.view.node, position.timeline, parent.timeline, parent.switch_lsn) for parent in history[-1:])
@@ -58,7 +61,8 @@ def _first_promotions(ctx: Context, epoch: int) -> tuple[Promotion, ...]:
 def taken_record(ctx: Context, cause: str) -> LeaseRecord:
     """The record of a new epoch over the one that is seen."""
     assert ctx.record is not None
-    epoch, voters = max(ctx.record.epoch, ctx.view.highest_epoch) + 1, _voters(ctx, ctx.record)
+    epoch = max(ctx.record.epoch, ctx.view.highest_epoch) + 1
+    voters = _voters(ctx, ctx.record)
     becomes_sync = ctx.record.sync_set is None and _inherited_set(ctx) is not None  # it was elected within max_lag of that position
     return replace(
         first_record(ctx),
@@ -188,7 +192,8 @@ def _voters(ctx: Context, record: LeaseRecord) -> tuple[str, ...]:
     If no old voter is left, all count at once, or the holder could never be voted out. Nodes that a recovery assumed down count
     only once they are heard.
     """
-    known, members = {*record.voters, ctx.view.node}, ctx.view.members
+    known = {*record.voters, ctx.view.node}
+    members = ctx.view.members
     counted = tuple(name for name in ctx.group.voters if name in known or is_fresh(members.get(name), ctx.group.renew_s, ctx.now))
     if counted != (ctx.view.node,):
         return counted
@@ -219,7 +224,8 @@ def _prior_wait_s(ctx: Context, record: LeaseRecord) -> float:
     if longest_s <= ctx.group.terms.takeover_wait_s:
         return 0.0
     tenure = ctx.tenure
-    armed, own = ctx.view.fences.armed_deadline, None if tenure is None or tenure.dated is None else tenure.deadline
+    armed = ctx.view.fences.armed_deadline
+    own = None if tenure is None or tenure.dated is None else tenure.deadline
     settled = record.terms == ctx.group.terms and own is not None and (armed is None or armed.earlier(own) == armed)
     return 0.0 if settled else longest_s
 

@@ -60,7 +60,8 @@ def reserved_timeline(ctx: Context) -> int | None:
     A holder can die between its promotion and the renewal that records it. Without a reservation its successor would take the same number
     again, perhaps at the same LSN, and nobody could tell the two histories apart.
     """
-    tenure, position = ctx.tenure, ctx.view.service.position
+    tenure = ctx.tenure
+    position = ctx.view.service.position
     if tenure is None or position is None:
         return None
     own = (p.timeline for p in tenure.record.promotions if p.is_reserved and (p.epoch, p.node) == (tenure.epoch, ctx.view.node))
@@ -109,7 +110,8 @@ def _resumes_own(ctx: Context) -> bool:
 
 def resume_refusal(ctx: Context) -> str:
     """Why ending the pause would undo an operator's restore; empty: it would not."""
-    record, service = ctx.record, ctx.view.service
+    record = ctx.record
+    service = ctx.view.service
     if record is None or not record.paused:
         return ""
     for name, member in sorted(ctx.view.members.items()):
@@ -177,7 +179,8 @@ def defers(ctx: Context) -> str:
     """Why another member, which can lead, had better: this one is unwell, or of lower priority for long enough; empty: it stays."""
     if ctx.view.service.unwell and ctx.record is not None and ctx.prospects.order:
         return f"the service is unhealthy: {ctx.view.service.unwell}"
-    since, after_s = ctx.memory.outranked_since, ctx.group.preempt_after_s
+    since = ctx.memory.outranked_since
+    after_s = ctx.group.preempt_after_s
     if ctx.is_outranked and since is not None and after_s is not None and observer_elapsed_s(since, ctx.now) >= after_s:
         return "a member with a higher priority is eligible again"
     return ""
@@ -261,7 +264,8 @@ def _keeps_an_expired_lease(ctx: Context) -> bool:
 
 def took_no_writes_for_too_long(ctx: Context) -> bool:
     """Whether the holder's service has taken no writes for restart_timeout; waiting for a predecessor does not count."""
-    since, waits = ctx.memory.unwritable_since, ctx.tenure is not None and bool(ctx.tenure.record.debts)
+    since = ctx.memory.unwritable_since
+    waits = ctx.tenure is not None and bool(ctx.tenure.record.debts)
     return since is not None and not waits and observer_elapsed_s(since, ctx.now) >= ctx.group.restart_timeout_s
 
 

@@ -45,7 +45,8 @@ def current_orders(view: View, now: Instant) -> tuple[OpenOrder, ...]:
 
 def is_superseded(view: View) -> bool:
     """Whether the standby site's coordinator has the newer lease."""
-    own, other = view.lease.record, None if view.standby_site is None else view.standby_site.lease.record
+    own = view.lease.record
+    other = None if view.standby_site is None else view.standby_site.lease.record
     return other is not None and other.epoch >= view.highest_epoch and (own is None or other.epoch > own.epoch)
 
 
@@ -60,7 +61,8 @@ def must_move(view: View, now: Instant) -> bool:
 
 def first_move_has_failed(view: View, now: Instant) -> bool:
     """This node left the first site for a recovery that wrote no lease, and before the bootstrap there is none to follow back."""
-    site, sites = view.standby_site, view.group.sites
+    site = view.standby_site
+    sites = view.group.sites
     if site is None or sites is None or site.name != sites.first or view.highest_epoch or view.lease.exists or site.lease.exists:
         return False
     return has_answered(view.coordination, view.group, now) and is_reachable(view, now)
@@ -77,7 +79,8 @@ def is_recent(view: View, moment: Instant | None, now: Instant) -> bool:
 
 def _has_a_primary(site: StandbySite, group: GroupSpec) -> bool:
     """As of the last reading."""
-    answered, since = site.coordination.answered, site.coordination.since
+    answered = site.coordination.answered
+    since = site.coordination.since
     primaries = (member for name, member in site.members.items() if member.state is ServiceState.PRIMARY and name not in group.voters)
     return answered is not None and any(is_fresh(member, group.renew_s, answered) and has_spoken(member, since) for member in primaries)
 
@@ -87,7 +90,8 @@ def stands_by(view: View) -> bool:
 
     It must have been read for long enough that the nodes there were heard, in case it was emptied or restored.
     """
-    site, group = view.standby_site, view.group
+    site = view.standby_site
+    group = view.group
     if site is None or site.coordination.since is None or site.coordination.answered is None:
         return False
     if observer_elapsed_s(site.coordination.since, site.coordination.answered) < group.terms.takeover_wait_s:
@@ -132,7 +136,8 @@ def _merged(first: Mapping[str, MemberView], second: Mapping[str, MemberView], r
 
 def for_order(view: View, request: OrderRequest, now: Instant) -> View:
     """The view from the coordinator in which the order belongs, with the newer of the two lease records."""
-    site, active = view.standby_site, view.group.active_site
+    site = view.standby_site
+    active = view.group.active_site
     if site is None or active is None or request.kind is not OrderKind.RECOVER:
         return view
     lease = site.lease if is_superseded(view) else view.lease

@@ -13,7 +13,8 @@ class Situation(StrEnum):
 
     def __new__(cls, name: str, sentence: str) -> Self:
         situation = str.__new__(cls, name)
-        situation._value_, situation.sentence = name, sentence
+        situation._value_ = name
+        situation.sentence = sentence
         return situation
 
     BLIND = "blind", "this node cannot reach the coordinator"

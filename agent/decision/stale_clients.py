@@ -19,7 +19,8 @@ MAX_FAILURES = 3
 
 def is_rerouted(ctx: Context) -> bool:
     """Another member leads, and reports that all its DNS records and proxies point to it."""
-    record, leader = ctx.record, ctx.leader
+    record = ctx.record
+    leader = ctx.leader
     if record is None or leader is None or not leader.signposts or not ctx.is_led_by_other:
         return False
     return all(signpost.epoch == record.epoch and signpost.here for signpost in leader.signposts)
@@ -30,7 +31,8 @@ def converged_after_s(ctx: Context) -> float:
 
 
 def must_disconnect(ctx: Context) -> bool:
-    since, record = ctx.memory.rerouted_since, ctx.record
+    since = ctx.memory.rerouted_since
+    record = ctx.record
     if since is None or record is None or record.paused or ctx.state is not ServiceState.STANDBY or not ctx.engine.has_data:
         return False
     last = ctx.view.outcomes.get(DisconnectClients.stored_as)
@@ -42,7 +44,8 @@ def must_disconnect(ctx: Context) -> bool:
 def _was_primary(ctx: Context) -> bool:
     """Whether it led since its clients were last disconnected. After a reboot only the record knows."""
     assert ctx.record is not None
-    last, led_epoch = ctx.view.outcomes.get(DisconnectClients.stored_as), ctx.memory.led_epoch
+    last = ctx.view.outcomes.get(DisconnectClients.stored_as)
+    led_epoch = ctx.memory.led_epoch
     if led_epoch is None and StartService.stored_as in ctx.view.outcomes:
         earlier = [p for p in ctx.record.promotions if not p.is_reserved and p.epoch < ctx.record.epoch]
         led_epoch = next((p.epoch for p in earlier[-1:] if p.node == ctx.view.node), None)

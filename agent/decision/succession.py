@@ -27,7 +27,8 @@ def runs_already(ctx: Context) -> bool:
     Not where a restart loses what was not saved: it is saved first. Nor where that failed again and again, or where nobody knows what
     became of it, and its first deadline runs: then it is stopped as any other.
     """
-    own, last = ctx.group.members.get(ctx.view.node), ctx.view.outcomes.get(FormGroup.stored_as)
+    own = ctx.group.members.get(ctx.view.node)
+    last = ctx.view.outcomes.get(FormGroup.stored_as)
     is_there = ctx.never_formed and ctx.state is ServiceState.PRIMARY and not ctx.view.service.sealed
     is_free = ctx.view.fences.armed_epoch is None or ctx.in_flight(FormGroup)
     if not is_there or not is_free or (last is not None and last.failures >= FAILED_FORMATIONS):
@@ -105,7 +106,8 @@ def _given(ctx: Context) -> Mapping[str, FormationConsent]:
     """
     given = {n: w for n, w in ctx.view.words.items() if n in ctx.group.members and _speaks(ctx, w)}
     if runs_already(ctx):
-        own, node = ctx.view.service, ctx.view.node
+        own = ctx.view.service
+        node = ctx.view.node
         here = own.position or Position(0, 0)
         for name, word in given.items():
             if ctx.view.members[name].receiving and word.position is not None:
@@ -138,7 +140,8 @@ def turn_comes_at(ctx: Context) -> Instant | None:
     After a power cut of all, the last holder comes first: its file has most. It has restart_timeout to take its own lease back, or to give
     it up.
     """
-    began, record = ctx.vacancy_began, ctx.record
+    began = ctx.vacancy_began
+    record = ctx.record
     if began is None or record is None or not ctx.is_vacancy or ctx.view.node not in ctx.ranking.order:
         return None
     if record.heir is not None and record.is_vacant:
@@ -157,7 +160,8 @@ def turn_comes_at(ctx: Context) -> Instant | None:
 
 def site_delay_s(ctx: Context, node: str) -> float:
     """How long a member leaves a free lease to the last leader's site. A released lease shows that the site is not merely cut off."""
-    group, record = ctx.group, ctx.record
+    group = ctx.group
+    record = ctx.record
     if group.sites is None or record is None or not group.are_apart(node, record.holder):
         return 0.0
     if not ctx.was_given_up:
@@ -168,7 +172,8 @@ def site_delay_s(ctx: Context, node: str) -> float:
 
 def _is_ready_heir(ctx: Context) -> bool:
     """The named heir, and it has everything up to where the old leader ended."""
-    record, position = ctx.record, ctx.view.service.position
+    record = ctx.record
+    position = ctx.view.service.position
     if record is None or record.heir != ctx.view.node or position is None:
         return False
     return record.final_position is None or position.lsn >= record.final_position.lsn

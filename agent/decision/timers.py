@@ -43,13 +43,15 @@ Bound = tuple[Instant | None, float]
 
 def wake_up(ctx: Context) -> Instant:
     """The next moment at which to decide again, unless something happens before. Always in the future, by both clocks."""
-    now_boot_ns, now_raw_ns = ctx.now.boot_ns, ctx.now.raw_ns
+    now_boot_ns = ctx.now.boot_ns
+    now_raw_ns = ctx.now.raw_ns
     pause_ns = LONGEST_NS
     for by_the_faster, bounds in ((True, _holder_bounds(ctx)), (False, _observer_bounds(ctx))):
         for moment, seconds in bounds:
             if moment is None:
                 continue
-            boot_ns, raw_ns = moment.boot_ns - now_boot_ns, moment.raw_ns - now_raw_ns
+            boot_ns = moment.boot_ns - now_boot_ns
+            raw_ns = moment.raw_ns - now_raw_ns
             nearer_ns = boot_ns if (boot_ns < raw_ns) is by_the_faster else raw_ns
             left_ns = nearer_ns + ceil(seconds * NANOSECONDS) + SLACK_NS
             if 0 < left_ns < pause_ns:
@@ -58,7 +60,8 @@ def wake_up(ctx: Context) -> Instant:
 
 
 def _holder_bounds(ctx: Context) -> list[Bound]:
-    group, tenure = ctx.group, ctx.tenure
+    group = ctx.group
+    tenure = ctx.tenure
     budget_s = group.terms.fence_budget_s
     bounds: list[Bound] = [(ctx.deadline, 0), (ctx.deadline, -budget_s), (ctx.view.fences.armed_deadline, 0)]
     if tenure is not None:
@@ -84,7 +87,10 @@ def _observer_bounds(ctx: Context) -> list[Bound]:
 
 
 def _lease_bounds(ctx: Context) -> list[Bound]:
-    sight, terms, tenure, memory = ctx.view.lease.sight, ctx.group.terms, ctx.tenure, ctx.memory
+    sight = ctx.view.lease.sight
+    terms = ctx.group.terms
+    tenure = ctx.tenure
+    memory = ctx.memory
     remote = ctx.view.outcomes.get(FenceRemotely.stored_as)
     bounds: list[Bound] = [
         (turn_comes_at(ctx), 0),
@@ -108,7 +114,9 @@ def _lease_bounds(ctx: Context) -> list[Bound]:
 
 def _witness_bounds(ctx: Context) -> list[Bound]:
     """How long what was seen and heard counts."""
-    seen, renew_s, patience_s = ctx.view.observation, ctx.group.renew_s, ctx.group.patience_s
+    seen = ctx.view.observation
+    renew_s = ctx.group.renew_s
+    patience_s = ctx.group.patience_s
     fresh_s = FRESH_PERIODS * renew_s
     bounds: list[Bound] = [(ctx.view.coordination.answered, BLIND_PERIODS * renew_s), (ctx.memory.debts_seen, patience_s)]
     for member in ctx.view.members.values():
@@ -122,7 +130,9 @@ def _witness_bounds(ctx: Context) -> list[Bound]:
 
 
 def _service_bounds(ctx: Context) -> list[Bound]:
-    follow, since, memory = ctx.view.outcomes.get("FollowLeader"), ctx.view.service.since, ctx.memory
+    follow = ctx.view.outcomes.get("FollowLeader")
+    since = ctx.view.service.since
+    memory = ctx.memory
     return [
         (None if follow is None else follow.ended, RECEIVER_PATIENCE_S),
         (memory.deaf_since, DEAF_S),

@@ -121,7 +121,8 @@ def occasion(ctx: Context) -> tuple[HookRole, int] | None:
     and nothing points here any more.
     Only who was told that it was elected, or failed, is told that it was defeated. A pause tells nobody anything.
     """
-    told, tenure = ctx.view.told, ctx.tenure
+    told = ctx.view.told
+    tenure = ctx.tenure
     if not ctx.group.hooks or conditions.paused(ctx):
         return None
     if tenure is not None and has_failed(ctx):
@@ -141,7 +142,8 @@ def has_failed(ctx: Context) -> bool:
         return False
     if ctx.state is ServiceState.PRIMARY:
         return bool(ctx.view.service.unwell)
-    promotion, since = ctx.view.outcomes.get(PromoteService.stored_as), ctx.view.service.since
+    promotion = ctx.view.outcomes.get(PromoteService.stored_as)
+    since = ctx.view.service.since
     if promotion is not None and not promotion.ok and ctx.tenure is not None and promotion.command.epoch == ctx.tenure.epoch:
         return True
     told_to = (ctx.view.outcomes.get(kind.stored_as) for kind in (StopService, FenceService))
@@ -150,7 +152,8 @@ def has_failed(ctx: Context) -> bool:
 
 
 def must_run_hooks(ctx: Context) -> bool:
-    wanted, last = occasion(ctx), ctx.view.outcomes.get(RunHooks.stored_as)
+    wanted = occasion(ctx)
+    last = ctx.view.outcomes.get(RunHooks.stored_as)
     if wanted is None:
         return False
     if last is None or last.ok or not isinstance(last.command, RunHooks) or (last.command.role, last.command.epoch) != wanted:

@@ -29,7 +29,8 @@ def _calls_down(ctx: Context) -> bool:
 
     Patience counts from when the holder was allowed to take writes: not while it waits for a predecessor.
     """
-    seen, debts_seen = _sees_down(ctx), ctx.memory.debts_seen
+    seen = _sees_down(ctx)
+    debts_seen = ctx.memory.debts_seen
     if seen is None:
         return False
     if ctx.lease_silence_s >= ctx.group.terms.ttl_s / 2:

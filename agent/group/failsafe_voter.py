@@ -34,7 +34,8 @@ class FailsafeVoter:
 
     async def answer(self, question: Question) -> PromiseReply:
         """Promise, or say why not. What is promised is in force when this returns, and on disk: it outlives the agent and the host."""
-        knowledge, now = self._knowledge, self._clock.now()
+        knowledge = self._knowledge
+        now = self._clock.now()
         knowledge.hear_leader(question, now)
         if question.recovered_epoch:
             await self._note_recovery(question.recovered_epoch)
@@ -57,9 +58,12 @@ class FailsafeVoter:
 
     async def _note_recovery(self, epoch: int) -> None:
         """Every earlier lease now counts as one from a restored coordinator. A primary here has none any more, and is fenced."""
-        knowledge, mark = self._knowledge, HighWaterMark(epoch, 0)
+        knowledge = self._knowledge
+        mark = HighWaterMark(epoch, 0)
         if knowledge.high < mark:
-            knowledge.high, knowledge.tenure, knowledge.went_back = mark, None, True
+            knowledge.high = mark
+            knowledge.tenure = None
+            knowledge.went_back = True
         with contextlib.suppress(StorageError):  # the notice is repeated
             await self._remembered.note_seen(epoch, 0)
 
@@ -101,11 +105,13 @@ def _record(knowledge: GroupRuntimeState) -> LeaseRecord | None:
 
 def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> None:
     """Begin with what the disk remembers. A promise counts anew, in full, from here: the moments of an earlier life say nothing."""
-    knowledge.own_vote, knowledge.joined_epoch = state.vote, state.joined_epoch or state.highest.epoch
+    knowledge.own_vote = state.vote
+    knowledge.joined_epoch = state.joined_epoch or state.highest.epoch
     knowledge.undecided_takeover_index = None if state.takeover is None else state.takeover.over_index
     if (known := knowledge.group.sites) is not None and known.active is not None:
         active = state.site if state.site in known.of.values() else known.active
-        knowledge.group, knowledge.move_epoch = knowledge.group.with_active_site(active), state.move_epoch
+        knowledge.group = knowledge.group.with_active_site(active)
+        knowledge.move_epoch = state.move_epoch
         knowledge.standby_site = SiteReading(min({*known.of.values()} - {active}))
     if state.lost:
         knowledge.lost_since = now
@@ -116,7 +122,8 @@ def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> Non
 
 async def settle_vote(knowledge: GroupRuntimeState, remembered: PersistentGroupState) -> None:
     """Note on disk what the own vote was read to be, once that decides what was sent. A disk that refuses leaves it uncertain."""
-    sent, read = remembered.state.vote, knowledge.own_vote
+    sent = remembered.state.vote
+    read = knowledge.own_vote
     if sent is None or sent.settled or read is None or not read.settled or read.over_index <= sent.over_index:
         return
     with contextlib.suppress(StorageError):

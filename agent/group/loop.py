@@ -120,7 +120,8 @@ class GroupLoop:
         for task in self._coordinator_tasks:
             task.cancel()
             self._tasks.remove(task)
-        self._connections, self._session_seen = self._connections + 1, None
+        self._connections = self._connections + 1
+        self._session_seen = None
         self._announce()
         loops = [self._coordination_loop(), self._session_loop(), self._publish_loop()]
         if self._knowledge.standby_site is not None:
@@ -202,7 +203,9 @@ class GroupLoop:
         if order_rules.takes_over_the_service(decision.context) and not was_recovering:
             self.executor.cancel(StartService, RejoinService)  # they may take hours, and the recovery waits for every node
         self._memory, self._decided_upon = decision.memory, self._state_here()
-        self.view, self.decision, self._knowledge.sync_wait = view, decision, decision.sync_wait
+        self.view = view
+        self.decision = decision
+        self._knowledge.sync_wait = decision.sync_wait
         loss = decision.context.loss
         self._knowledge.loss = "" if loss is None or loss.may_pass else loss.sentence
         if decision.context.diverged != self._knowledge.diverged:
@@ -267,7 +270,9 @@ class GroupLoop:
 
     async def _ensure_session(self) -> None:
         """Ask about the session each renew period, not with each reading: at once only when a command has failed."""
-        session, asked, renew_s = self._knowledge.session, self._clock.now(), self._knowledge.group.renew_s
+        session = self._knowledge.session
+        asked = self._clock.now()
+        renew_s = self._knowledge.group.renew_s
         if session is not None and self._session_seen is not None and observer_elapsed_s(self._session_seen, asked) < renew_s:
             return
         self._session_seen = None
@@ -282,7 +287,8 @@ class GroupLoop:
 
     async def _recognise_store(self) -> None:
         """Another store than the one this node knew (rebuilt, or the wrong one) proves nothing: nobody resumes, nobody takes over."""
-        identity, known = await self._coordinator.identity(), self.tools.remembered.state.coordinator
+        identity = await self._coordinator.identity()
+        known = self.tools.remembered.state.coordinator
         if known is None:
             await self.tools.remembered.note_store(identity)
         self._knowledge.store = identity
@@ -294,14 +300,19 @@ class GroupLoop:
 
     async def _read(self, *, wait: bool) -> None:
         """One reading, taken with the moment its answer ARRIVED."""
-        knowledge, asked_after, connection = self._knowledge, self._readings, self._connections
-        folder, floor, timeout_s = group_folder(knowledge.group.name), knowledge.committed_index, knowledge.group.renew_s
+        knowledge = self._knowledge
+        asked_after = self._readings
+        connection = self._connections
+        folder = group_folder(knowledge.group.name)
+        floor = knowledge.committed_index
+        timeout_s = knowledge.group.renew_s
         if wait and knowledge.reading is not None:
             snapshot = await self._coordinator.wait(folder, knowledge.reading.index, timeout_s)
         else:
             snapshot = await self._coordinator.read(folder, 2 * timeout_s)
         async with self._reading_lock:
-            before, own = knowledge.tenure, knowledge.own_affairs
+            before = knowledge.tenure
+            own = knowledge.own_affairs
             is_outdated = connection != self._connections or self._was_overtaken(snapshot, asked_after)
             if is_outdated or not knowledge.take_snapshot(snapshot, floor, self._clock.now()):
                 return
@@ -339,8 +350,11 @@ class GroupLoop:
 
         For that it has its own lease by its disk. As soon as the lease is read, the reading counts.
         """
-        knowledge, remembered, fences = self._knowledge, self.tools.remembered, self._knowledge.fences
-        deadline, now = fences.armed_deadline, self._clock.now()
+        knowledge = self._knowledge
+        remembered = self.tools.remembered
+        fences = self._knowledge.fences
+        deadline = fences.armed_deadline
+        now = self._clock.now()
         if deadline is None or fences.suspended or has_passed(deadline, now) or not remembered.is_of_this_boot:
             return
         tenure = resumed(remembered.state.kept_records, knowledge.node, deadline, now)
@@ -350,10 +364,12 @@ class GroupLoop:
 
     def _adopt_tenure(self) -> None:
         """A restarted agent finds its own lease: the deadline that the watchdog holds is the only truth about its last SENT."""
-        knowledge, lease = self._knowledge, self._knowledge.reading.lease if self._knowledge.reading else None
+        knowledge = self._knowledge
+        lease = self._knowledge.reading.lease if self._knowledge.reading else None
         if lease is None or lease.record is None or lease.entry is None or knowledge.tenure is not None or knowledge.went_back:
             return
-        record, fences = lease.record, knowledge.fences
+        record = lease.record
+        fences = knowledge.fences
         mine = record.holder == knowledge.node and record.state is LeaseState.HELD and record.incarnation != knowledge.incarnation
         if not mine or fences.armed_epoch != record.epoch or fences.armed_deadline is None:
             return
@@ -418,7 +434,8 @@ class GroupLoop:
 
     async def _settle_port(self) -> None:
         """A proven standby without the lease serves readers, if it has data; what does not run lets nobody in, whoever starts it."""
-        kernel, state = self.tools.kernel, self._knowledge.service.state
+        kernel = self.tools.kernel
+        state = self._knowledge.service.state
         has_readers = ENGINES[self._knowledge.group.engine].has_data
         if kernel is not None and state is ServiceState.STANDBY and has_readers:
             await kernel.stand(self._is_unleased)
@@ -489,7 +506,8 @@ class GroupLoop:
 
     def _note_observation(self, node: str, epoch: int, writable: bool | None, sentence: str) -> None:
         """Patience with a holder begins anew with each of its epochs."""
-        now, before = self._clock.now(), self._knowledge.observation
+        now = self._clock.now()
+        before = self._knowledge.observation
         same = before is not None and (before.node, before.epoch, before.writable) == (node, epoch, writable)
         since = before.since if same and before is not None else now
         self._knowledge.observation = Observation(node, epoch, writable, now, since, sentence)
@@ -560,7 +578,8 @@ class GroupLoop:
 
     async def _adopt_port(self) -> None:
         """Have the port's lease be what the watchdog holds: an earlier life's, or one that is new to a service which runs already."""
-        kernel, fences = self.tools.kernel, self._knowledge.fences
+        kernel = self.tools.kernel
+        fences = self._knowledge.fences
         if kernel is None:
             return
         if fences.suspended or (self._knowledge.ran_before and fences.armed_epoch is None):

@@ -158,7 +158,8 @@ class GroupRuntimeState:
         floor = min(floor, self.committed_index)  # a recovery has reset it since the question was asked
         if floor <= snapshot.index < self.committed_index:
             return False
-        before, answered = self.reading, self.sightings.answered
+        before = self.reading
+        answered = self.sightings.answered
         self.reading, self.sightings = read_group(self.group.name, snapshot, self.sightings, arrived, before)
         since = None if self._take_reopened_order(self.reading) else self.reads_since
         self.reads_since = self._reads_since(since, before, answered, snapshot, arrived)
@@ -218,7 +219,9 @@ class GroupRuntimeState:
 
     def _settle_promise(self, reading: GroupReading, arrived: Instant) -> None:
         """What the reading says of the own vote, of the promise given and of what other voters call the holder's service."""
-        lease, read, sent = reading.lease, reading.votes.get(self.node), self.own_vote
+        lease = reading.lease
+        read = reading.votes.get(self.node)
+        sent = self.own_vote
         if self.went_back:
             return
         if read is not None and (sent is None or read.index > sent.over_index):
@@ -300,7 +303,8 @@ class GroupRuntimeState:
     def take_standby_snapshot(self, snapshot: Snapshot, arrived: Instant) -> GroupReading:
         site = self.standby_site
         assert site is not None
-        before, answered = site.reading, site.sightings.answered
+        before = site.reading
+        answered = site.sightings.answered
         site.reading, site.sightings = read_group(self.group.name, snapshot, site.sightings, arrived, before)
         may_be_late = self._shows_closed_order(before)  # in this coordinator, a reading may be older than this node's own write
         since = None if not may_be_late and self._take_reopened_order(site.reading) else site.reads_since
@@ -316,14 +320,21 @@ class GroupRuntimeState:
 
     def move(self) -> None:
         """Exchange the roles of the two sites. No lease, vote or index of one coordinator means anything in the other."""
-        site, left = self.standby_site, self.group.active_site
+        site = self.standby_site
+        left = self.group.active_site
         assert site is not None
         assert left is not None
         self.standby_site = SiteReading(left, self.reading, self.sightings, self.reads_since, self.session)
-        self.reading, self.sightings, self.reads_since, self.session = site.reading, site.sightings, site.reads_since, site.session
+        self.reading = site.reading
+        self.sightings = site.sightings
+        self.reads_since = site.reads_since
+        self.session = site.session
         self.take_group(self.group, site.name)
         self.tenure = self.own_vote = self.undecided_takeover_index = self.observation = self.active_at = self.store = None
-        self.committed_index, self.foreign_store, self.is_loss_seen, self.coordinator_errors = 0, False, False, {}
+        self.committed_index = 0
+        self.foreign_store = False
+        self.is_loss_seen = False
+        self.coordinator_errors = {}
         self._trust(None if self.reading is None else self.reading.lease.record)
 
     # ------------------------------------------------------------------ orders
@@ -366,7 +377,9 @@ class GroupRuntimeState:
         return self.consent if any(each.order.keeps_primary for each in self.orders) else ""
 
     def _recollection(self) -> Recollection:
-        service, record, tenure = self.service, self.last_record, self.tenure
+        service = self.service
+        record = self.last_record
+        tenure = self.tenure
         epoch = max(self.high.epoch, self.heard.epoch)
         timelines = [service.archived_timeline, 0 if service.position is None else service.position.timeline]
         timelines += [timeline for _, timeline in self.own_timelines[-1:]]
@@ -401,7 +414,8 @@ class GroupRuntimeState:
 
     def _own_member(self, now: Instant) -> MemberView:
         """This node as the others will see it."""
-        service, namesakes = self.service, self.namesakes(now).get(self.node, "")
+        service = self.service
+        namesakes = self.namesakes(now).get(self.node, "")
         record = self.reading.lease.record if self.reading is not None else None
         cause, refusal = refusal_of(service, self.sync_wait)
         others = () if self.reading is None else (member for name, member in self.reading.members.items() if name != self.node)
@@ -517,7 +531,8 @@ class GroupRuntimeState:
 
     def _leader_wrote_to(self) -> Position | None:
         """As long as the record has not moved since: each renewal says it itself."""
-        lease, word = None if self.reading is None else self.reading.lease, self.leader_word
+        lease = None if self.reading is None else self.reading.lease
+        word = self.leader_word
         if word is None or lease is None or lease.record is None or lease.sight is None or lease.record.epoch != word.epoch:
             return None
         return word.wrote_to if observer_elapsed_s(lease.sight.since, word.heard) > 0 else None

@@ -21,12 +21,15 @@ RETRY_S = 0.5
 
 async def follow(tools: ExecutorContext, wake: Callable[[], None]) -> None:
     """Follow the group's keys there, until the task is cancelled. Heartbeats alone can wait for the next turn, except during an order."""
-    knowledge, site = tools.knowledge, tools.knowledge.standby_site
+    knowledge = tools.knowledge
+    site = tools.knowledge.standby_site
     assert site is not None
-    coordinator, folder = tools.two_sites.by_site[site.name], group_folder(knowledge.group.name)
+    coordinator = tools.two_sites.by_site[site.name]
+    folder = group_folder(knowledge.group.name)
     trouble = RepeatedWarning("standby_site.unreachable", knowledge.group.name, tools.clock)
     while True:
-        before, renew_s = site.reading, knowledge.group.renew_s
+        before = site.reading
+        renew_s = knowledge.group.renew_s
         try:
             snapshot = await (coordinator.read(folder, 2 * renew_s) if before is None else coordinator.wait(folder, before.index, renew_s))
         except (CoordinationError, TimeoutError) as error:
@@ -50,13 +53,15 @@ async def _forget_failed_move(tools: ExecutorContext) -> None:
 
 async def publish(tools: ExecutorContext, is_due: asyncio.Event) -> None:
     """Write the heartbeat in every renewal period, and at once when `is_due` is set, until the task is cancelled."""
-    knowledge, site = tools.knowledge, tools.knowledge.standby_site
+    knowledge = tools.knowledge
+    site = tools.knowledge.standby_site
     assert site is not None
     coordinator = tools.two_sites.by_site[site.name]
     while True:
         is_due.clear()
         knowledge.beat += 1
-        sent, renew_s = tools.clock.now(), knowledge.group.renew_s
+        sent = tools.clock.now()
+        renew_s = knowledge.group.renew_s
         write = writing_heartbeat(knowledge.group.name, knowledge.node, knowledge.member_value(sent))
         try:
             result = await coordinator.transact((write,), 2 * renew_s)

@@ -16,7 +16,9 @@ LASTING = (StartService, FollowLeader, RejoinService, RunHooks)
 
 def standing_now(tools: ExecutorContext) -> FenceView:
     """The fences that stand; the same object when nothing has changed."""
-    knowledge, watchdog, kernel = tools.knowledge, tools.watchdog, tools.kernel
+    knowledge = tools.knowledge
+    watchdog = tools.watchdog
+    kernel = tools.kernel
     alive = watchdog is not None and watchdog.alive
     standing: set[FenceLayer] = set()
     if alive or tools.service is None:
@@ -26,7 +28,8 @@ def standing_now(tools: ExecutorContext) -> FenceView:
     if kernel is not None and kernel.stands:
         standing.add(FenceLayer.KERNEL)
     epoch, problem = (None, tools.kernel_absence) if kernel is None else (kernel.epoch, kernel.problem)
-    fences, stand = knowledge.fences, frozenset(standing)
+    fences = knowledge.fences
+    stand = frozenset(standing)
     if (fences.standing, fences.watchdog_alive, fences.kernel_epoch, fences.kernel_problem) == (stand, alive, epoch, problem):
         return fences
     return replace(fences, standing=stand, watchdog_alive=alive, kernel_epoch=epoch, kernel_problem=problem)

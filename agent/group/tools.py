@@ -169,8 +169,10 @@ class ExecutorContext:
 
     def refuse_when_bound(self, epoch: int) -> None:
         """Raise `CoordinationRefused` while an own promise forbids to vote against `epoch` or to take it over."""
-        promise, reading = self.knowledge.promise, self.knowledge.reading
-        record, terms = None if reading is None else reading.lease.record, self.knowledge.group.terms
+        promise = self.knowledge.promise
+        reading = self.knowledge.reading
+        record = None if reading is None else reading.lease.record
+        terms = self.knowledge.group.terms
         if promise is not None and speaks_of(promise, epoch) and is_in_force(promise, terms, record, self.clock.now()):
             raise CoordinationRefused(
                 f"this node has acknowledged the leader of epoch {epoch} in failsafe mode and must not replace it yet"
@@ -181,7 +183,9 @@ class ExecutorContext:
 
         It would kill at once what took writes before the group had a leader: that is left to its operator until it is stopped in order.
         """
-        watchdog, service, group = self.watchdog, self.service, self.knowledge.group
+        watchdog = self.watchdog
+        service = self.service
+        group = self.knowledge.group
         if watchdog is None or service is None:
             return None
         if self.knowledge.ran_before:
@@ -201,7 +205,8 @@ class ExecutorContext:
         self.knowledge.fences = replace(self.knowledge.fences, armed_epoch=first.epoch, armed_deadline=first.deadline)
 
     async def _register(self, watchdog: Watchdog, service: Service, first: Armed | None) -> None:
-        group, addresses = self.knowledge.group, () if self.vips is None else self.vips.addresses
+        group = self.knowledge.group
+        addresses = () if self.vips is None else self.vips.addresses
         budget_s = group.terms.fence_budget_s
         await watchdog.register(group.name, service.data_dir, service.owner_uid, budget_s, addresses, service.guarded_as, first)
 

@@ -63,7 +63,9 @@ class JobControl:
     """Implements web.source.JobSource. `changed` tells this node's runner to read the open jobs."""
 
     def __init__(self, host: Host, stores: JobStores, changed: Callable[[], None], read_offered: OfferReader) -> None:
-        self._host, self._stores, self._changed = host, stores, changed
+        self._host = host
+        self._stores = stores
+        self._changed = changed
         self._read_offered = read_offered
         self.next_times: Mapping[tuple[str, str], float] = {}
         """The next scheduled time, by subject and kind."""
@@ -93,7 +95,8 @@ class JobControl:
         return kind, plan
 
     async def start(self, request: JobRequest, slot: Slot | None = None) -> JobStatus:
-        store, loop = self._stores.of(request.subject) if slot is None else slot.store, self._host.loops.get(request.subject)
+        store = self._stores.of(request.subject) if slot is None else slot.store
+        loop = self._host.loops.get(request.subject)
         epoch = 0 if loop is None else loop.tools.knowledge.high.epoch
         if (known := await _same_request(store, request)) is not None:
             return job_status(known)

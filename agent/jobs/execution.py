@@ -44,10 +44,14 @@ class Execution:
     def __init__(self, kind: Kind[Any, Any], store: JobStore, workspace: Workspace, claim: Job, index: int) -> None:
         assert claim.current is not None
         self.job = claim
-        self.resources, self.local = workspace.resources, workspace.local
+        self.resources = workspace.resources
+        self.local = workspace.local
         self.scratch: Callable[[Path], Any] = workspace.scratch
         self.adopt: Callable[[int], Any] = workspace.adopt
-        self._kind, self._host, self._store, self._workspace = kind, kind.host, store, workspace
+        self._kind = kind
+        self._host = kind.host
+        self._store = store
+        self._workspace = workspace
         self._step: Step = claim.current
         self._index = index
         self._stored: Job | None = None
@@ -136,7 +140,8 @@ class Execution:
     async def run(self) -> None:
         if not await self._write_until_known(lambda job: job):
             return
-        job, step = self.job, self._step
+        job = self.job
+        step = self._step
         event = EventKind.JOB_TAKEN_OVER if job.attempt > 1 else EventKind.JOB_STEP
         self._host.audit.note(event, job.subject, None, f"{job.kind} {job.identity}: {step.title}", job=job.identity, step=step.name)
         self._progressed = self._host.clock.now()
@@ -238,7 +243,9 @@ class Execution:
         with contextlib.suppress(CoordinationError):
             index = await self._store.write(job, self._index)
             if index is not None:
-                self._index, self._stored, self._confirmed = index, job, sent
+                self._index = index
+                self._stored = job
+                self._confirmed = sent
                 return True
         with contextlib.suppress(CoordinationError):
             found = (await self._store.open_jobs()).get(job.subject)

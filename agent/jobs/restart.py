@@ -46,7 +46,8 @@ class Restart(Kind[RestartParameters, RestartResults]):
     step_names = ("switch_over", "await_streaming", "restart", "await_return")
 
     async def plan(self, *, is_scheduled: bool) -> Plan[RestartResults]:  # noqa: ARG002
-        name, group = self.parameters.member, self._group()
+        name = self.parameters.member
+        group = self._group()
         if name not in self.host.configuration.groups[self.subject].members:
             raise JobRefused(f"{name} is not a member of {self.subject}")
         if group.paused:
@@ -62,7 +63,8 @@ class Restart(Kind[RestartParameters, RestartResults]):
         return Plan(steps, RestartResults(), is_disruptive=True)
 
     async def switch_over(self, context: JobContext[RestartResults]) -> None:
-        groups, job = self.host.groups, context.job
+        groups = self.host.groups
+        job = context.job
         if not context.results.intent:
             if self._group().leader != self.host.node:
                 return

@@ -48,7 +48,9 @@ class Observer:
 
 def next_record(job: Job, observer: Observer) -> Job | None:
     """The record that this agent should write, if any. It has to run the step if it is that record's runner."""
-    step, node, wall_s = job.current, observer.runner.node, observer.wall_s
+    step = job.current
+    node = observer.runner.node
+    wall_s = observer.wall_s
     if step is None:
         return ended(job, wall_s)
     if not observer.knows_subject:

@@ -128,7 +128,8 @@ class JobRunner:
                 self.wake()
 
     async def _watch(self, watch: _Watch) -> None:
-        coordinator, index = watch.store.coordinator, 0
+        coordinator = watch.store.coordinator
+        index = 0
         while True:
             watch.bell.clear()
             try:
@@ -155,7 +156,8 @@ class JobRunner:
         return any(group.is_led_elsewhere and group.drills is not None and self._host.groups.has(name) for name, group in groups)
 
     async def _take(self, watch: _Watch, snapshot: Snapshot) -> None:
-        host, now = self._host, self._host.clock.now()
+        host = self._host
+        now = self._host.clock.now()
         # A long gap between two answers may be a pause of this process or of the coordinator, in which no runner could write.
         elapsed_s = min(2 * WATCH_S, math.inf if watch.answered is None else observer_elapsed_s(watch.answered, now))
         found = {s: each for s, each in open_jobs_in(snapshot).items() if host.has(s) or not host.knows(s)}
@@ -165,7 +167,8 @@ class JobRunner:
             seen = watch.sightings.get(each.job.identity)
             is_unchanged = seen is not None and seen.index == each.index
             sightings[each.job.identity] = _Sighting(each.index, seen.unchanged_s + elapsed_s if seen and is_unchanged else 0.0)
-        watch.sightings, watch.answered = sightings, now
+        watch.sightings = sightings
+        watch.answered = now
         if not found or identities != {each.job.identity for each in watch.open.values()}:
             watch.summaries = await watch.store.summaries()
         watch.open = found
@@ -190,7 +193,8 @@ class JobRunner:
             self._spawn(remove(task, workspace))
 
     async def _look_at(self, watch: _Watch, found: OpenJob) -> None:
-        job, host = found.job, self._host
+        job = found.job
+        host = self._host
         if (moved := rules.after_move(job, self._stores.left_for(job, watch.store))) != job:
             await watch.store.write(moved, found.index)
             return

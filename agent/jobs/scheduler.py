@@ -34,7 +34,9 @@ class JobScheduler:
     """The schedules of one node."""
 
     def __init__(self, host: Host, stores: JobStores, control: JobControl) -> None:
-        self._host, self._stores, self._control = host, stores, control
+        self._host = host
+        self._stores = stores
+        self._control = control
         self._periods: dict[Schedule, _Period] = {}
 
     async def start_due(self) -> float:
@@ -51,7 +53,8 @@ class JobScheduler:
         return min((period.next_wall_s - wall_s if period.is_settled else RETRY_S for period in self._periods.values()), default=60.0)
 
     async def _advance(self, schedule: Schedule) -> None:
-        period, wall_s = self._periods[schedule], self._host.clock.wall_s()
+        period = self._periods[schedule]
+        wall_s = self._host.clock.wall_s()
         if not period.slot <= wall_s < period.next_wall_s:
             if not period.is_settled and wall_s >= period.next_wall_s:
                 await self._settle(schedule, period, is_late=True)

@@ -36,7 +36,8 @@ class Schedule:
 
     def around(self, wall_s: float) -> tuple[int, float]:
         """The latest scheduled time up to `wall_s` (0 if there is none), and the first one after it."""
-        zone, now_s = zone_named(self.timezone), math.floor(wall_s)
+        zone = zone_named(self.timezone)
+        now_s = math.floor(wall_s)
         earlier = CronSim(self.cron, datetime.fromtimestamp(now_s + LONGEST_CLOCK_CHANGE_S + 1, zone), reverse=True)
         later = CronSim(self.cron, datetime.fromtimestamp(now_s, zone))
         # In the hour that repeats when daylight saving time ends, a search that starts there skips times, or gives one on the wrong side.

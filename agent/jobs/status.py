@@ -36,7 +36,8 @@ def job_status(job: Job) -> JobStatus:
     )
     if job.ended_wall_s is not None:
         return status
-    step, steps = job.current, job.steps if job.outcome is None else job.undo
+    step = job.current
+    steps = job.steps if job.outcome is None else job.undo
     return replace(
         status,
         outcome=None,
@@ -68,7 +69,8 @@ def kind_statuses(summaries: Mapping[tuple[str, str], Summary], next_times: Mapp
     """One for each kind of job that has run or is scheduled."""
     found = []
     for key in sorted({*next_times, *(key for key, summary in summaries.items() if summary.last is not None)}):
-        summary, next_wall_s = summaries.get(key, Summary()), next_times.get(key, math.inf)
+        summary = summaries.get(key, Summary())
+        next_wall_s = next_times.get(key, math.inf)
         status = JobKindStatus(
             *key,
             last=None if summary.last is None else job_status(summary.last),

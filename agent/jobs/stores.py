@@ -44,7 +44,8 @@ class JobStores:
 
     def reachable(self) -> tuple[JobStore, ...]:
         """Without the store of a site that does not answer, for which every request would wait. All, if none answers."""
-        now, answering = self._host.clock.now(), set()
+        now = self._host.clock.now()
+        answering = set()
         for view in (loop.view for loop in self._moving.values() if loop.view is not None):
             if sites.has_answered(view.coordination, view.group, now):
                 answering.add(view.group.active_site)
@@ -77,7 +78,8 @@ class JobStores:
 
     async def find(self, identity: str) -> tuple[JobStore, Job] | None:
         """An open job or a report, and its store. Raises CoordinationError if only a store that does not answer can have it."""
-        reachable, failure = self.reachable(), None
+        reachable = self.reachable()
+        failure = None
         for store in sorted(self.all, key=lambda store: store not in reachable):
             try:
                 if (job := await store.find(identity)) is not None:

@@ -55,10 +55,12 @@ def _with_state_file(entry: CheckEntry, file: StateFile) -> CheckEntry:
 
 
 def _in_worker(pool: WorkerPool, name: str, entry: CheckEntry, health: frozenset[str], default_every_s: float) -> WorkerCheck:
-    known, is_health = (pool, name, entry.type, entry.level), name in health
+    known = (pool, name, entry.type, entry.level)
+    is_health = name in health
     is_batched = not is_health and (entry.every or default_every_s) >= BATCH_FROM_S
     if not is_plugin(entry.type):
-        kind, options = loaded_kind(entry.type), options_of(entry)
+        kind = loaded_kind(entry.type)
+        options = options_of(entry)
         return WorkerCheck(*known, options, partial(kind, entry.level, options), kind.part, is_health=is_health, is_batched=is_batched)
     check = WorkerCheck(
         *known, (entry.others, entry.severity), partial(build_check, entry), is_plugin=True, is_health=is_health, is_batched=is_batched

@@ -67,13 +67,15 @@ class CheckHistory:
 
     def record(self, name: str, status: Status, latency_s: float, wall_s: float) -> None:
         """Count one run."""
-        ring, number = self._rings.get(name), int(wall_s // PERIOD_S)
+        ring = self._rings.get(name)
+        number = int(wall_s // PERIOD_S)
         if ring is None or number <= 0:
             return
         offset = number % PERIODS * _PERIOD.size
         stored_number, *runs, total_s = _PERIOD.unpack_from(ring, offset)
         if stored_number != number:
-            runs, total_s = [0] * len(_STATUSES), 0.0
+            runs = [0] * len(_STATUSES)
+            total_s = 0.0
         if sum(runs) < _MAX_RUNS:
             runs[_STATUSES.index(status)] += 1
             _PERIOD.pack_into(ring, offset, number, *runs, total_s + (0.0 if status is Status.UNKNOWN else latency_s))
@@ -90,7 +92,8 @@ class CheckHistory:
 
 def decode(content: bytes) -> Mapping[bytes, bytes] | None:
     """The rings in what `encode` wrote; None if it is damaged or has another format."""
-    body, checksum = content[: -_CHECKSUM.size], content[-_CHECKSUM.size :]
+    body = content[: -_CHECKSUM.size]
+    checksum = content[-_CHECKSUM.size :]
     if not body.startswith(MAGIC) or (len(body) - len(MAGIC)) % RECORD_BYTES or checksum != _CHECKSUM.pack(zlib.crc32(body)):
         return None
     starts = range(len(MAGIC), len(body), RECORD_BYTES)

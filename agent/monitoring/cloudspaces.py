@@ -70,7 +70,8 @@ def _below_min(pools: Iterable[NodePool]) -> int | None:
     """A pool without min_nodes has a fixed size, which is as good as one. One that cannot be counted leaves the sum unknown."""
     lack = 0
     for pool in pools:
-        ready, least = getattr(pool, "ready", None), getattr(pool, "min", None)
+        ready = getattr(pool, "ready", None)
+        least = getattr(pool, "min", None)
         least = getattr(pool, "wanted", None) if least is None else least
         if ready is None or least is None:
             return None

@@ -76,7 +76,8 @@ class GateKeeper:
         self._taken = self._clock.now()
         before = {gate.name: gate for gate in self._gates}
         self._nodes = nodes_sharing_coordinator(configuration, self._node)
-        self._gates, self._ha = gate_specs(configuration, self._nodes), configuration.ha
+        self._gates = gate_specs(configuration, self._nodes)
+        self._ha = configuration.ha
         self._decisions = {gate.name: self._decisions[gate.name] for gate in self._gates if before.get(gate.name) == gate}
         cloudspaces = () if self._ha is None else tuple(filter(None, (self._ha.primary, self._ha.secondary)))
         gated = all_needs(configuration)
@@ -143,7 +144,8 @@ class GateKeeper:
 
     def _bulletin(self) -> NodeHealthReport:
         """What the others should know of this node."""
-        states, now = self._scheduler.states(), self._clock.now()
+        states = self._scheduler.states()
+        now = self._clock.now()
         ill = [name for name, state in sorted(states.items()) if state.last is not None and state.status is not Status.HEALTHY]
         told = {name: _with_causes(states[name], now) for name in sorted(ill, key=lambda name: _urgency(states[name]))[:MOST_ILL]}
         healthy = sum(state.status is Status.HEALTHY for state in states.values())
@@ -152,13 +154,15 @@ class GateKeeper:
 
     def others(self) -> tuple[OtherNode, ...]:
         """What the other nodes say of their checks."""
-        heard, now = self._exchange.heard(), self._clock.now()
+        heard = self._exchange.heard()
+        now = self._clock.now()
         silent = {node.name: silent_s for node in self._others if (silent_s := self._silent_s(node.name, now)) >= SILENT_AFTER_S}
         return tuple(with_report(replace(node, silent_s=silent.get(node.name)), heard.get(node.name), now) for node in self._others)
 
     def _own_checks(self) -> tuple[Mapping[str, ReportedCheck], Mapping[str, ReportedCloudspace]]:
         """What the checks of this very node say, of all that any gate needs."""
-        states, now = self._scheduler.states(), self._clock.now()
+        states = self._scheduler.states()
+        now = self._clock.now()
         checks = {need: _told(need, states[check_of(need)], self._taken, now) for need in self._needed if check_of(need) in states}
         found = {name: _cloudspace(state) for name in self._needed if (state := states.get(name)) is not None}
         return checks, {name: cloudspace for name, cloudspace in found.items() if cloudspace is not None}

@@ -55,7 +55,8 @@ class HistoryFile:
         except FileNotFoundError:
             return {}
         except (OSError, LateAnswer) as error:
-            stored, reason = None, _reason(error)
+            stored = None
+            reason = _reason(error)
         if stored is None:
             log.warning("checks.history_lost", path=str(self._path), reason=reason)
         return stored or {}

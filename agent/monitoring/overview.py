@@ -64,7 +64,8 @@ def node_overview(node: str, wall_s: float, records: Iterable[CheckRecord], desc
     keys = {each.metric: each for each in descriptions if each.is_key}
     checks = []
     for check, runs, ring in records:
-        day, samples = day_of(ring, wall_s), tuple(sample for sample in check.measurements if sample.metric in keys)
+        day = day_of(ring, wall_s)
+        samples = tuple(sample for sample in check.measurements if sample.metric in keys)
         short = replace(check, sentence=check.sentence[:MAX_SENTENCE], measurements=samples[:MAX_KEY_SAMPLES])
         checks.append(CheckOverview(short, tuple(float(f"{run.latency_s:.2g}") for run in runs), day.availability_ratio, day.states))
     return NodeOverview(node, wall_s, tuple(checks), tuple(keys.values()), is_current=True)

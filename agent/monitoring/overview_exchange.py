@@ -33,7 +33,10 @@ class OverviewExchange:
     """Builds this node's overview. It is set before the first health report is read."""
 
     def __init__(self, node: str, clock: Clock, coordinator: Coordinator, reports: HealthReportExchange) -> None:
-        self._node, self._clock, self._coordinator, self._reports = node, clock, coordinator, reports
+        self._node = node
+        self._clock = clock
+        self._coordinator = coordinator
+        self._reports = reports
         self._requested: Instant | None = None
         self._changed = asyncio.Event()
         self._publishing: asyncio.Task[None] | None = None
@@ -46,10 +49,12 @@ class OverviewExchange:
 
     async def read(self, others: Iterable[str]) -> Overview:
         """The overview of this node and of `others`. The first call asks them for theirs, and returns what they published last."""
-        was_wanted, self._requested = self.is_wanted, self._clock.now()
+        was_wanted = self.is_wanted
+        self._requested = self._clock.now()
         if not was_wanted:
             self._reports.tell_soon()
-        names, current = tuple(others), {node for node, report in self._current_reports().items() if report.publishes_overview}
+        names = tuple(others)
+        current = {node for node, report in self._current_reports().items() if report.publishes_overview}
         own = await self.own()
         try:
             entries = (await self._coordinator.read(FOLDER, TIMEOUT_S)).entries if names else {}
@@ -59,7 +64,8 @@ class OverviewExchange:
         return Overview((own, *await asyncio.to_thread(lambda: [unpack(name, values[name], is_current=name in current) for name in names])))
 
     def _current_reports(self) -> dict[str, NodeHealthReport]:
-        now, heard = self._clock.now(), self._reports.heard().items()
+        now = self._clock.now()
+        heard = self._reports.heard().items()
         return {node: each.bulletin for node, each in heard if is_current(each, now)}
 
     def _is_requested(self) -> bool:

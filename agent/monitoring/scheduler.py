@@ -261,7 +261,9 @@ class Scheduler:
 
     def _take(self, entry: _Entry, result: Result, measured: Measured) -> None:
         """Note one run's result and tell whoever wants to know."""
-        before, now, wall_s = entry.state, self._clock.now(), self._clock.wall_s()
+        before = entry.state
+        now = self._clock.now()
+        wall_s = self._clock.wall_s()
         verdict = before.verdict.step(result)
         is_failure = result.status in {Status.UNHEALTHY, Status.UNKNOWN}
         entry.state = replace(

@@ -46,7 +46,8 @@ def main() -> int:
         return _answer({"missing": True})
     given = json.load(sys.stdin)
     logger = logging.getLogger("apprise")
-    logger.handlers, logger.propagate = [LogCapture()], False
+    logger.handlers = [LogCapture()]
+    logger.propagate = False
     logger.setLevel(logging.DEBUG)
 
     def send(address: str) -> dict[str, object]:

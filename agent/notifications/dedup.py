@@ -222,7 +222,9 @@ class _Word:
 
 
 def _word(rules: Rules, sight: NotifierInput, key: str) -> _Word | None:
-    stands, told, standing = sight.seen.get(key), sight.known.get(key), sight.standings[key]
+    stands = sight.seen.get(key)
+    told = sight.known.get(key)
+    standing = sight.standings[key]
     if stands is None:
         return None
     lasted_s = observer_elapsed_s(stands.since, sight.now)

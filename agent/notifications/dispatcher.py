@@ -55,8 +55,11 @@ class ChannelDispatcher:
         make_outbox: Callable[[Callable[[str], bool], Callable[[frozenset[str]], None]], Outbox],
     ) -> None:
         self.name = name
-        self._node, self._link, self._events = node, link, channel.events
-        self._clock, self._coordinator = clock, coordinator
+        self._node = node
+        self._link = link
+        self._events = channel.events
+        self._clock = clock
+        self._coordinator = coordinator
         self._rules = Rules(channel.after, channel.repeat)
         self.outbox = make_outbox(lambda message: self._kept.told.is_others(message, node), self._settle)
         self._kept = VersionedLog()
@@ -85,7 +88,8 @@ class ChannelDispatcher:
 
     def hear_told(self, kept: VersionedLog) -> None:
         """What people know changed, or this node reads it for the first time."""
-        before, self._kept = self._known(), kept
+        before = self._known()
+        self._kept = kept
         self._seen = anew(self._seen, before, self._known(), self._clock.now())
 
     def _settle(self, messages: frozenset[str]) -> None:
@@ -105,7 +109,8 @@ class ChannelDispatcher:
 
     async def turn(self, standings: Iterable[AlertCondition], living: frozenset[str], *, is_cut_off: bool) -> None:
         """Look once, and tell what is due."""
-        now, wall_s = self._clock.now(), self._clock.wall_s()
+        now = self._clock.now()
+        wall_s = self._clock.wall_s()
         wanted = {each.key: each for each in standings if each.is_selected_by(self._events)}
         self._seen = looked(self._seen, wanted.values(), now)
         self._happened = tuple(each for each in self._happened if not each.mark or each.mark not in self._kept.told.marks)
@@ -125,7 +130,8 @@ class ChannelDispatcher:
         if written is None:
             changed = {key for key in {*telling.known, *known} if telling.known.get(key) != (known[key][0] if key in known else None)}
             self._ahead |= {key: telling.known.get(key) for key in changed}
-        self._happened, self._lost = self._happened[len(happenings) :], 0
+        self._happened = self._happened[len(happenings) :]
+        self._lost = 0
         self.outbox.put(message)
 
     def _date(self, now: Instant) -> dict[object, Instant]:
@@ -138,7 +144,8 @@ class ChannelDispatcher:
         """Write down what is not stored yet, and take over what another node cannot send."""
         told = self._kept.told
         for each in told.unsent:
-            has, is_late = each.tried[-1], observer_elapsed_s(stored[each.message.identity, each.tried], now) >= PASS_ON_S
+            has = each.tried[-1]
+            is_late = observer_elapsed_s(stored[each.message.identity, each.tried], now) >= PASS_ON_S
             if is_late and has != self._node and (self._node not in each.tried or has not in living):
                 if await self._write(told.passed_on(each.message.identity, self._node)):
                     self.outbox.put(each.message)

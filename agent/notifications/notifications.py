@@ -29,7 +29,8 @@ class Notifications:
     def __init__(
         self, node: str, clock: Clock, coordinator: Coordinator, gates: GateKeeper, audit: EventLog, metrics: Metrics, folder: Path
     ) -> None:
-        self._known, self._folder = (node, clock, coordinator, gates, audit, metrics), folder
+        self._known = (node, clock, coordinator, gates, audit, metrics)
+        self._folder = folder
         self._notifier: Notifier | None = None
 
     async def take(self, configuration: Configuration) -> None:

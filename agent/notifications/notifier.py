@@ -65,9 +65,14 @@ class Notifier:
         status: Callable[[], StatusDocument],
         folder: Path,
     ) -> None:
-        self._node, self._clock, self._coordinator = node, clock, coordinator
-        self._gates, self._audit, self._metrics = gates, audit, metrics
-        self._status, self._folder = status, folder
+        self._node = node
+        self._clock = clock
+        self._coordinator = coordinator
+        self._gates = gates
+        self._audit = audit
+        self._metrics = metrics
+        self._status = status
+        self._folder = folder
         self._parts: dict[str, Part] = {}
         self._places: Mapping[str, frozenset[str]] = {}
         self._told: dict[str, VersionedLog] = {}
@@ -82,7 +87,8 @@ class Notifier:
 
     async def take(self, configuration: Configuration) -> None:
         """Go by this file from now on. A channel that stays as it is goes on."""
-        link, self._is_alone = page_of(configuration, self._node), len(configuration.nodes) == 1
+        link = page_of(configuration, self._node)
+        self._is_alone = len(configuration.nodes) == 1
         self._places = {name: frozenset(check.on or configuration.nodes) for name, check in configuration.checks.items()}
         wanted = {name: (channel, link) for name, channel in configuration.notifications.items()}
         for name in [name for name, part in self._parts.items() if wanted.get(name) != part.given]:
@@ -113,7 +119,8 @@ class Notifier:
         await asyncio.gather(*(self._end(part) for part in self._parts.values()))
         if self._tasks:
             await asyncio.wait(self._tasks, timeout=STOP_S)
-        self._tasks, self._parts = (), {}
+        self._tasks = ()
+        self._parts = {}
 
     async def _end(self, part: Part) -> None:
         if isinstance(part.does, ChannelDispatcher):
@@ -150,7 +157,8 @@ class Notifier:
                     looked = self._clock.now()
 
     async def _turn(self, desks: list[ChannelDispatcher]) -> None:
-        standings, problems = standings_of(self._status(), self._places), self.problems
+        standings = standings_of(self._status(), self._places)
+        problems = self.problems
         living = self._gates.living()
         others = {name: of_channel(self._node, name, problems.get(name, "")) for name in self._parts}
         turns = (
@@ -161,7 +169,8 @@ class Notifier:
 
     async def _listen(self) -> None:
         """Hear what people were told by other nodes, and before this life."""
-        trouble, index = RepeatedWarning("notifications.not_shared", "", self._clock), 0
+        trouble = RepeatedWarning("notifications.not_shared", "", self._clock)
+        index = 0
         while True:
             try:
                 snapshot = await self._coordinator.wait(FOLDER, index, WAIT_S)
@@ -171,7 +180,9 @@ class Notifier:
                 await asyncio.sleep(TRY_AGAIN_S)
                 continue
             trouble.over()
-            self._is_cut_off, index, self._told = False, snapshot.index, told_in(snapshot)
+            self._is_cut_off = False
+            index = snapshot.index
+            self._told = told_in(snapshot)
             for desk in self._desks():
                 desk.hear_told(self._told.get(desk.name, VersionedLog()))
             if self._is_alone:
@@ -196,8 +207,12 @@ class Pulse:
     def __init__(
         self, name: str, way: WebhookTransport, every_s: float, clock: Clock, metrics: Metrics, status: Callable[[], StatusDocument]
     ) -> None:
-        self._name, self._way, self._every_s = name, way, every_s
-        self._clock, self._metrics, self._status = clock, metrics, status
+        self._name = name
+        self._way = way
+        self._every_s = every_s
+        self._clock = clock
+        self._metrics = metrics
+        self._status = status
         self.problem = ""
         """Why the last one was not taken; empty: it was."""
 

@@ -71,10 +71,14 @@ class Outbox:
         is_others: Callable[[str], bool] = lambda _: False,
         settled: Callable[[frozenset[str]], None] = lambda _: None,
     ) -> None:
-        self._channel, self._way, self._limit = channel, way, limit
-        self._clock, self._metrics = clock, metrics
+        self._channel = channel
+        self._way = way
+        self._limit = limit
+        self._clock = clock
+        self._metrics = metrics
         self._file = folder / "notices" / f"{channel}.json"
-        self._is_others, self._settled = is_others, settled
+        self._is_others = is_others
+        self._settled = settled
         self._worker = Worker("quorate-notices")
         self._waiting: tuple[Waiting, ...] = ()
         self._sent: tuple[Instant, ...] = ()
@@ -136,7 +140,8 @@ class Outbox:
         """Send what may go now; how long to wait then."""
         first = self._waiting[0].done
         batch = tuple(each for each in self._waiting if each.done == first)
-        message, now = joined(tuple(each.message for each in batch)), self._clock.now()
+        message = joined(tuple(each.message for each in batch))
+        now = self._clock.now()
         self._sent = tuple(at for at in self._sent if observer_elapsed_s(at, now) < self._limit.within_s)
         opens_in_s = self._limit.opens_in_s(self._sent, now, is_urgent=message.is_urgent)
         if opens_in_s > 0:
@@ -154,7 +159,8 @@ class Outbox:
 
     def _take(self, batch: tuple[Waiting, ...], said: tuple[DeliveryResult, ...]) -> float:
         """Go by what the other side said; how long to wait then."""
-        taken, refused = [each for each in said if each.is_taken], [each for each in said if not each.is_taken]
+        taken = [each for each in said if each.is_taken]
+        refused = [each for each in said if not each.is_taken]
         identities = frozenset(each.message.identity for each in batch)
         if taken:
             self._sent = (*self._sent, self._clock.now())

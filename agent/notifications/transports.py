@@ -139,7 +139,8 @@ def _known_as(line: int, address: str) -> str:
 
 def _child_environment(proxy: str | None) -> dict[str, str]:
     """Makes Apprise trust the system's CA certificates, as webhooks do. Its HTTP library would otherwise use a list of its own."""
-    environment, system = kept_environment(), ssl.get_default_verify_paths()
+    environment = kept_environment()
+    system = ssl.get_default_verify_paths()
     trust = {
         "SSL_CERT_FILE": system.cafile,
         "SSL_CERT_DIR": system.capath,
@@ -150,7 +151,8 @@ def _child_environment(proxy: str | None) -> dict[str, str]:
 
 async def _ask_child(given: dict[str, object], environment: dict[str, str]) -> list[tuple[bool, str]]:
     """By address, whether it took the message, and what it said. Raises ActionError."""
-    said, stdin = Tail(MOST_ANSWER_BYTES), memory_file("quorate-notice")
+    said = Tail(MOST_ANSWER_BYTES)
+    stdin = memory_file("quorate-notice")
     try:
         with os.fdopen(os.dup(stdin), "w", encoding="utf-8") as file:
             json.dump(given, file)

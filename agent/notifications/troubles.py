@@ -76,7 +76,8 @@ def standings_of(document: StatusDocument, places: Mapping[str, frozenset[str]])
 
 
 def _of_group(group: GroupStatus) -> Iterator[AlertCondition]:
-    verdict, writes = group.verdict, group.writes
+    verdict = group.verdict
+    writes = group.writes
     if verdict is None or writes is None:
         return
     takes = "accepts writes" if group.engine != "service" else "is serving"
@@ -119,7 +120,8 @@ def _of_checks(document: StatusDocument, places: Mapping[str, frozenset[str]]) -
 
 def _of_backups(document: StatusDocument) -> Iterator[AlertCondition]:
     for backups in document.backups:
-        name, is_down = backups.check_name, backups.status == Status.UNHEALTHY
+        name = backups.check_name
+        is_down = backups.status == Status.UNHEALTHY
         condition = _condition(ConditionKind.CHECK, name, f"{name} is healthy again", backup_verdict(backups), is_down=is_down)
         yield replace(condition, is_ill=None) if backups.status == Status.UNKNOWN else condition
 
@@ -151,7 +153,8 @@ def of_channel(node: str, channel: str, problem: str) -> AlertCondition:
     """Whether this node's messages get through; `problem`: why not."""
     words = f"{node} could not deliver its last notification to channel {channel}"
     step = Step("To test the channel", f"quorate notify test {channel}")
-    subject, well = f"{channel} on {node}", f"{node} delivers notifications to channel {channel} again"
+    subject = f"{channel} on {node}"
+    well = f"{node} delivers notifications to channel {channel} again"
     return AlertCondition(ConditionKind.CHANNEL, subject, bool(problem), well, Level.FAIR, words, problem, step)
 
 

@@ -81,8 +81,10 @@ class _Share:
 
     def interval(self) -> tuple[float, float]:
         """Wilson's score interval."""
-        rate, spread = self.rate, Z * Z / self.total
-        centre, half = rate + spread / 2, math.sqrt(spread * rate * (1 - rate) + spread * spread / 4)
+        rate = self.rate
+        spread = Z * Z / self.total
+        centre = rate + spread / 2
+        half = math.sqrt(spread * rate * (1 - rate) + spread * spread / 4)
         return (centre - half) / (1 + spread), (centre + half) / (1 + spread)
 
     def scaled(self, total: int) -> _Share:
@@ -90,7 +92,8 @@ class _Share:
 
 
 def _tests(counts: Comparison, margins: Margins) -> dict[str, tuple[_Share, _Share, float]]:
-    new, old = counts.new, counts.old
+    new = counts.new
+    old = counts.old
     tests = {"errors": (_Share(new.errors, new.requests), _Share(old.errors, old.requests), margins.errors)}
     if margins.slow is not None:
         tests["slow requests"] = (_Share(new.slow, new.requests), _Share(old.slow, old.requests), margins.slow)

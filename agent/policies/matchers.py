@@ -46,7 +46,9 @@ def parse_matcher(text: str) -> Matcher:
     found = _WRITTEN.fullmatch(text) if len(text) <= LONGEST else None
     if found is None:
         raise BadMatcher("expected a matcher as in Alertmanager's routes, such as alertname=DiskFull or severity=~critical|page")
-    label, operator, value = _plain(found[1]), found[2], _plain(found[3])
+    label = _plain(found[1])
+    operator = found[2]
+    value = _plain(found[3])
     if operator in {"=~", "!~"}:
         try:
             re.compile(value)

@@ -105,7 +105,8 @@ def stored_record(spec: SplitSpec, shared: Shared) -> TrafficRecord:
 
 def record_problem(spec: SplitSpec, state: SplitState, shared: Shared) -> str:
     """Why the coordinator's record cannot be used; empty if it can."""
-    record, is_balanced = stored_record(spec, shared), spec.balance_hold_s is not None
+    record = stored_record(spec, shared)
+    is_balanced = spec.balance_hold_s is not None
     if is_balanced and not record.weights and (state.record is None or not state.record.weights):
         return ""
     if record.serial < max(state.serial, shared.highest_serial):

@@ -45,7 +45,8 @@ async def ask_open_alerts(settings: Alerts, matchers: Iterable[Iterable[Matcher]
     failures = tuple(result for result in results if isinstance(result, str))
     if not found:
         return None, failures
-    firing, suppressed = (each for one in found for each in one.firing), (each for one in found for each in one.suppressed)
+    firing = (each for one in found for each in one.firing)
+    suppressed = (each for one in found for each in one.suppressed)
     return OpenAlerts(tuple(firing), tuple(suppressed)), failures
 
 
@@ -82,7 +83,8 @@ async def _ask(settings: Alerts, url: str, queries: Iterable[str]) -> list[OpenA
     """The result of every query, or why one of them failed."""
     from actions.http_exchange import ANSWER_LIMIT_BYTES, Request, exchange, headers_of  # noqa: PLC0415 - only with remediations
 
-    name, found = f"Alertmanager at {url}", []
+    name = f"Alertmanager at {url}"
+    found = []
     try:
         async with asyncio.timeout(TIMEOUT_S):
             for query in queries:

@@ -49,7 +49,8 @@ class AlertIntake:
 
     def take(self, configuration: Configuration) -> None:
         """Listen for what this file wants."""
-        self._specs, self._places = remediation_specs(configuration), places_of(configuration)
+        self._specs = remediation_specs(configuration)
+        self._places = places_of(configuration)
 
     async def hear(self, message: AlertMessage) -> MatchedAlerts:
         """Record what the firing alerts call for. Raises CoordinationError when that is not sure within RECORD_S."""
@@ -101,7 +102,8 @@ async def calls_in_turns(
     """As `calls_of`; an alert on whose labels a pattern takes too long calls for nothing."""
     wanted: dict[tuple[str, str], str] = {}
     lost: dict[str, None] = {}
-    remediations, turn_ends = tuple(specs), clock.now().after(TURN_S)
+    remediations = tuple(specs)
+    turn_ends = clock.now().after(TURN_S)
     for labels in alerts:
         try:
             with _at_most(MOST_S):

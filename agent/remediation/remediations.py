@@ -44,7 +44,9 @@ class Remediations:
         loops: Mapping[str, GroupLoop],
         sentinel_groups: Mapping[str, SentinelLoop],
     ) -> None:
-        self._clock, self._coordinator, self._audit = clock, coordinator, audit
+        self._clock = clock
+        self._coordinator = coordinator
+        self._audit = audit
         self._known = (node, clock, coordinator, gates, audit, Groups(clock, coordinator, audit, loops, sentinel_groups))
         self.intake = AlertIntake(clock, coordinator, audit)
         self._remediator: Remediator | None = None

@@ -92,7 +92,8 @@ class Remediator:
         """Go by this file from now on."""
         self._given = configuration.remediations
         self._specs = {spec.name: spec for spec in remediation_specs(configuration)}
-        self._limits, self._places = limits_of(configuration), places_of(configuration)
+        self._limits = limits_of(configuration)
+        self._places = places_of(configuration)
         self._alerts = configuration.alerts
         self._group_sections = configuration.groups
         if self._specs and self._life is None:
@@ -107,7 +108,8 @@ class Remediator:
             await asyncio.wait(tasks, timeout=ASK_S)
 
     async def _live(self) -> None:
-        trouble, index = RepeatedWarning("remediations.not_seen", "", self._clock), 0
+        trouble = RepeatedWarning("remediations.not_seen", "", self._clock)
+        index = 0
         while True:
             try:
                 snapshot = await self._coordinator.wait(FOLDER, index, WAIT_S)
@@ -126,7 +128,8 @@ class Remediator:
 
     async def _look(self, snapshot: Snapshot) -> bool:
         """Carry on what is this node's turn; whether any run is open."""
-        runs, pause = runs_in(snapshot), pause_in(snapshot)
+        runs = runs_in(snapshot)
+        pause = pause_in(snapshot)
         self.status = remediations_status(runs, pause)
         self._note_times(runs)
         await self._forget(runs)
@@ -226,7 +229,8 @@ class Remediator:
         snapshot: Snapshot,
     ) -> None:
         name, node = where
-        run, steps = kept.run, self._given[name].steps
+        run = kept.run
+        steps = self._given[name].steps
         step = self._next_step(where, run)
         turn = self._turn(where, run, living)
         if turn.node != self._node:
@@ -258,11 +262,14 @@ class Remediator:
         calls: tuple[MatchedAlerts, MatchedAlerts] | None,
     ) -> RemediationInput:
         name, node = where
-        run, said = kept.run, self._gates.said()
-        unhealthy, well = _who_says(said, Status.UNHEALTHY), _who_says(said, Status.HEALTHY, Status.DEGRADED)
+        run = kept.run
+        said = self._gates.said()
+        unhealthy = _who_says(said, Status.UNHEALTHY)
+        well = _who_says(said, Status.HEALTHY, Status.DEGRADED)
         if AGENT not in said:
             is_gone = node not in living and not self._groups.led_by(node)
-            unhealthy[AGENT], well[AGENT] = frozenset({node} if is_gone else ()), living & {node}
+            unhealthy[AGENT] = frozenset({node} if is_gone else ())
+            well[AGENT] = living & {node}
         has_acted = any(past.identity == run.identity for past in run.past)
         began = self.dated[f"{run.identity} {run.next_step}"] if has_acted else None
         past = tuple(
@@ -296,7 +303,8 @@ class Remediator:
             self._tell(EventKind.REMEDIATION_STEP, where, f"did not {action} because {why} (alert {run.alert})", run)
 
     async def _begin(self, where: Where, kept: KeptRun, snapshot: Snapshot, why: str) -> None:
-        run, step = kept.run, self._given[where[0]].steps[kept.run.next_step]
+        run = kept.run
+        step = self._given[where[0]].steps[kept.run.next_step]
         past = run.past
         if all(each.identity != run.identity for each in past):
             past = (*past, StoredPast(run.identity, self._clock.wall_s()))
@@ -313,7 +321,8 @@ class Remediator:
             task.add_done_callback(lambda _: self._steps.pop(where, None))
 
     async def _step(self, where: Where, kept: KeptRun, step: Step, why: str) -> None:
-        run, began = kept.run, self._clock.now()
+        run = kept.run
+        began = self._clock.now()
         try:
             said = await take_step(step, where[1], self._groups.switch_over)
         except (ActionError, QuorateError) as error:

@@ -44,9 +44,11 @@ def write(families: Iterable[Family], content_type: str) -> bytes:
     """The body of the response."""
     lines: list[str] = []
     for family in families:
-        name, summary = family.name, family.help.replace("\\", "\\\\").replace("\n", "\\n")
+        name = family.name
+        summary = family.help.replace("\\", "\\\\").replace("\n", "\\n")
         if content_type == OPEN_METRICS:
-            name, summary = name.removesuffix("_total") if family.type is MetricType.COUNTER else name, _escape(family.help)
+            name = name.removesuffix("_total") if family.type is MetricType.COUNTER else name
+            summary = _escape(family.help)
         lines += (f"# HELP {name} {summary}\n# TYPE {name} {family.type}\n", *family.lines)
     return "".join((*lines, "# EOF\n" if content_type == OPEN_METRICS else "")).encode()
 
@@ -60,7 +62,8 @@ def histogram(
     name: str, labels: Iterable[tuple[str, str]], bounds: Sequence[float], counts: Sequence[float], total: float
 ) -> Iterator[str]:
     """The lines of a histogram. `counts` are not cumulative, and the last one is for the values above all `bounds`."""
-    text, count = _labels(labels), 0.0
+    text = _labels(labels)
+    count = 0.0
     start = f"{name}_bucket{{{text}{',' if text else ''}le="
     for bound, count in zip((*bounds, "+Inf"), accumulate(counts), strict=True):
         yield f'{start}"{bound}"}} {count}\n'

@@ -58,10 +58,12 @@ class FailoverTimeline:
 
     def handed_over(self, lease: LeaseView) -> tuple[int, tuple[HistoryStep, ...]] | None:
         """Once, when somebody else has taken what this node gave up: which epoch, and this node's half, counted from its giving up."""
-        record, gave_up = lease.record, self._at.get(VACATED)
+        record = lease.record
+        gave_up = self._at.get(VACATED)
         if self._gave_up is None or gave_up is None or record is None or record.state is not LeaseState.HELD:
             return None
         if record.epoch <= self._gave_up:
             return None
-        is_next, self._gave_up = record.epoch == self._gave_up + 1, None
+        is_next = record.epoch == self._gave_up + 1
+        self._gave_up = None
         return (record.epoch, in_order(self._since(gave_up))) if is_next else None

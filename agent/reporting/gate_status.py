@@ -52,7 +52,8 @@ def _sentence(decision: GateDecision) -> str:
 
 
 def _need(component: Component, decision: GateDecision, checks: Mapping[str, ReportedCheck], wall_s: float) -> NeedStatus:
-    standing, blocks = decision.components[component.name], component.name in decision.blocking
+    standing = decision.components[component.name]
+    blocks = component.name in decision.blocking
     said = tuple(_said(component, checks)) if standing.is_well is not True else ()
     todo = _todo(component, standing, checks) if blocks else ""
     return NeedStatus(component.name, _WELL[standing.is_well], blocks, wall_s - standing.for_s, "; ".join(said[:MOST_TOLD]), todo)
@@ -114,7 +115,8 @@ def _pool(cloudspace: ReportedCloudspace, pools: tuple[str, ...]) -> ReportedPoo
 def _differences(primary: ReportedCloudspace | None, secondary: ReportedCloudspace | None, pools: tuple[str, ...]) -> Iterator[str]:
     if primary is None or secondary is None:
         return
-    one, other = _pool(primary, pools), _pool(secondary, pools)
+    one = _pool(primary, pools)
+    other = _pool(secondary, pools)
     if one is None or other is None:
         return
     for name, value in one.terms.items():

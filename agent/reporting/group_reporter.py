@@ -184,7 +184,8 @@ class GroupReporter:
         self._tell_routes(view, now)
         if decision.situation is self._situation:
             return
-        before, self._situation = self._situation, decision.situation
+        before = self._situation
+        self._situation = decision.situation
         kind = EventKind.SERVICE_DIED if decision.situation is Situation.CRASHED else EventKind.SITUATION_CHANGED
         change = decision.situation.value if before is None else f"{before.value} -> {decision.situation.value}"
         is_starting = before is None and decision.situation is Situation.BLIND  # the coordinator has had no time to answer
@@ -205,7 +206,8 @@ class GroupReporter:
             self._closing[type(command)] = order
             if not isinstance(command, FinishOrder):
                 reason = HistoryReason.FAILOVER if isinstance(command, TakeLease) else HistoryReason.RECOVERED
-                writes, sight = self.watch.writes, view.lease.sight
+                writes = self.watch.writes
+                sight = view.lease.sight
                 began = writes.since if writes is not None and not writes.taken else now if sight is None else sight.since
                 self._attempt = _or_planned_move(Succession(self._holder, reason, began, order.summary, order), view)
 
@@ -224,13 +226,19 @@ class GroupReporter:
         return writes
 
     def _tell_gap(self, view: View, record: LeaseRecord, writes: Writes) -> None:
-        is_new_gap, self._gap = writes.gap != self._gap, writes.gap  # whoever asks for the status looks as well, and may see its end first
-        is_same_epoch, self._served = self._served in (None, record.epoch), record.epoch
+        # whoever asks for the status looks as well, and may see its end first
+        is_new_gap = writes.gap != self._gap
+        self._gap = writes.gap
+        is_same_epoch = self._served in (None, record.epoch)
+        self._served = record.epoch
         is_led_anew = self._promoted is not None or self._succession is not None or not is_same_epoch
-        killed, self._killed = self._killed, ""
+        killed = self._killed
+        self._killed = ""
         if writes.gap is None or not is_new_gap or is_led_anew or not view.node == writes.node == record.holder:
             return
-        without_s, wall_s, node = observer_elapsed_s(*writes.gap), self._clock.wall_s(), view.node
+        without_s = observer_elapsed_s(*writes.gap)
+        wall_s = self._clock.wall_s()
+        node = view.node
         if without_s >= NOTED_S:
             times = wall_s - without_s, wall_s, without_s
             sentence = f"{killed or self._refusal}{self.drill_note()}"
@@ -242,7 +250,8 @@ class GroupReporter:
         answered = view.coordination.answered
         if answered is None:
             return
-        silent_s, heard_before = observer_elapsed_s(answered, now), self._hears
+        silent_s = observer_elapsed_s(answered, now)
+        heard_before = self._hears
         self._hears = silent_s <= BLIND_PERIODS * view.group.renew_s
         if heard_before is True and not self._hears:
             self._note(EventKind.COORDINATION_LOST, f"the coordinator has been unreachable for {silent_s:.1f} s", now, is_warning=True)
@@ -261,7 +270,8 @@ class GroupReporter:
 
     def finished(self, finished: Finished) -> None:
         """A command ended."""
-        command, now = finished.command, self._clock.now()
+        command = finished.command
+        now = self._clock.now()
         self._metrics.action_ended(type(command), _outcome(finished), finished.duration_s)
         if not finished.ok:
             self._note(EventKind.COMMAND_FAILED, f"{command.stored_as} failed: {finished.sentence}", now)
@@ -278,7 +288,8 @@ class GroupReporter:
     def _count(self, finished: Finished) -> None:
         if self._view is None:
             return
-        group, command = self._view.group.name, finished.command
+        group = self._view.group.name
+        command = finished.command
         if isinstance(command, FinishIntent) and (intent := self._ending.pop(command.identity, None)) is not None:
             self._tell_pause(command, intent, self._view)
         if isinstance(command, RenewLease):
@@ -297,7 +308,8 @@ class GroupReporter:
         """A pause that began or ended: who looks later sees why nobody took over meanwhile."""
         reason = PAUSES.get(intent.kind)
         if reason is not None and command.outcome is IntentOutcome.DONE:
-            wall_s, sentence = self._clock.wall_s(), f"{intent.who}: {intent.why or 'no reason given'}"
+            wall_s = self._clock.wall_s()
+            sentence = f"{intent.who}: {intent.why or 'no reason given'}"
             entry = HistoryEntry(command.epoch, view.node, view.node, reason, wall_s, wall_s, 0.0, None, None, sentence)
             self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
@@ -306,22 +318,26 @@ class GroupReporter:
         order = self._closing.pop(type(command), None)
         if order is None or (isinstance(command, FinishOrder) and command.outcome is not IntentOutcome.DONE):
             return
-        wall_s, lost = self._clock.wall_s(), _ordered_loss(order, None)
+        wall_s = self._clock.wall_s()
+        lost = _ordered_loss(order, None)
         entry = HistoryEntry(
             order.epoch, view.node, view.node, HistoryReason.LEASE_REWRITTEN, wall_s, wall_s, 0.0, None, lost, order.summary
         )
         if order.request.kind is OrderKind.REINIT:
-            leader, sentence = self._holder or view.node, f"{view.node} was rebuilt; {order.summary}"
+            leader = self._holder or view.node
+            sentence = f"{view.node} was rebuilt; {order.summary}"
             entry = replace(entry, leader=leader, previous_leader=leader, reason=HistoryReason.REINIT, sentence=sentence)
         self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
     def _conclude(self, promoted: Promoted, view: View) -> None:
         """The epoch has a leader that takes writes: count it, and write it into the history."""
         self._promoted = None
-        succession, command = promoted.succession, promoted.command
+        succession = promoted.succession
+        command = promoted.command
         duration_s = self._without_writes_s(promoted)
         self._metrics.failover_ended(view.group.name, succession.reason, FailoverOutcome.DONE, duration_s)
-        position, is_first = view.service.position, succession.previous_leader is None
+        position = view.service.position
+        is_first = succession.previous_leader is None
         lost = 0 if is_first and command.sync_names is not None else self._lost_bytes(view)
         entry = HistoryEntry(
             epoch=command.epoch,
@@ -348,7 +364,8 @@ class GroupReporter:
 
     def _lost_bytes(self, view: View) -> int | None:
         """In `async`, writes after the last renewal may be lost unseen, so finding no loss proves nothing."""
-        before, self._acknowledged = self._acknowledged, None
+        before = self._acknowledged
+        self._acknowledged = None
         if before is None or view.service.position is None or view.lease.record is None:
             return None
         lost = lost_bytes(before, view.service)
@@ -361,7 +378,8 @@ class GroupReporter:
 
     def _without_writes_s(self, promoted: Promoted) -> float:
         """From the last moment at which somebody was seen to take writes; who was not here then knows how long the lease stood still."""
-        gap, began = None if self.watch.writes is None else self.watch.writes.gap, promoted.succession.vacancy_began
+        gap = None if self.watch.writes is None else self.watch.writes.gap
+        began = promoted.succession.vacancy_began
         if gap is not None and observer_elapsed_s(began, gap[1]) > 0:
             began = gap[0]
         return max(0.0, observer_elapsed_s(began, promoted.ended))
@@ -392,9 +410,11 @@ def tell_signpost(audit: EventLog, group: str, news: EndpointEvent) -> None:
 
 def _succession(command: TakeLease | FormGroup, view: View, now: Instant) -> Succession:
     """How an epoch comes about, from the record that is taken over."""
-    before, sight = view.lease.record, view.lease.sight
+    before = view.lease.record
+    sight = view.lease.sight
     previous = None if before is None else before.holder
-    reason, asked = _reason(before, command, view.node), next((each for each in view.intents if each.kind is IntentKind.SWITCHOVER), None)
+    reason = _reason(before, command, view.node)
+    asked = next((each for each in view.intents if each.kind is IntentKind.SWITCHOVER), None)
     sentence = command.record.cause
     if reason is HistoryReason.SWITCHOVER and asked is not None:
         sentence = f"{sentence}, requested by {asked.who}: {asked.why or 'no reason given'}"
@@ -403,7 +423,9 @@ def _succession(command: TakeLease | FormGroup, view: View, now: Instant) -> Suc
 
 def _or_planned_move(succession: Succession, view: View) -> Succession:
     """A switchover to the other of two sites is carried out as a recovery that loses nothing, but must not count as a failover."""
-    order, previous, site = succession.order, succession.previous_leader, view.group.active_site
+    order = succession.order
+    previous = succession.previous_leader
+    site = view.group.active_site
     if order is None or order.loss is not None or order.request.assume_down or succession.reason is not HistoryReason.RECOVERED:
         return succession
     if site is None or previous is None or not view.group.are_apart(previous, view.node):

@@ -44,7 +44,9 @@ def build_group_status(
 ) -> GroupStatus:
     """The group's part of the document, from one turn of the core. Pure. `blocking`: each reason why there would be no failover."""
     if (shown := as_shown(view, now)) is not view:
-        view, blocking = shown, blocking[:1]  # the other reasons rest on outdated heartbeats
+        # the other reasons rest on outdated heartbeats
+        view = shown
+        blocking = blocking[:1]
     record = view.lease.record
     sight = view.lease.sight
     leader, epoch = leadership(view, now)
@@ -225,7 +227,8 @@ def _standby_problem(seen: MemberView, record: LeaseRecord | None, leader: str |
 
 def lag_bytes(view: View, name: str, leader_name: str | None) -> int | None:
     """Bytes behind what the leader published last; None where the two cannot be compared: unknown, or another timeline."""
-    leader, seen = view.members.get(leader_name or ""), view.members.get(name)
+    leader = view.members.get(leader_name or "")
+    seen = view.members.get(name)
     if leader is None or leader.position is None or seen is None or seen.position is None:
         return None
     if leader.position.timeline != seen.position.timeline:
@@ -242,7 +245,8 @@ def _votes(view: View, now: Instant) -> tuple[VoteStatus, ...]:
 
 
 def _failsafe(view: View, now: Instant) -> FailsafeStatus:
-    tenure, promise = view.tenure, view.promise
+    tenure = view.tenure
+    promise = view.promise
     counted = None if tenure is None or tenure.asked is None else count_of(tenure)
     bound = promise is not None and is_in_force(promise, view.group.terms, view.lease.record, now)
     return FailsafeStatus(
@@ -256,7 +260,8 @@ def _failsafe(view: View, now: Instant) -> FailsafeStatus:
 
 
 def _fences(view: View) -> FenceStatus:
-    required, standing = tuple(sorted(view.group.required_fences)), tuple(sorted(view.fences.standing))
+    required = tuple(sorted(view.group.required_fences))
+    standing = tuple(sorted(view.fences.standing))
     return FenceStatus(
         required,
         standing,

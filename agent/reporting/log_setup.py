@@ -99,7 +99,8 @@ class LineWriter:
     def _run(self) -> None:
         while True:
             line = self._lines.get()
-            dropped, self._dropped = self._dropped, 0
+            dropped = self._dropped
+            self._dropped = 0
             complaint = f'{{"event": "log.dropped", "level": "warning", "lines": {dropped}}}\n' if dropped else ""
             self._put(f"{complaint}{line}\n".encode("utf-8", "replace"))
             self._lines.task_done()
@@ -155,7 +156,8 @@ class _FromLibraries(logging.Handler):
 
 def configure_logging(descriptor: int = 2) -> LineWriter:
     """Have all log lines of this process written to `descriptor`; the writer, to be flushed at the end. Call it once."""
-    writer, level = LineWriter(descriptor), os.environ.get(LEVEL_VARIABLE) or "info"
+    writer = LineWriter(descriptor)
+    level = os.environ.get(LEVEL_VARIABLE) or "info"
     renderer: structlog.typing.Processor = structlog.processors.JSONRenderer(ensure_ascii=False, default=str)
     if _is_terminal(descriptor):
         renderer = structlog.dev.ConsoleRenderer(colors="NO_COLOR" not in os.environ)

@@ -97,7 +97,8 @@ class Metrics:
         """Count for these checks and groups, from zero where they are new; forget all others. Call it after each (re)load."""
         self._checks, self._groups = self._checks & frozenset(checks), self._groups & frozenset(groups)
         self._forget_others()
-        self._checks, self._groups = frozenset(checks), frozenset(groups)
+        self._checks = frozenset(checks)
+        self._groups = frozenset(groups)
         for key in self._checks:
             for name in ("quorate_check_runs_total", "quorate_check_failures_total"):
                 self._add(name, *key, amount=0)

@@ -30,7 +30,8 @@ class ServesAs:
 
 def serves_as(view: View, now: Instant) -> ServesAs:
     """What the local service is good for at `now`."""
-    service, record = view.service, view.lease.record
+    service = view.service
+    record = view.lease.record
     if service.seen is None or observer_elapsed_s(service.seen, now) > FRESH_PERIODS * view.group.renew_s:
         return _nothing("the service has not been checked recently")
     if service.state is ServiceState.PRIMARY:

@@ -24,7 +24,8 @@ class SiteWatch:
     def look(self, view: View, now: Instant) -> None:
         primary = _primary(view, now)
         for name in view.group.members if primary is not None else ():
-            site, member = view.group.site_of(name) or "", view.members.get(name)
+            site = view.group.site_of(name) or ""
+            member = view.members.get(name)
             known = self._current_as_of.setdefault(site, now)
             if member is None or not is_fresh(member, view.group.renew_s, now):
                 continue
@@ -39,7 +40,8 @@ class SiteWatch:
         return tuple(sorted(found, key=lambda site: (not site.is_active, site.name)))
 
     def _site(self, view: View, site: str, now: Instant) -> SiteStatus:
-        group, primary = view.group, _primary(view, now)
+        group = view.group
+        primary = _primary(view, now)
         assert group.sites is not None
         nodes = group.sites.nodes_in(site)
         heard = [name for name in nodes if is_fresh(view.members.get(name), group.renew_s, now)]

@@ -72,7 +72,8 @@ _ACTIONS: Mapping[type[Command], str] = {
 def state_report(view: View, decision: Decision) -> str:
     """For example `PostgreSQL on pg1 crashed; fencing it`."""
     commands = (*decision.commands, *(flight.command for flight in view.in_flight))
-    fact, service = _fact(view, decision, commands), service_name(view.group.engine)
+    fact = _fact(view, decision, commands)
+    service = service_name(view.group.engine)
     action = next((text for kind, text in _ACTIONS.items() if any(isinstance(command, kind) for command in decision.commands)), "")
     is_local_subject = fact.startswith(f"{service} on {view.node} ") or f"but {service} " in fact
     action = action.format(it="it" if is_local_subject else service) or _outlook(view, decision)
@@ -85,7 +86,9 @@ def is_routine(view: View, decision: Decision) -> bool:
 
 
 def _fact(view: View, decision: Decision, commands: tuple[Command, ...]) -> str:
-    engine, record, situation = view.group.engine, view.lease.record, decision.situation
+    engine = view.group.engine
+    record = view.lease.record
+    situation = decision.situation
     holder = "" if record is None else record.holder
     if situation is Situation.WAITING and decision.sync_wait is not None:
         return decision.sync_wait.sentence
@@ -146,7 +149,8 @@ def _rejoining(view: View, leader: str, commands: tuple[Command, ...]) -> str:
             return f"{view.node} has diverged from the primary {command.leader}; rewinding"
         if isinstance(command, RejoinService):
             return f"reinitialising {view.node} with a full copy from the primary {command.leader}"
-    local, seen = state_text(view.group.engine, view.service.state, view.node), view.members.get(leader)
+    local = state_text(view.group.engine, view.service.state, view.node)
+    seen = view.members.get(leader)
     if leader == view.node:
         return f"{local}, and {leader} no longer holds a valid lease"
     if seen is not None and seen.state is not ServiceState.PRIMARY:

@@ -92,13 +92,15 @@ def _with_orders(verdict: Verdict, group: GroupStatus) -> Verdict:
 def _with_advice(verdict: Verdict, group: GroupStatus, asked: str, advice: Advice) -> Verdict:
     """An override replaces the usual step, unless a repair that loses nothing comes first."""
     assert group.writes is not None
-    step, request = advised_step(group.name, advice), advice.plan.request
+    step = advised_step(group.name, advice)
+    request = advice.plan.request
     if request.kind is OrderKind.REINIT:
         is_urgent = verdict.level is Level.BAD and group.writes.cause != RefusalCause.NO_STANDBY
         return replace(verdict, alternative=step) if is_urgent else replace(verdict, step=step)
     if verdict.level is Level.GOOD:  # only another node has noticed that the coordinator went back
         verdict = Verdict(Level.FAIR, _no_failover(group, group.writes), Situation.WENT_BACK.sentence)
-    failing, fix = _first_with_error(group, asked), _fix_error(group, asked)
+    failing = _first_with_error(group, asked)
+    fix = _fix_error(group, asked)
     if fix is not None and failing is not None and failing.name == group.leader and not group.paused and not request.assume_down:
         return replace(verdict, step=fix, alternative=step)
     if unreachable := [member.name for member in group.members if member.problem in UNHEARD]:
@@ -127,7 +129,8 @@ def _first_with_error(group: GroupStatus, asked: str) -> MemberStatus | None:
 
 
 def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:
-    does, outage = _does(group), "OUTAGE" if group.engine == "service" else "WRITE OUTAGE"
+    does = _does(group)
+    outage = "OUTAGE" if group.engine == "service" else "WRITE OUTAGE"
     why = f"{writes.node}: {writes.sentence}" if writes.node else writes.sentence
     if writes.taken is None:
         return Verdict(Level.UNKNOWN, f"{group.name}: UNKNOWN, {asked} cannot determine whether the group {does}", why, _step(group, asked))
@@ -165,7 +168,8 @@ def _nobody(group: GroupStatus, words: str, why: str, asked: str) -> Verdict:
 
 
 def _step(group: GroupStatus, asked: str) -> Step:
-    step, unreachable = next((STEPS[name] for name in STEPS if name in group.blockers), EXPLAIN), _unreachable(group)
+    step = next((STEPS[name] for name in STEPS if name in group.blockers), EXPLAIN)
+    unreachable = _unreachable(group)
     if step is START_AGENTS and not unreachable:
         step = EXPLAIN
     if step is EXPLAIN and (fix := _fix_error(group, asked)):

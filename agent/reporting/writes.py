@@ -116,7 +116,9 @@ def _told(member: MemberView, engine: str) -> Sighting:
 
 def _of_holder(view: View, name: str, now: Instant) -> Sighting:
     """The leader's agent and the own look may differ: whichever speaks of later counts, unless most cannot use that service."""
-    member, look, renew_s = view.members.get(name), view.observation, view.group.renew_s
+    member = view.members.get(name)
+    look = view.observation
+    renew_s = view.group.renew_s
     told = _told(member, view.group.engine) if member is not None and is_fresh(member, renew_s, now) else None
     if look is None or look.node != name or look.writable is None or observer_elapsed_s(look.asked, now) > FRESH_PERIODS * renew_s + 1:
         return told or Sighting(name, now, f"agent is unreachable, and {view.node} cannot probe the service", taken=None)

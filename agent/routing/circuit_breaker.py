@@ -31,7 +31,8 @@ class Circuit:
 
     def succeed(self) -> None:
         """It was answered."""
-        self.state, self.failures = CircuitState.CLOSED, 0
+        self.state = CircuitState.CLOSED
+        self.failures = 0
 
     def fail(self) -> float:
         """It was not. How long to leave it alone now, in seconds, before jitter."""

@@ -183,7 +183,8 @@ class _Keeper:
         return rest_s
 
     def _note(self, *, here: bool | None, sentence: str) -> None:
-        before, self.view = self.view, replace(self.view, here=here, sentence=sentence, circuit=self._circuit.state)
+        before = self.view
+        self.view = replace(self.view, here=here, sentence=sentence, circuit=self._circuit.state)
         if (self.view.circuit is CircuitState.CLOSED) != (before.circuit is CircuitState.CLOSED):  # each try in between is no news
             self._say(
                 EndpointEventKind.CIRCUIT,

@@ -61,7 +61,8 @@ def _put(added: dict[str, Keys], prefix: str, node: str, checks: Checks) -> None
 def _of_member(draft: Draft, name: str, member: str, *, is_local: bool) -> Checks:
     """One of several members may fail without paging, because the group's own alerts page for a write outage."""
     group = draft.groups()[name]
-    engine, members = str(group["engine"]), below(group, "members")
+    engine = str(group["engine"])
+    members = below(group, "members")
     keys: Keys = {**_section(group, engine), **members[member]}
     # The node's own address, because the server may listen on no other, as under Patroni.
     host = keys.get("address") or draft.nodes().get(member, {}).get("address", "127.0.0.1")

@@ -14,7 +14,8 @@ from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.units import format_duration, parse_duration_s
 
-POSTGRES, SENTINEL = "postgres", "redis"
+POSTGRES = "postgres"
+SENTINEL = "redis"
 """The names of the groups, which no variable gives."""
 SERVICES = ("DATABASE_PRIMARY_URL", "REDIS_SENTINEL_HOSTS")
 MASTER_NAMES = ("REDIS_MASTER_NAME", "REDIS_SENTINEL_MASTER_NAME", "REDIS_SENTINEL_MASTER", "REDIS_SENTINEL_SERVICE", "REDIS_MASTER_SET")
@@ -60,14 +61,16 @@ def _add_members(reading: Reading, group: str, servers: Iterable[tuple[str, int]
 
 def _read_postgres(settings: Settings, reading: Reading, hosts: Mapping[str, str]) -> None:
     reading.put(("groups", POSTGRES, "engine"), "postgres")
-    servers, connections = [], {}
+    servers = []
+    connections = {}
     for key in ("DATABASE_PRIMARY_URL", "DATABASE_REPLICA_URL"):
         for url in re.sub(r"[,;](?=\s*+postgres)", " ", settings.verbatim(key) or "", flags=re.IGNORECASE).split():
             try:
                 parts = urlsplit(resolved(re.sub(r"^([^/]*+//)[^/]*@", r"\1", url), key))
                 port = parts.port or POSTGRES_PORT
             except ValueError:  # its text may be a part of the password
-                parts, port = urlsplit(""), 0
+                parts = urlsplit("")
+                port = 0
             if parts.scheme not in ("postgres", "postgresql") or not parts.hostname:
                 raise settings.error(key, "expected postgresql://USER@HOST:PORT/DATABASE, with one host")
             servers.append((host_of(parts.hostname, key), port))

@@ -18,7 +18,8 @@ CANDIDACY = ("priority", "nofailover", "nosync", "noloadbalance")
 NAMESAKE_SUFFIX = "-address"
 """Added to a keepalived group that has the name of a database."""
 DEFAULT_PORTS = {"postgres": 5432, "redis": 6379, "sentinel": 6379}
-DEFAULT_PRIORITY, HIGHEST_PRIORITY = 100, 1000
+DEFAULT_PRIORITY = 100
+HIGHEST_PRIORITY = 1000
 
 
 @dataclass(slots=True)
@@ -89,7 +90,8 @@ class Draft:
         """A keepalived instance often has the name of the database whose address it moves."""
         if "groups" not in self.keys or "groups" not in reading.keys:
             return
-        ours, theirs = self.groups(), below(reading.keys, "groups")
+        ours = self.groups()
+        theirs = below(reading.keys, "groups")
         for name in [name for name in theirs if name in ours and "engine" in theirs[name]]:
             new = name + NAMESAKE_SUFFIX
             if ours[name]["engine"] == "service" != theirs[name]["engine"]:
@@ -104,7 +106,8 @@ class Draft:
         """Give a host one name in all sources. A name that a source states replaces one that was derived from the address."""
         if "nodes" not in reading.keys:
             return
-        known, unnamed = _only_node_by_address(self.keys), set(reading.unnamed)
+        known = _only_node_by_address(self.keys)
+        unnamed = set(reading.unnamed)
         for address, name in _only_node_by_address(reading.keys).items():
             old = known.get(address, name)
             if name in unnamed and _rename_node(reading.keys, name, old):
@@ -117,7 +120,8 @@ class Draft:
     def _merged(self, one: Keys, other: Keys, place: Place, source: str) -> Keys:
         whole = dict(one)
         for key, value in other.items():
-            here, before = (*place, key), whole.get(key)
+            here = (*place, key)
+            before = whole.get(key)
             if isinstance(value, dict) and isinstance(before, dict | None):
                 whole[key] = self._merged(before or {}, value, here, source)
             elif before is None or before == value:
@@ -169,7 +173,9 @@ class Draft:
         databases = [name for name, group in self.groups().items() if group["engine"] != "service"]
         if len(databases) != 1:
             return
-        database, count, obsolete = self.groups()[databases[0]], len(self.groups()), set()
+        database = self.groups()[databases[0]]
+        count = len(self.groups())
+        obsolete = set()
         for name, group in list(self.groups().items()):
             if group["engine"] == "service" and "unit" not in below(group, "service"):
                 followers = [*listed(database, "follows_leader"), *listed(group, "follows_leader")]
@@ -195,7 +201,8 @@ class Draft:
     def say_once(self) -> None:
         """Move the keys that all members of a group share into the engine's section, and omit a default port."""
         for group in self.groups().values():
-            engine, members = str(group["engine"]), below(group, "members")
+            engine = str(group["engine"])
+            members = below(group, "members")
             section = group.setdefault(engine, {})
             assert isinstance(section, dict)
             first: Keys = dict(next(iter(members.values()), {}))

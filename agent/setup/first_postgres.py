@@ -131,7 +131,8 @@ async def _make(final: PostgresInstance, section: Postgres) -> None:
     if final.data_dir.exists() and any(final.data_dir.iterdir()):
         raise ActionError("the directory has no database, but is not empty. Empty it, or use a subdirectory as data_dir")
     draft = final.data_dir.with_name(f"{final.data_dir.name}.quorate.new")
-    instance, where = replace(final, data_dir=draft), ("-D", str(draft))
+    instance = replace(final, data_dir=draft)
+    where = ("-D", str(draft))
     await asyncio.to_thread(kill_tree, str(draft), os.geteuid(), ANSWER_S)  # of a run that was cut short
     shutil.rmtree(draft, ignore_errors=True)
     await _run(instance, "initdb", *where, "-U", instance.admin.user, "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums")

@@ -64,7 +64,8 @@ async def create(configuration: Configuration, group: str, node: str, request: R
     """Returns what was restored, and what to do next. Raises QuorateError."""
     _check_usage(configuration, group, node, request)
     section = configuration.groups[group]
-    stanza, has_lease = stanza_of(configuration, group, node), False
+    stanza = stanza_of(configuration, group, node)
+    has_lease = False
 
     def why_not(entries: Mapping[str, Entry]) -> str:
         nonlocal has_lease
@@ -158,7 +159,8 @@ async def _restore(
     tell: Callable[[str], None],
 ) -> tuple[list[str], list[str]]:
     """What was restored, and what is wrong with it. After the loss of everything, incomplete data is better than none."""
-    instance, data_dir = stanza.instance, stanza.instance.data_dir
+    instance = stanza.instance
+    data_dir = stanza.instance.data_dir
     search = Search(request.target, request.repository, request.timeline, request.backup)
     source = await find_source(stanza, search, tell)
     if await asyncio.to_thread(data_dir.is_mount):

@@ -59,7 +59,8 @@ def running_postgres() -> tuple[RunningPostgres, ...]:
 @contextlib.contextmanager
 def session(server: RunningPostgres, database: str = "postgres") -> Iterator[psycopg.Connection]:
     """As its superuser over the local socket, by the name of its system user. Raises NotHere."""
-    own, why = os.geteuid(), ""
+    own = os.geteuid()
+    why = ""
     for user in dict.fromkeys((SUPERUSER, pwd.getpwuid(server.owner_uid).pw_name)):
         try:
             if own == 0:

@@ -58,7 +58,8 @@ RUNS_AS = "runs as the agent's user, not as {}; check that it has the privileges
 
 def read(text: str, host: ThisHost, file_name: str) -> Reading:
     """Import one host's file. Another host's member is named after the file if it has no address. Raises ConfigurationError."""
-    file, reading = parse(text), Reading()
+    file = parse(text)
+    reading = Reading()
     _refuse_preprocessing(file)
     instances: dict[str, Block] = {}
     for each in file.all("vrrp_instance"):
@@ -114,7 +115,8 @@ def _own_node(reading: Reading, instances: Sequence[Block], host: ThisHost, file
 
 def _read_members(reading: Reading, group: str, blocks: Sequence[Block], own: str) -> None:
     first = blocks[0]
-    priority, advert_s = first.number("priority", 100), first.duration_s("advert_int", 1)
+    priority = first.number("priority", 100)
+    advert_s = first.duration_s("advert_int", 1)
     peers = [reading.node_at(host_of(line.words[0], line.place)) for block in blocks for line in block.lines("unicast_peer")]
     reading.put(("groups", group, "members"), {own: {"priority": priority}, **{peer: {} for peer in peers if peer != own}})
     for keyword in ("priority", "advert_int", "preempt_delay"):
@@ -178,7 +180,8 @@ class _Scripts:
         """The names of the checks for the scripts that these instances track."""
         names = []
         for line in (line for block in blocks for line in block.lines("track_script")):
-            name, options = line.words[0], [word.lower() for word in line.words[1:]]
+            name = line.words[0]
+            options = [word.lower() for word in line.words[1:]]
             key = (name, next((word for word in options if word in ("reverse", "noreverse")), ""))
             if key not in self._checks:
                 self._checks[key] = self._add(*key)

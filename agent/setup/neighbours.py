@@ -73,6 +73,7 @@ def running_poolers() -> Iterator[tuple[str, int]]:
 
 def _listener(text: str) -> Iterator[tuple[str, int]]:
     settings: dict[str, str] = dict(re.findall(r"^[ \t]*(listen_addr|listen_port)[ \t]*=[ \t]*([^\s,;]+)", text, re.MULTILINE))
-    host, port = settings.get("listen_addr", ""), settings.get("listen_port", str(POOLER_PORT))
+    host = settings.get("listen_addr", "")
+    port = settings.get("listen_port", str(POOLER_PORT))
     if host and re.fullmatch("[0-9]{1,5}", port):
         yield redis_here.EVERYWHERE.get(host, host), int(port)

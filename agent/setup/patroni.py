@@ -43,10 +43,12 @@ WARNINGS: Mapping[str, str] = {
 
 def read(tree: Mapping[str, Tree], host: ThisHost) -> Reading:
     """Import one member's file. Raises ConfigurationError with one line that names the place."""
-    settings, reading = Settings(tree), Reading()
+    settings = Settings(tree)
+    reading = Reading()
     if settings.has("citus"):
         raise settings.error("citus", "a Citus cluster is not supported, because quorate does not update its coordinator after a failover")
-    scope, data_dir = settings.text("scope"), settings.text("postgresql.data_dir")
+    scope = settings.text("scope")
+    data_dir = settings.text("postgresql.data_dir")
     if scope is None or data_dir is None:
         missing, variable = ("scope", "SCOPE") if scope is None else ("postgresql.data_dir", "POSTGRESQL_DATA_DIR")
         raise ConfigurationError((f"`{missing}` is missing; if it comes from PATRONI_{variable}, add it to a copy of the file",))
@@ -55,7 +57,8 @@ def read(tree: Mapping[str, Tree], host: ThisHost) -> Reading:
         raise ConfigurationError(("`name` is missing, and --node names only the first file's member; add it to a copy of the file",))
     if name is None:
         reading.remark("name", f"not set, so the member is named {host.name}; use --node for another name")
-    group, node = reading.new_entry("groups", scope, {"engine": "postgres"}), name_of(name or host.name)
+    group = reading.new_entry("groups", scope, {"engine": "postgres"})
+    node = name_of(name or host.name)
     reading.group_wide[group] = patroni_cluster.read(settings, group, data_dir)
     _read_addresses(settings, reading, group, node, host)
     _read_paths(settings, reading, ("groups", group, "members", node), data_dir)
@@ -100,12 +103,14 @@ def _read_paths(settings: Settings, reading: Reading, member: tuple[str, ...], d
 
 
 def _read_tags(settings: Settings, reading: Reading, member: tuple[str, ...]) -> None:
-    nofailover, priority = settings.flag("tags.nofailover"), settings.number("tags.failover_priority", 1)
+    nofailover = settings.flag("tags.nofailover")
+    priority = settings.number("tags.failover_priority", 1)
     if nofailover or priority <= 0:
         reading.put((*member, "nofailover"), value=True)
     elif priority != 1:
         reading.put((*member, "priority"), 100 * priority)  # Patroni's default is 1 and quorate's 100; the draft rescales large values
-    nosync, sync_priority = settings.flag("tags.nosync"), settings.number("tags.sync_priority", 1)
+    nosync = settings.flag("tags.nosync")
+    sync_priority = settings.number("tags.sync_priority", 1)
     if nosync or sync_priority <= 0:
         reading.put((*member, "nosync"), value=True)
     elif sync_priority != 1:

@@ -60,13 +60,15 @@ WARNINGS: Mapping[str, str] = {
 
 def read(local: Settings, group: str, data_dir: str) -> tuple[int, Reading]:
     """The authority of the best available copy, and its settings. `local` is patroni.yml. Raises ConfigurationError."""
-    reading, path = Reading(), Path(data_dir, DYNAMIC_FILE)
+    reading = Reading()
+    path = Path(data_dir, DYNAMIC_FILE)
     initial = local.section("bootstrap.dcs")
     try:
         authority, settings = CURRENT, Settings(read_foreign_document(read_text(path)), f"{DYNAMIC_FILE}:")
         reading.remark("bootstrap.dcs", f"not used; the current cluster-wide settings were read from {path}")
     except (ConfigurationError, UnreadableDocument) as error:
-        authority, settings = BOOTSTRAP if initial else DEFAULTS, Settings(initial, "bootstrap.dcs.")
+        authority = BOOTSTRAP if initial else DEFAULTS
+        settings = Settings(initial, "bootstrap.dcs.")
         cause = error.problems[0] if isinstance(error, ConfigurationError) else f"{path} is not valid JSON"
         reading.warn(
             "bootstrap.dcs",
@@ -115,7 +117,8 @@ def socket_dir(settings: Settings, data_dir: str) -> str | None:
 
 def _read_durability(settings: Settings, reading: Reading, group: str) -> None:
     is_quorum = (settings.text("synchronous_mode") or "").lower() == "quorum"
-    count, is_strict = settings.number("synchronous_node_count", 1), settings.flag("synchronous_mode_strict")
+    count = settings.number("synchronous_node_count", 1)
+    is_strict = settings.flag("synchronous_mode_strict")
     if not is_quorum and not settings.flag("synchronous_mode"):
         reading.put(("groups", group, "durability"), "async")
         return

@@ -19,7 +19,8 @@ from agent.setup.whole_files import put_whole
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import read_secret
 
-BEGIN, END = "# quorate init: begin", "# quorate init: end"
+BEGIN = "# quorate init: begin"
+END = "# quorate init: end"
 LOGIN_ATTEMPTS = 4
 LOGIN_RETRY_S = 0.5
 """Postgres reloads pg_hba.conf asynchronously."""

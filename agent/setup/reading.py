@@ -198,7 +198,8 @@ def host_of(text: str, place: str) -> str:
 def host_and_port(text: str, port: int, place: str) -> tuple[str, int]:
     """The parts of `HOST:PORT` or `[ADDRESS]:PORT`. A host alone gets the given port. Raises ConfigurationError."""
     if matched := re.fullmatch(r"(\[[^\]]+\]|[^:]+)(?::([0-9]{1,5}))?", text):
-        text, port = matched[1].strip("[]"), int(matched[2] or port)
+        text = matched[1].strip("[]")
+        port = int(matched[2] or port)
     return text if text in WILDCARDS else host_of(text, place), port
 
 

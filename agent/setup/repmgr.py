@@ -67,8 +67,10 @@ _QUOTED = re.compile(r"""(?:'((?:''|\\.|[^'\\])*+)'|"([^"]*+)")\s*+(?:#.*)?""")
 
 def read(text: str, host: ThisHost) -> Reading:
     """Import one member's repmgr.conf. Raises ConfigurationError with one line."""
-    settings, reading = Settings(_parse(text)), Reading()
-    conninfo, name = settings.verbatim("conninfo"), settings.text("node_name")
+    settings = Settings(_parse(text))
+    reading = Reading()
+    conninfo = settings.verbatim("conninfo")
+    name = settings.text("node_name")
     if conninfo is None or name is None:
         raise ConfigurationError((f"`{'conninfo' if conninfo is None else 'node_name'}` is missing; repmgr.conf must set it",))
     try:
@@ -77,7 +79,8 @@ def read(text: str, host: ThisHost) -> Reading:
         raise settings.error("conninfo", "expected a connection string, such as 'host=192.0.2.11 user=repmgr'") from None
     password = parameters.pop("password", None)
     parameters = {key: value if key == "sslpassword" else resolved(value, "conninfo") for key, value in parameters.items()}
-    group, node = reading.new_entry("groups", settings.text("cluster") or GROUP, {"engine": "postgres"}), name_of(name)
+    group = reading.new_entry("groups", settings.text("cluster") or GROUP, {"engine": "postgres"})
+    node = name_of(name)
     address = next((each for key in ("host", "hostaddr") if (each := parameters.get(key, "/"))[:1] != "/"), host.source_address)
     reading.put(("nodes", node), {} if address is None else {"address": host_of(address, "conninfo")})
     member: Keys = {"port": integer(parameters.get("port", str(POSTGRES_PORT)), "port of conninfo"), **_candidacy(settings, "priority")}
@@ -168,7 +171,8 @@ def _password(settings: Settings, reading: Reading, login: str, variables: list[
 def _read_partners(settings: Settings, reading: Reading) -> None:
     port = settings.number("POSTGRESQL_PORT_NUMBER", settings.number("REPMGR_PORT_NUMBER", POSTGRES_PORT))
     servers = [host_and_port(each, port, "REPMGR_PARTNER_NODES") for each in settings.texts("REPMGR_PARTNER_NODES")]
-    name, network_name = settings.text("REPMGR_NODE_NAME"), settings.text("REPMGR_NODE_NETWORK_NAME")
+    name = settings.text("REPMGR_NODE_NAME")
+    network_name = settings.text("REPMGR_NODE_NETWORK_NAME")
     if not servers and not name and not network_name:
         raise ConfigurationError(("neither REPMGR_PARTNER_NODES nor REPMGR_NODE_NAME is set, so the members are unknown",))
     short = {host: host if is_number(host) else host.partition(".")[0] for host, _ in servers}

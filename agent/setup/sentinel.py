@@ -57,7 +57,8 @@ class _File:
 
     def add(self, words: list[str], place: str) -> None:
         length = 2 if words[0].lower() == "sentinel" else 1
-        key, values = " ".join(words[:length]).lower(), words[length:]
+        key = " ".join(words[:length]).lower()
+        values = words[length:]
         if key in ("sentinel monitor", "sentinel known-replica", "sentinel known-slave", "sentinel known-sentinel"):
             self._add_server(key, values, place)
         elif key in ONE_VALUE and len(values) != 1:
@@ -85,7 +86,8 @@ class _File:
 
 def read(text: str, host: ThisHost) -> Reading:
     """Import one Sentinel's file. Raises ConfigurationError with one line."""
-    file, reading = _parse(text), Reading()
+    file = _parse(text)
+    reading = Reading()
     settings = Settings(file.values)
     tls_port = settings.number("tls-port", 0)
     port = settings.number("sentinel announce-port", 0) or tls_port or settings.number("port", SENTINEL_PORT)

@@ -10,7 +10,8 @@ from agent.setup.placeholders import resolved
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.words import clean
 
-ON, OFF = ("true", "yes", "on", "1"), ("false", "no", "off", "0")
+ON = ("true", "yes", "on", "1")
+OFF = ("false", "no", "off", "0")
 _Steps = tuple[str, ...]
 
 

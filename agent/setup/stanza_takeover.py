@@ -19,7 +19,10 @@ class Takeover:
     """Call `begin` before the restore, `confirm` before the data is installed, and `complete` afterwards. They raise ActionError."""
 
     def __init__(self, stanza: Stanza, own: Claim, tell: Callable[[str], None]) -> None:
-        self._stanza, self._own, self._tell, self._clock = stanza, own, tell, SystemClock()
+        self._stanza = stanza
+        self._own = own
+        self._tell = tell
+        self._clock = SystemClock()
         self._repositories: list[Repository] = []
         self._written_wall_s = 0.0
 

@@ -23,13 +23,17 @@ def read_file(text: str, reading: Reading) -> dict[str, str]:
     """The variables of an environment file, as Compose and shells read them. Raises ConfigurationError with one line."""
     variables: dict[str, str] = {}
     known = ChainMap[str, str]({}, dict(os.environ))
-    position, number, text = 0, 1, text + "\n"
+    position = 0
+    number = 1
+    text = text + "\n"
     while position < len(text):
         end = text.index("\n", position) + 1
         if assigned := ASSIGNMENT.match(text, position):
-            name, value = assigned[1], text[assigned.end() : end]
+            name = assigned[1]
+            value = text[assigned.end() : end]
             if quoted := _QUOTED.match(text, assigned.end()):
-                value, end = quoted[1] or re.sub(r"""\\(["\\$])""", r"\1", quoted[2] or ""), quoted.end()
+                value = quoted[1] or re.sub(r"""\\(["\\$])""", r"\1", quoted[2] or "")
+                end = quoted.end()
             elif value.lstrip().startswith(("'", '"')):
                 raise ConfigurationError((f"line {number}: expected one value in quotes, followed by at most a comment",))
             else:
@@ -48,7 +52,8 @@ def read_file(text: str, reading: Reading) -> dict[str, str]:
 def read_compose(tree: Mapping[str, Tree]) -> Iterator[tuple[str, dict[str, str], Reading]]:
     """The name, the variables and the remarks of each service. Raises ConfigurationError with one line."""
     for name, definition in Settings(tree).section("services").items():
-        service, reading = Settings(definition if isinstance(definition, dict) else {}), Reading()
+        service = Settings(definition if isinstance(definition, dict) else {})
+        reading = Reading()
         written = service.get("environment")
         if isinstance(written, list):
             written = {key: value for each in written if isinstance(each, str) for key, _, value in [each.partition("=")]}

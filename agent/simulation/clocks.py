@@ -30,7 +30,8 @@ class HostClocks:
 
     def restart(self, now_s: float) -> None:
         """Another boot."""
-        self.began_s, self.suspended_s = now_s, 0.0
+        self.began_s = now_s
+        self.suspended_s = 0.0
 
     def instant(self, now_s: float) -> Instant:
         """The moment as this host reads it."""

@@ -158,11 +158,13 @@ class Consul:
         for session in list(self._sessions):
             self._sessions[session] = self._lifetime_end()
             self._watch_session(session)
-        limbo, self._limbo = self._limbo, []
+        limbo = self._limbo
+        self._limbo = []
         for request in limbo:
             if self._world.rng.random() < 0.4:  # it had reached one of those who elected this leader
                 self.do(request)
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         for request in held:
             self._world.after(self._world.rng.uniform(0.01, 0.4), lambda r=request: self._at_server(self._server_of(r.host), r))  # type: ignore[misc]
 
@@ -250,7 +252,8 @@ class Consul:
             self.past.append((self._world.now_s, commit.before))
             del self.past[:-50]
         self.on_commit(commit)
-        waiters, self._waiters = self._waiters, []
+        waiters = self._waiters
+        self._waiters = []
         for waiter in waiters:
             if not waiter.is_done:
                 waiter.is_done = True

@@ -81,7 +81,8 @@ def with_disaster(plan: Plan) -> Plan:
     rng = Random(f"disaster {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
     if rng.random() >= SHARE:
         return plan
-    strike, at_s = rng.choice(DISASTERS), CALM_S + rng.uniform(2.0, 25.0)
+    strike = rng.choice(DISASTERS)
+    at_s = CALM_S + rng.uniform(2.0, 25.0)
     events = [FaultEvent(at_s, strike.__name__, "leader", 0.0, rng.random())]
     events += [fault for fault in plan.faults if strike not in OF_CONSUL or fault.kind not in ("lose_state", "restore_disk")]  # see RARE
     faults_s = plan.faults_s

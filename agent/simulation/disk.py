@@ -34,7 +34,8 @@ class StateDisk:
         self.height = HighWaterMark()
 
     def lose(self) -> None:
-        self.state, self.height = None, HighWaterMark()
+        self.state = None
+        self.height = HighWaterMark()
 
 
 class StateFolderOfLife:
@@ -59,7 +60,8 @@ class StateFolderOfLife:
                 raise StorageError("the state folder's disk is full")
             return False
         if durable:
-            is_late, self._disk.late = self._disk.late > 0, max(0, self._disk.late - 1)
+            is_late = self._disk.late > 0
+            self._disk.late = max(0, self._disk.late - 1)
             if is_late:
                 await asyncio.sleep(SAVE_TIMEOUT_S)
             self._disk.state = replace(state, writer=self.writer)

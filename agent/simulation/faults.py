@@ -45,7 +45,8 @@ def crash_loop(world: World, host: Host, fault: FaultEvent) -> None:
 
 def freeze_service(world: World, host: Host, fault: FaultEvent) -> None:
     """SIGSTOP to all its processes."""
-    database, life = host.database, host.database.life
+    database = host.database
+    life = host.database.life
     if not database.is_running:
         return
     database.is_frozen = True

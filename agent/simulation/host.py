@@ -100,7 +100,8 @@ class Host:
 
     def begin_promotion(self, timeline: int, asker: AgentProcess) -> None:
         """It was asked for: it ends by itself, whatever becomes of who asked."""
-        world, database = self.world, self.database
+        world = self.world
+        database = self.database
         world.count += 1
         number = database.promoting = world.count
         low, high = (0.5, 4.0) if world.plan.slow_promotions else (0.05, 0.2)
@@ -139,7 +140,8 @@ class Host:
 
     def kill_agent(self, restart_s: float | None = RESTART_S) -> None:
         """SIGKILL; its supervisor starts it again."""
-        life, self.life = self.life, None
+        life = self.life
+        self.life = None
         if life is not None:
             life.end()
             self.world.say(self.name, "agent.killed", "")
@@ -155,7 +157,8 @@ class Host:
 
     def shut_down(self, reboot_after_s: float | None = None) -> None:
         """An orderly shutdown: the host loses power when its agent has left the group, or has died."""
-        life, boot = self.life, self.boot
+        life = self.life
+        boot = self.boot
         if life is not None and life.knowledge.shutdown_since is None:
             self.world.say(self.name, "host.shutdown", "")
             life.deliver(life.group.begin_shutdown)
@@ -178,7 +181,8 @@ class Host:
         self.world.say(self.name, "host.down", "")
         self.database.lose_power()
         self.kill_agent(restart_s=None)
-        self.is_up, self.is_frozen = False, False
+        self.is_up = False
+        self.is_frozen = False
         self.disk.power_cut()
         self.world.changed()
 
@@ -194,8 +198,12 @@ class Host:
         self.world.say(self.name, "disk.restored", f"to {len(snapshot.log)} writes{', with its state directory' * with_state}")
         self.world.has_restored_disk = True
         database = self.database
-        database.log, database.timeline, database.history = list(snapshot.log), snapshot.timeline, snapshot.history
-        database.checkpoint, database.sealed, database.initialised = database.lsn, True, True
+        database.log = list(snapshot.log)
+        database.timeline = snapshot.timeline
+        database.history = snapshot.history
+        database.checkpoint = database.lsn
+        database.sealed = True
+        database.initialised = True
         if with_state:
             self.disk.state = snapshot.state
 

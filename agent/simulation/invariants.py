@@ -152,7 +152,8 @@ class Invariants:
                 )
 
     def _has_everything(self, host: Host) -> None:
-        spec, missing = self._world.plan.spec, self._safe.difference(host.database.log)
+        spec = self._world.plan.spec
+        missing = self._safe.difference(host.database.log)
         if spec.durability is not Durability.SYNC:
             self._safe -= missing
             if host.database.forgets:
@@ -203,7 +204,8 @@ class Invariants:
             self.ends_pause()
 
     def ends_pause(self) -> None:
-        self._pending_pause, self._disarmed = "", None
+        self._pending_pause = ""
+        self._disarmed = None
 
     def fenced(self, host: Host, cause: str) -> None:
         """The agent or the watchdog is about to kill the service."""
@@ -216,13 +218,16 @@ class Invariants:
 
     def _track_pause(self, commit: Commit) -> None:
         """A pause is in force once the operator is told so. Restoring Consul or deleting the lease by hand voids it."""
-        record, entry = self.record_in(commit.after), commit.after.entries.get(self._pending_pause)
+        record = self.record_in(commit.after)
+        entry = commit.after.entries.get(self._pending_pause)
         if record is None or commit.by == "restore":
-            self._pending_pause, self._disarmed = "", None
+            self._pending_pause = ""
+            self._disarmed = None
         elif entry is not None and (request := decode(StoredIntent, entry.value)) is not None and request.outcome is IntentOutcome.DONE:
             leader = self._world.hosts[record.holder]
             is_same_boot = record.incarnation.startswith(f"{leader.name}.{leader.boot}-")
-            self._pending_pause, self._disarmed = "", (leader, leader.boot) if is_same_boot else None
+            self._pending_pause = ""
+            self._disarmed = (leader, leader.boot) if is_same_boot else None
 
     # ------------------------------------------------------------------ the lease
 
@@ -234,19 +239,23 @@ class Invariants:
 
     def committed(self, commit: Commit) -> None:
         """Something was written to the coordinator."""
-        before, after, by = commit.before, commit.after, commit.by
+        before = commit.before
+        after = commit.after
+        by = commit.by
         self._track_pause(commit)
         for voter in self._world.voters:
             beat = member_key(GROUP, voter.name)
             if after.entries.get(beat) is not before.entries.get(beat):
                 self._beats[voter.name] = self._world.now_s
         key = lease_key(GROUP)
-        old, new = before.entries.get(key), after.entries.get(key)
+        old = before.entries.get(key)
+        new = after.entries.get(key)
         if new is None or (old is not None and old.value is new.value) or by:
             if by == "restore":
                 self._height = (0, 0)
             return
-        record, previous = self.record_in(after), self.record_in(before)
+        record = self.record_in(after)
+        previous = self.record_in(before)
         if record is None:
             return
         self._paused_holder = record.holder if record.paused else ""
@@ -266,7 +275,8 @@ class Invariants:
             self.has_overrides = True
             self._timelines = {number: by for number, by in self._timelines.items() if by[0] not in override.assumed_down}
             self._safe -= self.losses.overridden(commit, override, self._safe)
-        is_new, self._holders[record.epoch] = self._holders.get(record.epoch) != record.holder, record.holder
+        is_new = self._holders.get(record.epoch) != record.holder
+        self._holders[record.epoch] = record.holder
         is_written_again = not is_new and commit.before.entries.get(_ORDER) is not commit.after.entries.get(_ORDER)
         if previous is not None and record.epoch > previous.epoch and not is_written_again:
             self.takeovers += 1

@@ -41,7 +41,9 @@ class SimulatedPort:
         """On the host's monotonic clock; None: no end."""
 
     def reboot(self) -> None:
-        self.is_in_place, self._is_open, self._ends_s = False, False, None
+        self.is_in_place = False
+        self._is_open = False
+        self._ends_s = None
 
     @property
     def lets_clients_in(self) -> bool:
@@ -62,7 +64,8 @@ class SimulatedPort:
         return PortFilter(PortFilterState.LEASED, int((self._ends_s - self._host.monotonic_s()) * 1000))
 
     def close(self) -> None:
-        self.is_in_place, self._is_open = True, False
+        self.is_in_place = True
+        self._is_open = False
 
     def open_for(self, left_ms: int) -> None:
         if left_ms < SHORTEST_MS:
@@ -70,7 +73,9 @@ class SimulatedPort:
         self.is_in_place, self._is_open, self._ends_s = True, True, self._host.monotonic_s() + left_ms / 1000
 
     def open_standing(self) -> None:
-        self.is_in_place, self._is_open, self._ends_s = True, True, None
+        self.is_in_place = True
+        self._is_open = True
+        self._ends_s = None
 
     def renew(self, left_ms: int) -> None:
         if left_ms < SHORTEST_MS:

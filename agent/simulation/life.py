@@ -62,7 +62,8 @@ class AgentProcess:
         self._build()
 
     def _build(self) -> None:
-        host, world = self.host, self.world
+        host = self.host
+        world = self.world
         clock = SimulatedClock(host.clocks, lambda: world.now_s, world.next_number, world.rng.random)
         folder = StateFolderOfLife(self, Writer(f"{host.name}.{host.boot}", host.name, self.incarnation))
         remembered = PersistentGroupState(folder, host.spec.name)
@@ -135,7 +136,8 @@ class AgentProcess:
         """It runs again: what came meanwhile is there, and what was due is late."""
         if not self.runs:
             return
-        inbox, self._inbox = self._inbox, []
+        inbox = self._inbox
+        self._inbox = []
         for callback in inbox:
             self.loop.call_soon(callback)
         self.turn()
@@ -189,7 +191,8 @@ class AgentProcess:
         """`PeerTransport`: the other agent's own answer, or `PeerError`."""
         future: asyncio.Future[PromiseReply | None] = self.loop.create_future()
         self.loop.call_later(timeout_s, _settle, future, None)
-        here, network = self.host.name, self.world.network
+        here = self.host.name
+        network = self.world.network
 
         def arrive() -> None:
             life = self.world.hosts[node].life

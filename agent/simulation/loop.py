@@ -59,7 +59,8 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
     def turn(self) -> None:
         """Run whatever is due at this moment."""
-        ready, timers = self._ready, self._timers
+        ready = self._ready
+        timers = self._timers
         self.turned_at_s = self._clock()
         limit = self.turned_at_s + EPSILON_S
         steps = 0

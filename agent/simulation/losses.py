@@ -42,8 +42,10 @@ class Losses:
         if override in self._seen:
             return set()
         self._seen.add(override)
-        world, entry = self._world, commit.before.entries.get(order_key(GROUP, "leader"))
-        order, chosen = None if entry is None else decode(Order, entry.value), world.hosts[override.node].database
+        world = self._world
+        entry = commit.before.entries.get(order_key(GROUP, "leader"))
+        order = None if entry is None else decode(Order, entry.value)
+        chosen = world.hosts[override.node].database
         if order is None or order.outcome is not None or order.request.node != override.node:
             world.invariants.broken(NAME, f"{override.node} took epoch {override.epoch} without an open order")
         assert order is not None

@@ -55,7 +55,8 @@ class Network:
         if source == target:
             arrive()
             return
-        rng, weather = world.rng, self.weather
+        rng = world.rng
+        weather = self.weather
         if weather.loss and rng.random() < weather.loss:
             if rng.random() < LOST_FOR_GOOD:
                 return

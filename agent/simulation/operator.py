@@ -66,7 +66,8 @@ class Operator:
 
     def attend(self, for_s: float, *, kinds: Collection[OrderKind] = tuple(OrderKind), cancel_share: float = 0.0) -> None:
         """Look at the status on any host now and then, and follow its advice."""
-        world, end_s = self._world, self._world.now_s + for_s
+        world = self._world
+        end_s = self._world.now_s + for_s
 
         def look() -> None:
             if world.now_s >= end_s:
@@ -108,7 +109,8 @@ class Operator:
         is_truthful: bool = False,
     ) -> OrderPlan:
         """Run the command on this host, and confirm its plan after `think_s`. `then` happens as the order is sent."""
-        life, world = host.life, self._world
+        life = host.life
+        world = self._world
         assert life is not None
         shown = _plan(life, request)
         world.say(host.name, "OPERATOR", f"{request.command_line(GROUP)}: {shown.refusal or 'planned'}")

@@ -65,7 +65,8 @@ class OnTheLeader(Plain):
 
     def end_promotion(self, timeline: int, *, is_seen: bool) -> str:
         del timeline, is_seen
-        self.state, self.promoting = ServiceState.PRIMARY, None
+        self.state = ServiceState.PRIMARY
+        self.promoting = None
         return "it is the active one"
 
 
@@ -111,7 +112,8 @@ class Everywhere(Plain):
 
     def forget(self) -> None:
         """It leads no more, and runs on."""
-        self.marked_in, self.promoting = None, None
+        self.marked_in = None
+        self.promoting = None
         if self.is_running:
             self.state = ServiceState.STANDBY
 

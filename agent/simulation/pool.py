@@ -47,7 +47,8 @@ def spread(work: Callable[[Item], ResultT], items: Sequence[Item], jobs: int) ->
         parent = os.getppid()
         while os.getppid() == parent:
             with taken.get_lock():
-                number, taken.value = taken.value, taken.value + 1
+                number = taken.value
+                taken.value = taken.value + 1
             if number >= len(items):
                 pipe.send((True, None))
                 return

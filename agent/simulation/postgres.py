@@ -148,8 +148,12 @@ class Database:
 
     def kill(self) -> None:
         """No process of it is left."""
-        self.state, self.receiving, self.promoting = ServiceState.DOWN, False, None
-        self.effective_lsn, self.is_frozen, self.is_busy = None, False, False
+        self.state = ServiceState.DOWN
+        self.receiving = False
+        self.promoting = None
+        self.effective_lsn = None
+        self.is_frozen = False
+        self.is_busy = False
         self.senders.clear()
         self.life += 1
 
@@ -173,8 +177,12 @@ class Database:
     def become_primary(self, timeline: int) -> None:
         """The end of a promotion. Who streamed from it before streams on, by the same sender."""
         self.history = (*self.history, Branch(self.timeline, self.lsn))
-        self.timeline, self.state, self.promoting = timeline, ServiceState.PRIMARY, None
-        self.effective_lsn, self.upstream, self.receiving = self.lsn, None, False
+        self.timeline = timeline
+        self.state = ServiceState.PRIMARY
+        self.promoting = None
+        self.effective_lsn = self.lsn
+        self.upstream = None
+        self.receiving = False
         self.acknowledged = self.checkpoint = self.lsn
 
     def end_promotion(self, timeline: int, *, is_seen: bool) -> str:
@@ -185,7 +193,8 @@ class Database:
 
     def belong_to_an_older_group(self, primary: str) -> None:
         """As people had set it up before there was any agent: a primary that was promoted once, and its standbys."""
-        self.timeline, self.history = 2, (Branch(1, 1),)
+        self.timeline = 2
+        self.history = (Branch(1, 1),)
         self.log = [0, 0]
         if self.host.name == primary:
             self.state, self.sealed, self.acknowledged = ServiceState.PRIMARY, False, self.lsn
@@ -210,12 +219,16 @@ class Database:
 
     def copy_of(self, source: Database) -> None:
         """All of the source's data."""
-        self.log, self.timeline, self.history = list(source.log), source.timeline, source.history
+        self.log = list(source.log)
+        self.timeline = source.timeline
+        self.history = source.history
         self.initialised, self.checkpoint = True, self.lsn
 
     def take(self, source: Database) -> None:
         """All that was streamed."""
-        self.log, self.timeline, self.history = list(source.log), source.timeline, source.history
+        self.log = list(source.log)
+        self.timeline = source.timeline
+        self.history = source.history
 
     def replicas(self) -> Iterator[Replica]:
         """As its own statistics show them; a sender whose standby is gone may still be there."""
@@ -266,11 +279,13 @@ class Replication:
         return host.database
 
     def _receive(self, database: Database) -> None:
-        source, name = self._source(database), database.host.name
+        source = self._source(database)
+        name = database.host.name
         if source is None or not source.sends:
             database.receiving = False
             return
-        network, there = self._world.network, source.host.name
+        network = self._world.network
+        there = source.host.name
         if not network.passes(there, name) or (not network.passes(name, there) and not database.receiving):
             database.receiving = False
             return
@@ -287,7 +302,9 @@ class Replication:
             database.take(source)
         sender = source.senders.get(name)
         if sender is not None and network.passes(name, there):
-            sender.flushed, sender.reply, sender.replied_s = database.lsn, str(self._world.now_s), self._world.now_s
+            sender.flushed = database.lsn
+            sender.reply = str(self._world.now_s)
+            sender.replied_s = self._world.now_s
 
     def _joins(self, database: Database, source: Database) -> bool:
         """Whether it receives from there from now on."""

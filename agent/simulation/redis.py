@@ -160,7 +160,10 @@ class Server(Database):
         """In memory alone: its file stays a replica's."""
         del is_seen
         self._begin_stream(timeline)
-        self.state, self.promoting, self.upstream, self.receiving = ServiceState.PRIMARY, None, None, False
+        self.state = ServiceState.PRIMARY
+        self.promoting = None
+        self.upstream = None
+        self.receiving = False
         self.acknowledged = self.lsn
         return f"to timeline {timeline}, with {self.lsn - 1} writes"
 
@@ -169,7 +172,8 @@ class Server(Database):
         self.earlier, self.replication_id = (self.replication_id, self.lsn), self._new_id()
         parent = self.date or self.position
         self.history = (Branch(parent.timeline, parent.lsn),)
-        self.timeline, self.is_reloaded = timeline, False
+        self.timeline = timeline
+        self.is_reloaded = False
 
     # ------------------------------------------------------------------ streaming
 
@@ -243,7 +247,8 @@ class SimulatedRedisAdapter(SimulatedService):
 
     def _note_date(self) -> None:
         """Of one whose replication id the group knows."""
-        server, now_s = self._database, self._world.now_s
+        server = self._database
+        now_s = self._world.now_s
         assert isinstance(server, Server)
         is_due = self._world.plan.appends and now_s - self._dated_s >= NOTED_EVERY_S
         if is_due and server.is_running and not server.is_frozen and server.timeline:
@@ -265,7 +270,8 @@ class SimulatedRedisAdapter(SimulatedService):
         assert isinstance(database, Server)
         if state is ServiceState.DOWN:
             return ServiceView(state, position=self._ended_at, sealed=True, unwell=self._fault)
-        self._ended_at, self._fault = None, ""
+        self._ended_at = None
+        self._fault = ""
         if state is ServiceState.HUNG:
             return ServiceView(state, is_busy=database.is_busy)
         return ServiceView(

@@ -40,7 +40,9 @@ class Timed:
 @contextlib.contextmanager
 def quiet() -> Iterator[None]:
     """What runs need around them: no log, no word about the coroutines of lives that were thrown away, garbage only between runs."""
-    log, hook, collects = structlog.get_config(), sys.unraisablehook, gc.isenabled()
+    log = structlog.get_config()
+    hook = sys.unraisablehook
+    collects = gc.isenabled()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     sys.unraisablehook = _say_nothing
     gc.collect()

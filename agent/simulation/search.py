@@ -34,7 +34,9 @@ class Found:
 
 def search(seeds: range, jobs: int, told: ProgressCallback, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Found:
     """Run them all. A Ctrl-C ends it with what was done so far. Inside `quiet`."""
-    tally, began_s, is_whole = Tally(), time.monotonic(), True
+    tally = Tally()
+    began_s = time.monotonic()
+    is_whole = True
     try:
         with closing(spread(functools.partial(run.run_seed, drift=drift, engine=engine), seeds, jobs)) as endings:
             for timed in endings:

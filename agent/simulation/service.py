@@ -92,7 +92,8 @@ class SimulatedService:
 
     def _position_offline(self, database: Database) -> Position:
         """Its last checkpoint, or more if this very life saw it write more."""
-        position, seen = Position(database.timeline, database.checkpoint), self._wrote_to
+        position = Position(database.timeline, database.checkpoint)
+        seen = self._wrote_to
         return position if seen is None or seen.timeline != position.timeline else max(seen, position)
 
     # ------------------------------------------------------------------ changes
@@ -166,7 +167,8 @@ class SimulatedService:
         await self._pause(0.01, 0.08)
         if self._running() is not database or database.state is not ServiceState.STANDBY:
             raise ActionError("it is no standby")
-        database.upstream, database.receiving = None, False
+        database.upstream = None
+        database.receiving = False
         return database.position
 
     async def follow(self, leader: str, guard: Guard) -> None:
@@ -176,7 +178,8 @@ class SimulatedService:
         if self._running().state is not ServiceState.STANDBY:
             raise ActionError("it is no standby")
         self._may_fail("to follow")
-        database.upstream, database.receiving = leader, False
+        database.upstream = leader
+        database.receiving = False
         async with guard.patience.lasts():
             for _ in range(round(FOLLOW_TIMEOUT_S / POLL_S)):
                 await asyncio.sleep(POLL_S)

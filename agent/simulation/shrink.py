@@ -76,7 +76,8 @@ class _Search:
         ending = self._runner(plan)
         if ending.broken != self.ending.broken:
             return False
-        self.plan, self.ending = plan, ending
+        self.plan = plan
+        self.ending = ending
         return True
 
     def drop_what_came_after(self) -> None:

@@ -18,10 +18,13 @@ if TYPE_CHECKING:
     from agent.simulation.host import Host
     from agent.simulation.world import World
 
-EAST, WEST, THIRD = "east", "west", "third"
+EAST = "east"
+WEST = "west"
+THIRD = "third"
 WESTERN = {"h4": Candidacy(70), "h5": Candidacy(60)}
 WESTERN_CONSUL = "c4"
-ONE_CONSUL, TWO_CONSULS = (7,), (8, 9)
+ONE_CONSUL = (7,)
+TWO_CONSULS = (8, 9)
 """The last digits of the seeds that have sites."""
 SITE_FAULT_SHARE = 0.25
 LOST_SITE_SHARE = 0.5
@@ -122,7 +125,8 @@ def with_sites(plan: Plan) -> Plan:
     ]
     if any(fault.kind in disasters.TABLE for fault in events) or rng.random() >= LOST_SITE_SHARE:
         return replace(plan, faults=tuple(events))
-    at_s, faults_s = CALM_S + rng.uniform(8.0, 25.0), plan.faults_s + SILENCE_S
+    at_s = CALM_S + rng.uniform(8.0, 25.0)
+    faults_s = plan.faults_s + SILENCE_S
     events = [replace(fault, at_s=fault.at_s + SILENCE_S - 10) if fault.at_s > at_s else fault for fault in events]
     events.append(FaultEvent(at_s, lose_site.__name__, "leader", rng.uniform(30.0, 100.0), rng.random()))
     events += [FaultEvent(at_s, disasters.call_operator.__name__, "other", CALM_S + faults_s - at_s, 0.0)] * rng.choice((1, 2))

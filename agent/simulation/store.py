@@ -32,12 +32,14 @@ class Store:
 
     def run(self, transaction: Transaction) -> Committed | Refused:
         """Do all of it, or nothing."""
-        work, index = dict(self.entries), self.index + 1
+        work = dict(self.entries)
+        index = self.index + 1
         for number, operation in enumerate(transaction):
             refusal = self._apply(work, operation, index)
             if refusal:
                 return Refused(number, f"{operation.verb} {operation.key}: {refusal}")
-        self.entries, self.index = work, index
+        self.entries = work
+        self.index = index
         return Committed(index)
 
     def _apply(self, work: dict[str, Entry], op: Operation, index: int) -> str:
@@ -103,4 +105,6 @@ class Store:
 
     def restore(self, image: Image) -> None:
         """Everything is as it was: keys, indexes, and sessions that had ended."""
-        self.index, self.entries, self.sessions = image.index, image.entries, set(image.sessions)
+        self.index = image.index
+        self.entries = image.entries
+        self.sessions = set(image.sessions)

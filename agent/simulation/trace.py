@@ -171,7 +171,8 @@ def _agent(host: Host) -> Iterator[str]:
         yield "no agent"
         return
     yield f"agent {'frozen' if life.is_frozen else 'runs'}, {host.world.situation_of(host.name) or 'not decided yet'}"
-    tenure, deadline = life.knowledge.tenure, life.tools.owned_deadline
+    tenure = life.knowledge.tenure
+    deadline = life.tools.owned_deadline
     if tenure is not None:
         yield f"holds epoch {tenure.epoch}, {_left(deadline, host)}"
 

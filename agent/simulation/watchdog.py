@@ -46,13 +46,16 @@ class HostWatchdog:
 
     def kill(self) -> None:
         """SIGKILL; its supervisor starts it again, and then it holds what was registered, with nothing armed. A pause goes on."""
-        self.is_alive, self.is_frozen, self._fencing = False, False, False
+        self.is_alive = False
+        self.is_frozen = False
+        self._fencing = False
         self.number += 1
         number = self.number
         self._world.after(RESTART_S, lambda: self.start() if self.number == number and self._host.is_up else None)
 
     def start(self) -> None:
-        self.is_alive, self._is_on_trial = True, False
+        self.is_alive = True
+        self._is_on_trial = False
         if self.state is not None:
             pause = self.state.deadline if self.state.suspended else None
             self.state = GroupState(self.state.target) if pause is None else rules.recall_pause(GroupState(self.state.target), pause)
@@ -72,8 +75,11 @@ class HostWatchdog:
     def reboot(self) -> None:
         """The host was off."""
         self.number += 1
-        self.is_alive, self.is_frozen, self._fencing = True, False, False
-        self.acknowledged, self._is_on_trial = None, False
+        self.is_alive = True
+        self.is_frozen = False
+        self._fencing = False
+        self.acknowledged = None
+        self._is_on_trial = False
         if self.state is not None:
             self.state = GroupState(self.state.target)
 
@@ -148,7 +154,8 @@ class HostWatchdog:
         if first is not None:
             result = Refusal.NOT_PROVEN if self.state is not None else rules.adopt(GroupState(target), first, self.now())
             if not isinstance(result, Refusal):
-                self.state, self._is_on_trial = result, True
+                self.state = result
+                self._is_on_trial = True
                 self.acknowledged = Instant(*first.at)
                 self._wait_for_deadline()
             return result
@@ -165,7 +172,8 @@ class HostWatchdog:
             return Refusal.UNKNOWN_GROUP
         result = rules.hand_over(self.state, new, self.now(), proven_not_writable=self._proven)
         if not isinstance(result, Refusal):
-            self.state, self._is_on_trial = result, False
+            self.state = result
+            self._is_on_trial = False
             self.acknowledged = Instant(*new.at)
             self._wait_for_deadline()
         return result
@@ -182,7 +190,9 @@ class HostWatchdog:
         if self.state is None:
             return Refusal.UNKNOWN_GROUP
         if self._is_on_trial and not self.state.latched:
-            left, self.state, self.acknowledged = self.state, None, None
+            left = self.state
+            self.state = None
+            self.acknowledged = None
             return left
         result = rules.disarm(self.state, self.now(), proven_not_writable=self._proven)
         if not isinstance(result, Refusal):

@@ -116,7 +116,8 @@ class World:
         if record is not None and record.epoch > self.highest_epoch:
             self.highest_epoch = record.epoch
             if consul is not self.consul:
-                self.consul, self.images = consul, []
+                self.consul = consul
+                self.images = []
         if consul is self.consul:
             self.invariants.committed(commit)
 
@@ -265,7 +266,8 @@ class World:
 
     def _is_coordinated(self, leader: AgentProcess) -> bool:
         """The lease is in Consul and every node accepts it: a primary may also outlive Consul's data in failsafe mode."""
-        record, tenure = Invariants.record_in(self.consul.store.snapshot()), leader.knowledge.tenure
+        record = Invariants.record_in(self.consul.store.snapshot())
+        tenure = leader.knowledge.tenure
         is_current = record is not None and tenure is not None and record.nonce == tenure.record.nonce
         return is_current and all(host.life is not None and not host.life.knowledge.went_back for host in self.voters)
 

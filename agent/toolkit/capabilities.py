@@ -12,11 +12,21 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 PR_CAP_AMBIENT = 47
-RAISE, LOWER, CLEAR_ALL = 2, 3, 4
-CAP_KILL, CAP_NET_ADMIN, CAP_IPC_LOCK, CAP_SYS_NICE, CAP_SYS_RESOURCE = 5, 12, 14, 23, 24
+RAISE = 2
+LOWER = 3
+CLEAR_ALL = 4
+CAP_KILL = 5
+CAP_NET_ADMIN = 12
+CAP_IPC_LOCK = 14
+CAP_SYS_NICE = 23
+CAP_SYS_RESOURCE = 24
 FOR_THE_WATCHDOG = (CAP_KILL, CAP_NET_ADMIN, CAP_IPC_LOCK, CAP_SYS_NICE, CAP_SYS_RESOURCE)
 """To end a unit of another user; to take a VIP off; to be locked in memory, run in real time and be spared by the OOM killer."""
-CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, CAP_SETGID, CAP_SETUID, CAP_NET_RAW = 1, 2, 6, 7, 13
+CAP_DAC_OVERRIDE = 1
+CAP_DAC_READ_SEARCH = 2
+CAP_SETGID = 6
+CAP_SETUID = 7
+CAP_NET_RAW = 13
 FOR_CHECKS = (CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, CAP_KILL, CAP_SETGID, CAP_SETUID, CAP_NET_RAW)
 """What the check worker of a root agent keeps: to access files, to run and kill commands of other users, and to ping."""
 _CAPABILITY_VERSION_3 = 0x20080522

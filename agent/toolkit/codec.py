@@ -69,7 +69,8 @@ def _stored_name(kind: Any) -> str:
 
 
 def _dataclass_writer(kind: Any) -> Writer:
-    names, tag = _names(kind), {CLASS: _stored_name(kind)} if _is_tagged(kind) else {}
+    names = _names(kind)
+    tag = {CLASS: _stored_name(kind)} if _is_tagged(kind) else {}
 
     def write(value: object) -> Json:
         fields: dict[str, Json] = {**tag}
@@ -196,14 +197,16 @@ def _generic_reader(origin: Any, arguments: tuple[Any, ...]) -> Reader:
 
 def _union_reader(members: tuple[Any, ...]) -> Reader:
     readers = [_reader(member) for member in members if member is not type(None)]
-    is_optional, first = len(readers) < len(members), readers[0]
+    is_optional = len(readers) < len(members)
+    first = readers[0]
     if is_optional and len(readers) == 1:
         return lambda raw: None if raw is None else first(raw)
 
     def read(raw: object) -> Any:
         if raw is None and is_optional:
             return None
-        found, misfits = [], []
+        found = []
+        misfits = []
         for reader in readers:
             try:
                 found.append(reader(raw))
@@ -239,7 +242,8 @@ def _read_mapping(key_kind: Any, value_kind: Any, raw: object) -> dict[Any, Any]
     pairs = (
         list(raw.items()) if isinstance(raw, dict) else [_read_fixed((object, object), pair) for pair in _read_items(_reader(object), raw)]
     )
-    read_key, read_value = _reader(key_kind), _reader(value_kind)
+    read_key = _reader(key_kind)
+    read_value = _reader(value_kind)
     return {_read_below(f".{key} (key)", read_key, key): _read_below(f".{key}", read_value, item) for key, item in pairs}
 
 

@@ -35,7 +35,8 @@ def private_folder(path: Path) -> Path:
 
 def replace_file(path: Path, content: bytes, durable: bool) -> None:
     """Put `content` at `path` at once and whole; `durable`: it outlives a power cut when this returns. Raises `StorageError`."""
-    draft, is_there = path.with_name(f"{path.name}.new"), False
+    draft = path.with_name(f"{path.name}.new")
+    is_there = False
     try:
         fd = os.open(draft, os.O_CREAT | os.O_TRUNC | os.O_WRONLY | os.O_CLOEXEC, 0o600)
         try:

@@ -32,13 +32,15 @@ class Instant:
 
 def holder_elapsed_s(since: Instant, now: Instant) -> float:
     """Seconds since `since` as a holder counts them: by the clock that ran faster."""
-    boot_ns, raw_ns = now.boot_ns - since.boot_ns, now.raw_ns - since.raw_ns
+    boot_ns = now.boot_ns - since.boot_ns
+    raw_ns = now.raw_ns - since.raw_ns
     return (boot_ns if boot_ns > raw_ns else raw_ns) / NANOSECONDS  # noqa: FURB136 - asked all the time: `max` would be half of it
 
 
 def observer_elapsed_s(since: Instant, now: Instant) -> float:
     """Seconds since `since` as everybody else counts them: by the clock that ran slower."""
-    boot_ns, raw_ns = now.boot_ns - since.boot_ns, now.raw_ns - since.raw_ns
+    boot_ns = now.boot_ns - since.boot_ns
+    raw_ns = now.raw_ns - since.raw_ns
     return (boot_ns if boot_ns < raw_ns else raw_ns) / NANOSECONDS  # noqa: FURB136 - the same
 
 

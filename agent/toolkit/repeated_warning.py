@@ -16,7 +16,9 @@ class RepeatedWarning:
     """A rate-limited warning for one event of one group."""
 
     def __init__(self, event: str, group: str, clock: Clock) -> None:
-        self._event, self._group, self._clock = event, group, clock
+        self._event = event
+        self._group = group
+        self._clock = clock
         self._told: Instant | None = None
 
     def tell(self, reason: str) -> None:

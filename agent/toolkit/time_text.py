@@ -48,7 +48,8 @@ AMBIGUOUS_ZONES = {
 
 def parse_time(text: str) -> float:
     """Unix time. It accepts ISO 8601, what PostgreSQL prints, and what `format_time` prints. Raises ValueError."""
-    match, shown = _TIME.fullmatch(text.strip()), f'"{clean(text, 60)}"'
+    match = _TIME.fullmatch(text.strip())
+    shown = f'"{clean(text, 60)}"'
     if match is None:
         raise ValueError(f'expected a date, a time and a UTC offset, such as "{EXAMPLE}", but got {shown}')
     if match[2] is None:

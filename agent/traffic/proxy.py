@@ -24,7 +24,10 @@ class OwnProxy:
     """`slow_s` is None if latency is not compared. Unless `is_counted`, the proxy's counters are not read."""
 
     def __init__(self, proxy: WeightedProxy[Any], clock: Clock, slow_s: float | None, *, is_counted: bool) -> None:
-        self._proxy, self._clock, self._slow_s, self._is_counted = proxy, clock, slow_s, is_counted
+        self._proxy = proxy
+        self._clock = clock
+        self._slow_s = slow_s
+        self._is_counted = is_counted
         self._attempted: Weights = {}
         self._failure: tuple[Instant, str] | None = None
         self._baseline: Mapping[str, Counts] = {}
@@ -33,7 +36,8 @@ class OwnProxy:
         """`before` is the previous report, also that of an earlier agent process, whose counts are continued."""
         report = replace(await self._apply(state.weights), serial=state.serial, abandoned_job=state.abandoned_job)
         if before.serial != state.serial:
-            self._baseline, before = {}, ProxyReport()
+            self._baseline = {}
+            before = ProxyReport()
         if state.record is None or not state.record.is_provisional or state.has_fallen_back:
             return replace(report, open_requests={})  # they change all the time, and each change of the report is a write
         report = replace(report, beat=before.beat + 1, counts=before.counts, unobserved=before.unobserved)
@@ -76,7 +80,8 @@ class OwnProxy:
             self._failure = None
         if self._failure is not None and target == self._attempted and observer_elapsed_s(self._failure[0], self._clock.now()) < RETRY_S:
             return self._failure[1]
-        self._attempted, self._failure = target, None
+        self._attempted = target
+        self._failure = None
         try:
             await self._proxy.update(target)
         except ActionError as error:

@@ -62,7 +62,9 @@ class Traffic:
         return tuple(split.status() for _, split in sorted(self.splits.items()))
 
     async def stop(self) -> None:
-        watching, self._watching, self._snapshot = self._watching, None, None
+        watching = self._watching
+        self._watching = None
+        self._snapshot = None
         if watching is not None and watching.cancel():
             await asyncio.wait({watching}, timeout=RETRY_S)
         await asyncio.gather(*(split.stop() for split in self.splits.values()))

@@ -40,7 +40,8 @@ class TrafficSplit:
     """Implements web.source.SplitSource."""
 
     def __init__(self, tools: Tools, name: str, configuration: Configuration) -> None:
-        self._tools, self.name = tools, name
+        self._tools = tools
+        self.name = name
         self.store = SplitStore(tools.coordinator, name)
         self.keys: SplitKeys | None = None
         """As last read, however long ago."""
@@ -73,7 +74,8 @@ class TrafficSplit:
     def _configure(self, configuration: Configuration) -> None:
         section = self.section = configuration.traffic[self.name]
         self.nodes = proxy_nodes(configuration, self.name)
-        sides, balance = tuple(section.sides), section.balance
+        sides = tuple(section.sides)
+        balance = section.balance
         self.spec = SplitSpec(sides, section.start or sides[0], None if balance is None else balance.hold)
         self._needs = {side: needs_of(configuration, section.sides[side]) for side in sides}
         is_by_nodes = balance is not None and balance.by == "nodes"
@@ -99,7 +101,8 @@ class TrafficSplit:
         self.is_connected = snapshot is not None
         if snapshot is None:
             return
-        before, now = self.keys, self._tools.clock.now()
+        before = self.keys
+        now = self._tools.clock.now()
         keys = self.keys = keys_in(self.name, snapshot)
         changed = (node for node, report in keys.reports.items() if before is not None and before.reports.get(node) != report)
         self._report_changed |= dict.fromkeys(changed, now)
@@ -138,7 +141,9 @@ class TrafficSplit:
         return traffic.record_problem(self.spec, self._state, keys.shared)
 
     def status(self) -> TrafficStatus:
-        state, record, keys = self._state, self._state.record, self.keys
+        state = self._state
+        record = self._state.record
+        keys = self.keys
         is_balanced = self.spec.balance_hold_s is not None
         active = record.active if record is not None and not is_balanced and record.active in self.spec.sides else None
         job = "" if keys is None else keys.shared.open_job
@@ -184,7 +189,9 @@ class TrafficSplit:
             await wait_for_event(self._bell, ROLLOUT_POLL_S if record is not None and record.is_provisional else POLL_S)
 
     async def _poll(self) -> None:
-        node, keys, before = self._tools.node, self.keys, self._state
+        node = self._tools.node
+        keys = self.keys
+        before = self._state
         silent_s = observer_elapsed_s(self._record_changed, self._tools.clock.now())
         sides = {side: self._side_state(side) for side in self.spec.sides}
         state = self._state = traffic.next_state(self.spec, before, None if keys is None else keys.shared, sides, silent_s)

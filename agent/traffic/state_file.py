@@ -43,7 +43,8 @@ class StateFile:
             return
         try:
             await self._worker.run(write, TIMEOUT_S)
-            self._saved, self.problem = state, ""
+            self._saved = state
+            self.problem = ""
         except (StorageError, LateAnswer) as error:
             problem = str(error) if isinstance(error, StorageError) else f"cannot write {self._path}: the disk does not respond"
             if problem != self.problem:

@@ -90,7 +90,8 @@ class ControlSocket:
             except BlockingIOError:
                 return
             except OSError:
-                data, flags = b"", 0
+                data = b""
+                flags = 0
             if not data:
                 self._drop(client)
                 return

@@ -24,7 +24,8 @@ from agent.watchdog.protocol import UseDevice
 
 WDIOC_SETTIMEOUT = 0xC0045706
 WDIOC_GETTIMEOUT = 0x80045707
-FOOD, MAGIC_CLOSE = b"\0", b"V"
+FOOD = b"\0"
+MAGIC_CLOSE = b"V"
 MEALS = 4
 """So often in each of its times."""
 HUNGRY_LOOK_NS = 50_000_000
@@ -146,7 +147,8 @@ class Feeder:
             self._fed_ns = now.raw_ns
         elif now.raw_ns - self._fed_ns < 2 * every_ns:
             return  # a renewal that is a little late, or a fence that takes its milliseconds
-        before, self._problem = self._problem, problem
+        before = self._problem
+        self._problem = problem
         if bool(problem) != bool(before):
             self._say(problem or f"keepalives to {self._device.path} have resumed")
 
@@ -156,6 +158,9 @@ class Feeder:
 
     def give_up(self) -> None:
         """Disarm it: only when nothing has to be fenced."""
-        device, self._device, self._wanted, self._problem = self._device, None, None, ""
+        device = self._device
+        self._device = None
+        self._wanted = None
+        self._problem = ""
         if device is not None:
             self._say(device.disarm() or f"{device.path} is disarmed")

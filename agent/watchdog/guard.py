@@ -119,7 +119,10 @@ class Guard:
         if isinstance(result, Refusal):
             return _refused(result)
         watch = self._watches[group] = Watch(target)
-        watch.state, watch.end, watch.span_ns, watch.is_on_trial = result, first.at, rules.left_ns(first.at, moment()), True
+        watch.state = result
+        watch.end = first.at
+        watch.span_ns = rules.left_ns(first.at, moment())
+        watch.is_on_trial = True
         return Done()
 
     def _leave(self, group: str) -> Reply:
@@ -164,7 +167,8 @@ class Guard:
             return _refused(result)
         watch.is_on_trial = False
         is_old = watch.state.deadline is not None and watch.state.deadline.epoch == new.epoch
-        watch.state, watch.end = result, new.at
+        watch.state = result
+        watch.end = new.at
         watch.span_ns = max(watch.span_ns if is_old else 0, rules.left_ns(new.at, moment()))
         return Acknowledged(new.epoch, new.at.boot_ns, new.at.raw_ns, new.nonce)
 
@@ -189,7 +193,8 @@ class Guard:
         result = self._settle_pause(group, watch, judge)
         if isinstance(result, Refusal):
             return _refused(result)
-        watch.state, watch.end = result, None
+        watch.state = result
+        watch.end = None
         return Done()
 
     def _settle_pause(self, group: str, watch: Watch, judge: Callable[[], GroupState | Refusal]) -> GroupState | Refusal:
@@ -266,9 +271,12 @@ class Guard:
             return
         target = watch.state.target
         try:
-            seen, proof = _blow(target), 1
+            seen = _blow(target)
+            proof = 1
         except (OSError, MemoryError):
-            seen, proof = (), 0  # /proc could not be read (no memory, no descriptor): nothing is proven, strike again
+            # /proc could not be read (no memory, no descriptor): nothing is proven, strike again
+            seen = ()
+            proof = 0
         patient = now.raw_ns - fence.began.raw_ns > target.fence_budget_s * NANOSECONDS
         watch.fence = fence._replace(
             killed=fence.killed.union(seen),

@@ -6,7 +6,8 @@ import ctypes
 import os
 import signal
 
-_SYS_PIDFD_SEND_SIGNAL, _SYS_PIDFD_OPEN = 424, 434
+_SYS_PIDFD_SEND_SIGNAL = 424
+_SYS_PIDFD_OPEN = 434
 _RWF_NOWAIT = 8
 _LIBC = ctypes.CDLL(None, use_errno=True)
 

@@ -22,7 +22,8 @@ from agent.watchdog.process import Life, is_alive, is_member, members_of, strike
 ROLE_FILE = "quorate.role"
 """`leader` or `standby`, a pid, and when that process began in clock ticks: it speaks of this very process."""
 LARGEST_LIST = 1 << 20
-CAP_KILL, CAP_SYS_PTRACE = 5, 19
+CAP_KILL = 5
+CAP_SYS_PTRACE = 19
 
 
 def strike_place(target: Target) -> tuple[int, ...]:

@@ -48,7 +48,9 @@ Run the watchdog as the agent's user or as root. It needs CAP_NET_ADMIN to remov
 
 example: quorate watchdog --state-dir /var/lib/quorate/pg1
 """
-EXIT_OK, EXIT_REFUSED, EXIT_USAGE = 0, 1, 64
+EXIT_OK = 0
+EXIT_REFUSED = 1
+EXIT_USAGE = 64
 IGNORED = ("SIGHUP", "SIGPIPE", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGTSTP", "SIGTTIN", "SIGTTOU")
 PAUSE_AFTER_FAULT_S = 0.01
 END_WISH_NS = 60 * NANOSECONDS
@@ -141,7 +143,8 @@ class Watchdog:
         return min(-(-min(self._guard.wait_ns(now), self._feeder.wait_ns(now)) // 1_000_000), self._supervisor.wait_ms(now))
 
     def _may_end(self, now: Moment) -> bool:
-        asked, self._asked_to_end = self._asked_to_end, False
+        asked = self._asked_to_end
+        self._asked_to_end = False
         is_time = now.raw_ns >= self._next_check_ns
         if is_time:
             self._next_check_ns = now.raw_ns + NANOSECONDS

@@ -129,7 +129,8 @@ def _is_same_origin(request: web.Request) -> bool:
 
 async def _admit_owner(request: web.Request) -> str:
     """Without a tokens file: the agent's own user or root, on this host."""
-    peer, own = _end(request, "peername"), _end(request, "sockname")
+    peer = _end(request, "peername")
+    own = _end(request, "sockname")
     if peer is None or own is None or not is_from_this_host(request):
         raise web.HTTPForbidden(text="write requests from other hosts require a token; configure api.tokens_file")
     uid = await uid_of_peer(peer, own)

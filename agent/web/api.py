@@ -184,7 +184,8 @@ class ApiHandlers:
 
     async def restart(self, request: web.Request) -> web.Response:
         """Have this node's own service started anew. 202: it is stopped and started by the rules."""
-        wish, group = await json_body(OperatorRequest, request), self._group(request).name
+        wish = await json_body(OperatorRequest, request)
+        group = self._group(request).name
         self._source.restart(group, who_asks(request, wish.who), one_line(wish.why))
         return answer({"group": group}, 202)
 
@@ -237,7 +238,8 @@ def _last_seen(request: web.Request, audit: EventLog) -> int:
 
 def who_asks(request: web.Request, claimed: str) -> str:
     """Who it says to be, and what is known of it."""
-    known, said = request[WHO], one_line(claimed)
+    known = request[WHO]
+    said = one_line(claimed)
     return f"{said} ({known})" if said else known
 
 

@@ -9,7 +9,8 @@ from agent.decision.situation import SentinelSituation, Situation
 from agent.reporting.status import CheckStatus, GroupStatus, StatusDocument
 from checks.base import Status
 
-ALL, LEADS = "all", "leadership"
+ALL = "all"
+LEADS = "leadership"
 """The parts that include groups. Any other part is a check type, or the component that a type declares (`Check.part`)."""
 
 _SEVERITY = {Status.HEALTHY: 0, Status.UNKNOWN: 1, Status.DEGRADED: 1, Status.UNHEALTHY: 2}

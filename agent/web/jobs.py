@@ -82,7 +82,8 @@ async def start(source: StatusSource, request: web.Request) -> web.Response:
 
 async def abort(source: StatusSource, request: web.Request) -> web.Response:
     body = await json_body(AbortBody, request)
-    identity, who = request.match_info["identity"], who_asks(request, body.who)
+    identity = request.match_info["identity"]
+    who = who_asks(request, body.who)
     async with asyncio.timeout(ASK_S):
         return _found(await (await source.jobs()).abort(identity, who, one_line(body.why), is_forced=body.force))
 

@@ -12,7 +12,9 @@ from pathlib import Path
 
 TIMEOUT_S = 2.0
 IPV6 = 6
-STATE, UID, INODE = 3, 7, 9
+STATE = 3
+UID = 7
+INODE = 9
 """Columns of the kernel's table."""
 ESTABLISHED = "01"
 

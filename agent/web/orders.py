@@ -58,8 +58,10 @@ async def plan(source: StatusSource, request: web.Request) -> web.Response:
 
 async def submit(source: StatusSource, request: web.Request) -> web.Response:
     """202: the order is stored, and the member that it names carries it out."""
-    body, group = await json_body(OrderBody, request), _group(source, request)
-    who, why = who_asks(request, body.who), one_line(body.why)
+    body = await json_body(OrderBody, request)
+    group = _group(source, request)
+    who = who_asks(request, body.who)
+    why = one_line(body.why)
     try:
         async with asyncio.timeout(ASK_S):
             order = await source.submit_order(group, _arguments(body), body.token, who, why, accepts_loss=body.accept_data_loss)

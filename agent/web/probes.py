@@ -30,7 +30,8 @@ async def readyz(source: StatusSource, _request: web.Request) -> web.Response:
 
 async def group_role(source: StatusSource, request: web.Request) -> web.Response:
     """200 if this node's service is what the path asks, right now; GET explains, HEAD and OPTIONS are a status only."""
-    name, asked = request.match_info["group"], request.match_info["role"]
+    name = request.match_info["group"]
+    asked = request.match_info["role"]
     if asked not in ROLES:
         raise web.HTTPNotFound(text="expected leader, replica or sync")
     serves = source.serves(name)

@@ -176,7 +176,8 @@ async def _add_headers(_request: web.Request, response: web.StreamResponse) -> N
 
 
 def _limit(request: web.Request) -> None:
-    transport, task = request.transport, asyncio.current_task()
+    transport = request.transport
+    task = asyncio.current_task()
     if transport is None or task is None:
         return
     timer = asyncio.get_running_loop().call_later(REQUEST_S, transport.abort)
@@ -211,7 +212,8 @@ class Serving:
 async def serve(app: web.Application, host: str, port: int, tls: ApiTls | None = None) -> Serving:
     """Listen on the address. Raises QuorateError with one line when that is not possible, ConfigurationError for bad TLS files."""
     context = None if tls is None else tls_context(tls)
-    runner, loop = web.AppRunner(app, shutdown_timeout=SHUTDOWN_S), asyncio.get_running_loop()
+    runner = web.AppRunner(app, shutdown_timeout=SHUTDOWN_S)
+    loop = asyncio.get_running_loop()
     await runner.setup()
     connections = runner.server
     assert connections is not None

@@ -25,14 +25,16 @@ async def read(source: StatusSource, request: web.Request) -> web.Response:
 
 
 async def set_weights(source: StatusSource, request: web.Request) -> web.Response:
-    split, body = _split(source, request), await json_body(WeightsBody, request)
+    split = _split(source, request)
+    body = await json_body(WeightsBody, request)
     async with asyncio.timeout(ASK_S):
         serial = await split.set_weights(body.weights, who_asks(request, body.who), one_line(body.why), is_forced=body.force)
     return answer(WeightsAccepted(serial), 202)
 
 
 async def release(source: StatusSource, request: web.Request) -> web.Response:
-    split, body = _split(source, request), await json_body(OperatorRequest, request)
+    split = _split(source, request)
+    body = await json_body(OperatorRequest, request)
     async with asyncio.timeout(ASK_S):
         serial = await split.set_weights(None, who_asks(request, body.who), one_line(body.why), is_forced=False)
     return answer(WeightsAccepted(serial), 202)

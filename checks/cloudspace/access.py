@@ -48,7 +48,8 @@ class Access:
 def in_cluster() -> Access:
     """The service account of the agent's pod. Raises ProbeFailed(LOCAL) outside a pod."""
     token_file = SERVICE_ACCOUNT / "token"
-    host, port = os.environ.get("KUBERNETES_SERVICE_HOST"), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
+    host = os.environ.get("KUBERNETES_SERVICE_HOST")
+    port = os.environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host or not token_file.exists():
         raise ProbeFailed(Reason.LOCAL, "the agent is not running in a pod with a service account; set `kubeconfig` or `url`")
     url = f"https://{f'[{host}]' if ':' in host else host}:{port}"

@@ -45,7 +45,8 @@ class ApiSession:
 
     async def get(self, path: str, permission: str) -> HttpResponse:
         """A successful response. Raises ProbeFailed; `permission` is what the account lacks if the request is forbidden."""
-        response, progress = await self.http.get(path), self.http.progress
+        response = await self.http.get(path)
+        progress = self.http.progress
         for _ in range(MAX_ATTEMPTS - 1):
             if response.code != 429:
                 break
@@ -67,7 +68,8 @@ class ApiSession:
 
         `from_cache` spares etcd. The server's cache ignores the page size, so a list that is too large is requested again from etcd.
         """
-        size, position = PAGE_SIZE, {"resourceVersion": "0"} if from_cache else {}
+        size = PAGE_SIZE
+        position = {"resourceVersion": "0"} if from_cache else {}
         for _ in range(MAX_PAGES):
             response = await self.get(f"/api/v1/{resource}?{urlencode({**query, **position, 'limit': size})}", f"list {resource}")
             if len(response.body) >= BODY_LIMIT_BYTES and size > 1:
@@ -83,7 +85,9 @@ class ApiSession:
         raise ProbeFailed(Reason.LOCAL, f"{self.http.name} returned more than {MAX_PAGES} pages of {resource}")
 
     def _error(self, response: HttpResponse, permission: str) -> ProbeFailed:
-        code, target, source = response.code, self.http.name, self.credentials.source
+        code = response.code
+        target = self.http.name
+        source = self.credentials.source
         if code in {401, 403} and self.credentials.is_anonymous:
             return ProbeFailed(Reason.LOGIN, f"no credentials for cluster {self.cluster}: {source} has no token and no certificate")
         if code == 401:

@@ -205,7 +205,8 @@ runners:
         return failure is None
 
     def _reading(self, seen: Snapshot | Failure, service_failure: Failure | None, known: Known) -> Reading:
-        options, found = self.options, None if isinstance(seen, Failure) else seen
+        options = self.options
+        found = None if isinstance(seen, Failure) else seen
         cluster = None if found is None else found.cluster
         facts = CloudspaceFacts(
             name=options.cloudspace,

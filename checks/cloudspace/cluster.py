@@ -187,7 +187,8 @@ class ClusterClient:
 
 def _node(found: _Node, pool_labels: Sequence[str]) -> Node:
     conditions = {each.type: each for each in found.status.conditions}
-    ready, taints = conditions.get("Ready"), tuple(taint.key for taint in found.spec.taints)
+    ready = conditions.get("Ready")
+    taints = tuple(taint.key for taint in found.spec.taints)
     return Node(
         name=found.metadata.name,
         pool=next((found.metadata.labels[label] for label in pool_labels if label in found.metadata.labels), ""),

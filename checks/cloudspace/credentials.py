@@ -92,7 +92,8 @@ class ClusterAuth:
 
     def forget(self) -> bool:
         """Discard rejected credentials if a plugin can provide new ones, and return whether it can."""
-        cached, self._cached = self._cached, None
+        cached = self._cached
+        self._cached = None
         return cached is not None
 
     async def _credentials(self, access: Access, progress: Progress, now_wall_s: float | None) -> Credentials:
@@ -148,7 +149,10 @@ async def _run_plugin(target: str, access: Access, command: CredentialCommand, p
 
 
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----")
-_SEQUENCE, _VERSION, _UTC_TIME, _GENERAL_TIME = 0x30, 0xA0, 0x17, 0x18
+_SEQUENCE = 0x30
+_VERSION = 0xA0
+_UTC_TIME = 0x17
+_GENERAL_TIME = 0x18
 _NAMES_BEFORE_VALIDITY = 3
 """Serial number, algorithm, issuer."""
 
@@ -163,7 +167,8 @@ def end_of_token(token: str) -> float | None:
 
 def is_forgotten(token: str, now_wall_s: float) -> bool:
     """Whether so little of its time is left that nobody renews it: whoever does so does it earlier."""
-    began, end = _time_in(token, "iat"), _time_in(token, "exp")
+    began = _time_in(token, "iat")
+    end = _time_in(token, "exp")
     return began is not None and end is not None and end - now_wall_s < LAST_TENTH * (end - began)
 
 
@@ -213,7 +218,9 @@ def _not_after(der: bytes) -> float:
 
 def _element(der: bytes) -> tuple[int, bytes, bytes]:
     """The first element: its tag, its content, and what follows it. ValueError and IndexError where it is cut off."""
-    tag, length, start = der[0], der[1], 2
+    tag = der[0]
+    length = der[1]
+    start = 2
     if length & 0x80:
         start += length & 0x7F
         length = int.from_bytes(der[2:start], "big")

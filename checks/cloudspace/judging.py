@@ -48,7 +48,8 @@ class Reading:
 
     def age_s(self, created_wall_s: float | None) -> float | None:
         """How old something is by the clock of whoever made it."""
-        provider, cluster = self.facts.provider, self.facts.cluster
+        provider = self.facts.provider
+        cluster = self.facts.cluster
         now_wall_s = provider.now_wall_s if provider is not None else None
         now_wall_s = cluster.now_wall_s if now_wall_s is None and cluster is not None else now_wall_s
         return None if now_wall_s is None or created_wall_s is None else max(0.0, now_wall_s - created_wall_s)
@@ -74,7 +75,9 @@ def judge(reading: Reading) -> Result:
 
 def _by_provider(reading: Reading) -> Finding | None:
     """Why there is no cluster that could be asked, or soon none."""
-    facts, provider, phase = reading.facts, reading.facts.provider, reading.phase
+    facts = reading.facts
+    provider = reading.facts.provider
+    phase = reading.phase
     if provider is None:
         return None
     if phase is Phase.SUSPENDED:
@@ -91,7 +94,8 @@ def _by_provider(reading: Reading) -> Finding | None:
 
 
 def _built(reading: Reading, provider: ProviderFacts) -> Finding:
-    name, age_s = reading.facts.name, reading.age_s(provider.created_wall_s) or 0.0
+    name = reading.facts.name
+    age_s = reading.age_s(provider.created_wall_s) or 0.0
     if age_s <= reading.build_s:
         usual = lasting(reading.build_s)
         return unhealthy(Cause.STARTING_UP, f"{name} is still being provisioned after {lasting(age_s)} (building_takes: {usual})")
@@ -108,7 +112,9 @@ def _lost(name: str, provider: ProviderFacts) -> Finding:
 
 
 def _failed(reading: Reading, provider: ProviderFacts) -> Finding:
-    name, known, age_s = reading.facts.name, reading.known, reading.age_s(provider.created_wall_s)
+    name = reading.facts.name
+    known = reading.known
+    age_s = reading.age_s(provider.created_wall_s)
     if age_s is not None and age_s < PATIENCE_S:
         return unknown(Cause.PROVIDER_PROBLEM, f"{name} reports an error right after creation; this often clears by itself")
     if known.errors < ERRORS:
@@ -125,7 +131,8 @@ def _reason(provider: ProviderFacts) -> str:
 
 def _by_failure(reading: Reading) -> Finding | None:
     """What it means that the cluster could not be asked."""
-    failure, facts = reading.api_failure, reading.facts
+    failure = reading.api_failure
+    facts = reading.facts
     if failure is None:
         return None
     if failure.status is Status.UNKNOWN:
@@ -189,7 +196,8 @@ def _too_few(reading: Reading, cluster: Cluster) -> str:
     bids = [pool for pool in _pools(reading) if pool.bid_status is not None and pool.won is not None]
     if reading.was_complete:
         return f"{runs}; a replacement usually takes 10 to {lasting(reading.build_s)}" if bids else runs
-    won, wanted = sum(pool.won or 0 for pool in bids), sum(pool.wanted or 0 for pool in bids)
+    won = sum(pool.won or 0 for pool in bids)
+    wanted = sum(pool.wanted or 0 for pool in bids)
     return f"{facts.name} won {won} of the {wanted} servers it bids for" if won < wanted else runs
 
 
@@ -197,7 +205,8 @@ def _astray(reading: Reading, cluster: Cluster) -> str:
     """A pool without a node, while nodes belong to others that nobody configured: a name is misspelt, or it is another cluster."""
     known = {pool.label or pool.name: pool.name for pool in _pools(reading)}
     there = {node.pool for node in cluster.nodes if node.pool}
-    missing, others = [name for label, name in known.items() if label not in there], sorted(there - known.keys())
+    missing = [name for label, name in known.items() if label not in there]
+    others = sorted(there - known.keys())
     if not missing or not others:
         return ""
     words = f"no node of {reading.facts.name} belongs to the pool {missing[0]}; its nodes belong to {', '.join(others[:SAID_AT_MOST])}"
@@ -205,7 +214,8 @@ def _astray(reading: Reading, cluster: Cluster) -> str:
 
 
 def _none_ready(reading: Reading, cluster: Cluster) -> Finding:
-    facts, pools = reading.facts, _pools(reading)
+    facts = reading.facts
+    pools = _pools(reading)
     if pools and facts.provider is not None and all(pool.is_lost for pool in pools):
         return _lost(facts.name, facts.provider)
     if gone := _stopped(cluster):
@@ -269,7 +279,9 @@ def _of_service(reading: Reading) -> Iterator[Finding]:
 
 
 def _of_provider(reading: Reading) -> Iterator[Finding]:
-    facts, known, provider = reading.facts, reading.known, reading.facts.provider
+    facts = reading.facts
+    known = reading.known
+    provider = reading.facts.provider
     if known.failure is not None and not known.failure.is_conclusive:
         yield known.failure.finding._replace(status=Status.UNKNOWN)  # the cluster does not depend on the provider's API
     elif known.failure is not None and (known.facts is None or known.silent_s > PATIENCE_S):

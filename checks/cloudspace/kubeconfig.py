@@ -179,9 +179,11 @@ def _access(directory: Path, cluster: _Cluster, user: _User) -> Access:
     if cluster.proxy_url:
         raise InvalidKubeconfigError("sets proxy-url, which is not supported; use an address that this host can reach directly")
     tls = _tls(directory, cluster, user)
-    token, source = user.token.strip(), "the kubeconfig"
+    token = user.token.strip()
+    source = "the kubeconfig"
     if user.auth_provider is not None and not token and not user.token_file:
-        token, source = _id_token(user.auth_provider), "the kubeconfig's id-token, which quorate does not refresh"
+        token = _id_token(user.auth_provider)
+        source = "the kubeconfig's id-token, which quorate does not refresh"
     has_own_credentials = bool(token or user.token_file or tls.cert)
     return Access(
         url=_server_url(cluster.server),

@@ -61,7 +61,8 @@ def _place_and_cause(text: bytes, error: yaml.MarkedYAMLError) -> str:
     mark = error.problem_mark
     if mark is None:
         return ""
-    line, place = b"".join(text.splitlines()[mark.line : mark.line + 1]), f" at line {mark.line + 1}"
+    line = b"".join(text.splitlines()[mark.line : mark.line + 1])
+    place = f" at line {mark.line + 1}"
     if line.startswith(b"```"):
         return f"{place}; remove the Markdown code fence"
     if b"\t" in line and isinstance(error, yaml.scanner.ScannerError):
@@ -79,7 +80,8 @@ def _refuse_oversized(text: bytes) -> None:
             return
         if isinstance(event, yaml.AliasEvent):
             size = sizes.get(event.anchor, 0)
-            total, aliased = total + size, aliased + size
+            total = total + size
+            aliased = aliased + size
         elif isinstance(event, yaml.ScalarEvent):
             sizes[event.anchor] = 1 + len(event.value) // 200
             total += sizes[event.anchor]

@@ -94,12 +94,15 @@ class LastKnown:
             self._failure = answer
             self._silent_since_s = now_s if self._silent_since_s is None else self._silent_since_s
             return
-        self._facts, self._failure, self._silent_since_s = answer, None, None
+        self._facts = answer
+        self._failure = None
+        self._silent_since_s = None
         if answer.state is Phase.FAILED:
             self._errors += 1
             self._failing_since_s = now_s if self._failing_since_s is None else self._failing_since_s
         else:
-            self._errors, self._failing_since_s = 0, None
+            self._errors = 0
+            self._failing_since_s = None
 
 
 def _since(then_s: float | None, now_s: float) -> float:

@@ -166,8 +166,11 @@ class _Notice:
     address: str = Field(default="", alias="IP")
 
 
-_TOKEN, _ORGANISATIONS, _NOTICE = TypeAdapter(_Token), TypeAdapter(_Organisations), TypeAdapter(_Notice)
-_CLOUDSPACE, _POOLS = TypeAdapter(_Cloudspace), TypeAdapter(Listed[_Pool])
+_TOKEN = TypeAdapter(_Token)
+_ORGANISATIONS = TypeAdapter(_Organisations)
+_NOTICE = TypeAdapter(_Notice)
+_CLOUDSPACE = TypeAdapter(_Cloudspace)
+_POOLS = TypeAdapter(Listed[_Pool])
 
 
 # ------------------------------------------------------------ asking

@@ -147,13 +147,15 @@ pg-lag:
         maintenance = await read_maintenance_facts(connection, timeout_s, name)
         statistics = await read_statistics(connection, name, progress)
         if time.monotonic() >= self._sizes_due_s:
-            self._sizes, self._sizes_due_s = None, time.monotonic() + SIZES_EVERY_S
+            self._sizes = None
+            self._sizes_due_s = time.monotonic() + SIZES_EVERY_S
             self._sizes = await read_database_sizes(connection, name, progress)
         values = {field.name: getattr(status, field.name) for field in fields(status)}
         return DeepFacts(**values, activity=activity, maintenance=maintenance, statistics=statistics, database_bytes=self._sizes)
 
     def _findings(self, facts: DeepFacts) -> Iterator[Finding]:
-        options, activity = self.options, facts.activity
+        options = self.options
+        activity = facts.activity
         if facts.is_replay_paused:
             yield degraded(Cause.REPLAY_PAUSED, "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()")
         if not facts.in_recovery and activity.standbys < options.min_standbys:
@@ -175,7 +177,8 @@ pg-lag:
         yield from maintenance_findings(facts.maintenance)
 
     def _link_findings(self, facts: DeepFacts) -> Iterator[Finding]:
-        receiver, max_lag = facts.receiver, self.options.max_lag
+        receiver = facts.receiver
+        max_lag = self.options.max_lag
         if receiver is None or not receiver.is_streaming:
             yield degraded(Cause.REPLICATION_BROKEN, f"not streaming from its upstream{_age(facts)}")
             return

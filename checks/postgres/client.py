@@ -353,7 +353,8 @@ async def is_writable(target: Target, timeout_s: float) -> Writable:
     server may well take the writes of others, so that is None. One whose name is gone is asked where it was last; who takes writes
     there may be a stranger, so that is None, too.
     """
-    progress, look = Progress(RunLog()), LastKnownResolver()
+    progress = Progress(RunLog())
+    look = LastKnownResolver()
     try:
         async with asyncio.timeout(timeout_s):
             in_recovery = await _ask_recovery(target, timeout_s, progress, look)

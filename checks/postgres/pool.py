@@ -87,10 +87,12 @@ class PooledConnection:
 
     async def ask(self, target: Target, progress: Progress, question: Question[T]) -> T:
         """`question`'s answer, over a kept connection or a new one. Raises ProbeFailed; the caller keeps the deadline."""
-        runs, self._runs = self._runs, RENEW_AFTER_RUNS
+        runs = self._runs
+        self._runs = RENEW_AFTER_RUNS
         if target != self._target:
             await _POOL.leave(self, but=target)
-            runs, self._target = RENEW_AFTER_RUNS, target
+            runs = RENEW_AFTER_RUNS
+            self._target = target
         kept = None if runs >= RENEW_AFTER_RUNS else await self._take(target, progress)
         if kept is not None:
             try:

@@ -64,7 +64,8 @@ class PooledConnection:
         """The answer to one command. Raises ProbeFailed, for a deadline that passed, too."""
         server = self._server()
         async with _in_time(server, timeout_s) as progress:
-            kept, self._kept = self._kept, None
+            kept = self._kept
+            self._kept = None
             if kept is not None:
                 try:
                     return await self._ask_over(*kept, *command)
@@ -85,7 +86,8 @@ class PooledConnection:
             return answer
 
     async def close(self) -> None:
-        kept, self._kept = self._kept, None
+        kept = self._kept
+        self._kept = None
         if kept is not None:
             await kept[1].aclose()
 
@@ -96,11 +98,13 @@ async def is_writable(server: Server, timeout_s: float) -> tuple[bool | None, st
     A full memory is no reason to lead elsewhere: the others hold the same data. One whose name is gone is asked where it was last; who
     takes writes there may be a stranger, so that is None, too.
     """
-    look, sentence = LastKnownResolver(), f"{server.target.name} accepts writes"
+    look = LastKnownResolver()
+    sentence = f"{server.target.name} accepts writes"
     try:
         await ask(server, timeout_s, "SETRANGE", PROBE_KEY, 0, "", resolver=look)
     except ProbeFailed as failed:
-        reason, sentence = failed.failure.reason, failed.failure.sentence
+        reason = failed.failure.reason
+        sentence = failed.failure.sentence
         if not isinstance(failed, Refused) or failed.code != "OOM":
             return None if reason in MAY_SERVE else False, sentence
     return look.qualify(sentence)

@@ -113,7 +113,8 @@ cache:
 
     def _judge(self, facts: RedisFacts) -> Finding:
         """Whether it is ready to serve in the expected role."""
-        name, role = self._target.name, self.options.role
+        name = self._target.name
+        role = self.options.role
         if facts.is_loading:
             left = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
             return unhealthy(Cause.STARTING_UP, f"{name} is loading its dataset and cannot serve requests yet{left}")
@@ -143,7 +144,8 @@ cache:
 
     def _findings(self, facts: MeasuredFacts, latency_s: float) -> Iterator[Finding]:
         yield from self._lag_findings(facts)
-        memory, statistics = facts.memory, facts.statistics
+        memory = facts.memory
+        statistics = facts.statistics
         if facts.is_out_of_memory:
             yield unhealthy(Cause.OUT_OF_MEMORY, f"out of memory, so writes are rejected: {_memory_text(memory)}")
         elif memory.limit_bytes and not memory.evicts and memory.used_bytes > memory.limit_bytes * FULL_AT:
@@ -159,8 +161,10 @@ cache:
             yield degraded(Cause.SLOW_RESPONSE, f"PING took {latency_s * 1000:.0f} ms (slow_after: {self.options.slow_after * 1000:g} ms)")
 
     def _lag_findings(self, facts: RedisFacts) -> Iterator[Finding]:
-        options, link = self.options, facts.link
-        silent_after, max_lag = f"(silent_after: {options.silent_after:g} s)", f"(max_lag: {size_text(options.max_lag)})"
+        options = self.options
+        link = facts.link
+        silent_after = f"(silent_after: {options.silent_after:g} s)"
+        max_lag = f"(max_lag: {size_text(options.max_lag)})"
         for replica in facts.replicas:
             name = f"replica {replica.address}"
             if not replica.is_online:
@@ -184,7 +188,8 @@ def _target_of(options: RedisOptions) -> Target:
 async def _ping(session: Session, progress: Progress) -> tuple[float, Finding | None]:
     """How long the reply took, and the refusal that a live server sent instead of PONG."""
     progress.enter("sending PING")
-    began_s, refusal = progress.elapsed_s, None
+    began_s = progress.elapsed_s
+    refusal = None
     try:
         if await session.ask("PING") != "PONG":
             raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Redis response to PING")

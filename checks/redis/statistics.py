@@ -48,7 +48,9 @@ class MeasuredFacts(RedisFacts):
 
     @property
     def headroom(self) -> Mapping[str, float | None]:
-        memory, clients, most = self.memory, self.statistics.connected_clients, self.statistics.maxclients
+        memory = self.memory
+        clients = self.statistics.connected_clients
+        most = self.statistics.maxclients
         return {
             "memory": 1 - memory.used_bytes / memory.limit_bytes if memory.limit_bytes and not memory.evicts else None,
             "connections": 1 - clients / most if most and clients is not None else None,
@@ -65,7 +67,9 @@ class MeasuredFacts(RedisFacts):
 
 def parse_measured(text: str) -> MeasuredFacts:
     """The facts in a reply to INFO. Raises ValueError or KeyError if it is not one."""
-    status, numbers, keyspace = parse_info(text), dict(_NUMBER.findall(text)), _KEYSPACE.findall(text)
+    status = parse_info(text)
+    numbers = dict(_NUMBER.findall(text))
+    keyspace = _KEYSPACE.findall(text)
     return MeasuredFacts(
         **{field.name: getattr(status, field.name) for field in fields(status)},
         statistics=Statistics(*(int(numbers[field.name]) if field.name in numbers else None for field in fields(Statistics))),

@@ -82,7 +82,8 @@ cache-sentinel:
         return Result(Status.HEALTHY, f"{session.name} is responding")
 
     def _judge(self, facts: SentinelFacts) -> Result:
-        name, master = self._target.name, self.options.master
+        name = self._target.name
+        master = self.options.master
         if facts.is_down:
             words = f"{name} reports that a quorum of Sentinels considers {master} at {facts.master} down"
             return unhealthy(Cause.PRIMARY_DOWN, words).result(facts)

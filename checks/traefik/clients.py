@@ -64,7 +64,8 @@ async def all_served(
     names: Iterable[tuple[str, int]], client: HttpClient, progress: Progress
 ) -> tuple[tuple[Certificate, ...], list[Finding]]:
     """The certificates for these names and ports, and what is wrong with the others."""
-    certificates, findings = [], []
+    certificates = []
+    findings = []
     for name, port in names:
         try:
             certificates.append(await served(name, port, client, progress))
@@ -91,7 +92,8 @@ def expiring(
         left_s = certificate.expires_wall_s - now_wall_s
         if left_s < degraded_before_s:
             is_urgent = left_s < unhealthy_before_s
-            report, subject = unhealthy if is_urgent else degraded, f"the certificate for {certificate.names}"
+            report = unhealthy if is_urgent else degraded
+            subject = f"the certificate for {certificate.names}"
             key, limit_s = ("unhealthy_before_expiry", unhealthy_before_s) if is_urgent else ("degraded_before_expiry", degraded_before_s)
             if left_s <= 0:
                 yield report(Cause.CERTIFICATE_EXPIRED, f"{subject} has expired")

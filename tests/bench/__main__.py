@@ -36,7 +36,9 @@ from tests.tidy import written
 
 PASSES = 3
 """A run that did not start, or whose sampler was late, is repeated in the next pass."""
-EX_USAGE, EX_SOFTWARE, EX_INTERRUPTED = 64, 70, 130
+EX_USAGE = 64
+EX_SOFTWARE = 70
+EX_INTERRUPTED = 130
 
 Cell = tuple[Contender, Fault]
 
@@ -155,7 +157,8 @@ def _measure(todo: Sequence[Cell], arguments: argparse.Namespace) -> None:
 
 
 def _run(contender: Contender, fault: Fault) -> tuple[Run | None, str]:
-    began_s, result = time.monotonic(), None
+    began_s = time.monotonic()
+    result = None
     try:
         result = run(contender, fault, driver_of)
         summary = _summary(result)

@@ -17,7 +17,11 @@ from tests.bench.services import POSTGRES
 
 TITLE = "Write downtime of Postgres with asynchronous replication (median; shorter is better)"
 PANELS = {Fault.SERVICE_KILLED: "Postgres is killed", Fault.HOST_DEAD: "The primary's host dies"}
-WIDTH_PX, LABELS_PX, PANEL_PX, BAR_PX, ROW_PX = 720, 160, 280, 205, 22
+WIDTH_PX = 720
+LABELS_PX = 160
+PANEL_PX = 280
+BAR_PX = 205
+ROW_PX = 22
 STYLE = (
     "text{font:13px sans-serif;fill:#1f2328}.bold{font-weight:bold}.card{fill:#fff;stroke:#d0d7de}.peer{fill:#8c959f}.own{fill:#0969da}"
     "@media(prefers-color-scheme:dark){text{fill:#e6edf3}.card{fill:#161b22;stroke:#3d444d}.peer{fill:#768390}.own{fill:#4493f8}}"
@@ -30,11 +34,13 @@ def draw(cells: Cells) -> str:
     medians_s = {(each.name, fault): table.median_s(cells[each.name, fault]) for each in contenders for fault in PANELS}
     longest_s = max(table.BOUND_S if value == math.inf else value for value in medians_s.values())
     shapes = [_text(16, 26, TITLE, "bold"), *(_text(x, 54, PANELS[fault]) for x, fault in _panels())]
-    y, category = 46, ""
+    y = 46
+    category = ""
     for contender in contenders:
         y += ROW_PX
         if contender.category != category:
-            y, category = y + 10, contender.category
+            y = y + 10
+            category = contender.category
             shapes.append(_text(16, y, category, "bold"))
         shapes.append(_text(88, y, contender.product.value))
         for x, fault in _panels():

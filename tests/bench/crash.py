@@ -57,11 +57,13 @@ def profile(logs: Path, ticks: Ticks) -> dict[str, float]:
     began_s, ended_s = max(itertools.pairwise(writes_s), key=lambda gap: gap[1] - gap[0])
     lines = (line for log in logs.glob("*/agent.log") for line in log.read_text(encoding="utf-8").splitlines())
     events = sorted((each["fields"]["boot_s"], each["event"]) for each in map(json.loads, lines) if each["event"] in STEPS)
-    figures, last_s = {}, began_s
+    figures = {}
+    last_s = began_s
     for event, step in STEPS.items():
         reported_s = max(at_s for at_s, name in events if name == event and began_s <= at_s <= ended_s + LATE_S)
         at_s = min(max(reported_s, last_s), ended_s)  # the VIP and the first write can precede the report of the promotion
-        figures[f"{step}, ms"], last_s = 1000 * (at_s - last_s), at_s
+        figures[f"{step}, ms"] = 1000 * (at_s - last_s)
+        last_s = at_s
     first, *_, last = (counts for at_s, counts in ticks.items() if began_s <= at_s <= ended_s)
     return figures | {
         "the client reconnects and commits, ms": 1000 * (ended_s - last_s),

@@ -106,7 +106,8 @@ class Bench:
         return [f"{self.target.url}/{name}/{number}" for number in range(self.checks)]
 
     def start_quorate(self, name: str, title: str, *, has_group: bool, has_checks: bool = True) -> Contender:
-        address, urls = f"127.0.0.1:{free_port()}", self.urls(name) if has_checks else ()
+        address = f"127.0.0.1:{free_port()}"
+        urls = self.urls(name) if has_checks else ()
         tree = {
             "coordination": {"consul": {"url": list(self.consul_urls), "prefix": name}},
             "nodes": {name: {"api": address}},
@@ -116,7 +117,8 @@ class Bench:
         return Contender(name, title, address, is_quorate=True)
 
     def start_blackbox(self, name: str, title: str) -> Contender:
-        address, config = f"127.0.0.1:{free_port()}", self.agents.folder / f"{name}.yaml"
+        address = f"127.0.0.1:{free_port()}"
+        config = self.agents.folder / f"{name}.yaml"
         module = {"prober": "http", "http": {"preferred_ip_protocol": "ip4", "follow_redirects": False}}
         config.write_text(yaml.safe_dump({"modules": {"http_2xx": module}}), encoding="utf-8")
         command = [str(BLACKBOX.find()), f"--config.file={config}", f"--web.listen-address={address}"]

@@ -57,7 +57,9 @@ def configure(folder: Path, api: dict[str, str], port: int, count: int) -> Path:
 
 
 async def measure(browser: Browser, address: str, total: int) -> None:
-    own_ms, loads_ms, searches_ms = 0.0, list[float](), list[float]()
+    own_ms = 0.0
+    loads_ms = list[float]()
+    searches_ms = list[float]()
     for _ in range(1 + LOADS):
         await asyncio.to_thread(browser.open, "about:blank")
         await asyncio.sleep(METRICS_KEPT_S + 0.1)  # so that the overview does not come from the agent's cache
@@ -76,7 +78,8 @@ async def measure(browser: Browser, address: str, total: int) -> None:
 
 async def main() -> None:
     count = int(sys.argv[1]) if sys.argv[1:] else CHECKS
-    api, supervisor = {node: f"127.0.0.1:{free_port()}" for node in NODES}, Supervisor()
+    api = {node: f"127.0.0.1:{free_port()}" for node in NODES}
+    supervisor = Supervisor()
     async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0, backlog=1024) as target:
         with tempfile.TemporaryDirectory(prefix="q-page-") as folder, Browser(require_part("Chromium")) as browser:
             config = configure(Path(folder), api, target.sockets[0].getsockname()[1], count)

@@ -32,7 +32,8 @@ def images(results: Published) -> dict[str, str]:
 
 def headline(results: Published) -> str:
     cells = by_cell(results.runs)
-    default, tuned = CONTENDERS["quorate-postgres-defaults-sync"], CONTENDERS["quorate-postgres-tuned-sync"]
+    default = CONTENDERS["quorate-postgres-defaults-sync"]
+    tuned = CONTENDERS["quorate-postgres-tuned-sync"]
     headings = [f"default lease (`ttl` {default.settings.timeout_s:g} s)", f"tuned lease (`ttl` {tuned.settings.timeout_s:g} s)"]
     rows = [[text, *(table.outage_cell(cells[each.name, fault], " s") for each in (default, tuned))] for fault, text in HEADLINE.items()]
     runs = [run for each in (default, tuned) for fault in Fault for run in cells[each.name, fault]]
@@ -66,7 +67,8 @@ def comparison(results: Published) -> str:
 
 
 def _circumstances(results: Published) -> Iterator[str]:
-    machine, days = results.machine, sorted({run.at[:10] for run in results.runs})
+    machine = results.machine
+    days = sorted({run.at[:10] for run in results.runs})
     versions = ", ".join(f"{name} {version}" for name, version in machine.versions.items())
     when = f"on {days[0]}" if len(days) == 1 else f"from {days[0]} to {days[-1]}"
     yield f"Measured {when} with {machine.cores} cores, {machine.memory_gib} GiB and Linux {machine.kernel}: {versions}."
@@ -88,7 +90,8 @@ def _settings() -> Iterator[list[str]]:
 
 
 def _runs_per_cell(cells: Cells) -> str:
-    least, most = min(map(len, cells.values())), max(map(len, cells.values()))
+    least = min(map(len, cells.values()))
+    most = max(map(len, cells.values()))
     return f"{least} to {most} runs" if least != most else f"{least} runs" if least > 1 else "one run"
 
 

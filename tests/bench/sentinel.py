@@ -26,7 +26,8 @@ class Sentinel(LabPeer):
 
     def start_service(self) -> None:
         """The master, its replicas; when they stream, the Sentinels."""
-        master, members = self.lab.hosts[LEADER], self.lab.members()
+        master = self.lab.hosts[LEADER]
+        members = self.lab.members()
         for host in members:
             start_redis(host, *([] if host is master else ["--replicaof", master.address, str(PORT)]))
         eventually(lambda: self.lab.engine.is_complete(master, members), START_WITHIN_S, "both replicas follow the master")

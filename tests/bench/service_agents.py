@@ -28,7 +28,9 @@ class ServiceAgents:
 
     def start(self, node: str, configuration: Mapping[str, object]) -> None:
         """Start the agent, and its watchdog if there are groups."""
-        state, file, quorate = self.folder / "state" / node, self.folder / f"{node}.yaml", [sys.executable, "-m", "agent"]
+        state = self.folder / "state" / node
+        file = self.folder / f"{node}.yaml"
+        quorate = [sys.executable, "-m", "agent"]
         state.mkdir(parents=True, mode=0o700)
         file.write_text(yaml.safe_dump({"state_dir": str(state.parent), **configuration}), encoding="utf-8")
         if "groups" in configuration:

@@ -31,7 +31,8 @@ class Speed:
     events: int
 
     def __str__(self) -> str:
-        rate, events = self.runs / self.cpu_s, self.events / self.cpu_s
+        rate = self.runs / self.cpu_s
+        events = self.events / self.cpu_s
         return (
             f"{self.runs} runs in {self.seconds:.1f} s: {rate:.1f} runs a second and core, {events:,.0f} events a second and core, "
             f"{self.events / self.runs:,.0f} events a run"
@@ -40,7 +41,8 @@ class Speed:
 
 def measure(runs: int, first: int = FIRST) -> Speed:
     """Run these seeds one after the other."""
-    tally, began_s = Tally(), time.monotonic()
+    tally = Tally()
+    began_s = time.monotonic()
     with run.quiet():
         for seed in range(first, first + runs):
             tally.add(run.run_seed(seed))

@@ -35,7 +35,8 @@ def outage_cell(runs: Sequence[Run], unit: str = "") -> str:
     """`median (min-max)`."""
     if not runs:
         return NOT_MEASURED
-    least, most = seconds(min(downtimes_s(runs))), seconds(max(downtimes_s(runs)))
+    least = seconds(min(downtimes_s(runs)))
+    most = seconds(max(downtimes_s(runs)))
     return f"{seconds(median_s(runs))}{unit}" + (f" ({least}-{most})" if least != most else "")
 
 

@@ -56,13 +56,15 @@ def test_a_contender_is_comparable_with_quorate(name: str) -> None:
 
 
 def test_quorates_default_rows_have_the_products_defaults() -> None:
-    settings, lease = QuorateSettings(), Lease()
+    settings = QuorateSettings()
+    lease = Lease()
     assert (settings.ttl_ms, settings.renew_ms, settings.fence_budget_ms) == (
         lease.ttl * 1000,
         lease.renew * 1000,
         lease.fence_budget * 1000,
     )
-    check, defaults = CheckSettings(), Defaults()
+    check = CheckSettings()
+    defaults = Defaults()
     assert (check.every_ms, check.timeout_ms, check.fall) == (defaults.every * 1000, defaults.timeout * 1000, defaults.fall)
 
 
@@ -74,7 +76,8 @@ def test_the_default_rows_change_no_timing_of_consul() -> None:
 
 
 def test_a_pair_has_one_address_and_a_witness() -> None:
-    pair, three = scenario_of(PROXY_PAIR, {}), scenario_of(REDIS, {})
+    pair = scenario_of(PROXY_PAIR, {})
+    three = scenario_of(REDIS, {})
     assert (pair.members, pair.witnesses, pair.through) == (("h1", "h2"), ("h3",), "vip")
     assert (three.members, three.witnesses, three.through) == (("h1", "h2", "h3"), (), "leader")
 

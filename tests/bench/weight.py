@@ -72,7 +72,8 @@ async def measure(cluster: Cluster) -> float:
     await asyncio.sleep(WARM_UP_S)
     agents = {name: cluster.supervisor.programs[f"agent {name}"].pid or 0 for name in MEMBERS}
     pids = {name: (pid, *workers_of(pid)) for name, pid in agents.items()}
-    before, began_s = {pid: cpu_time_s(stat_fields(pid)) for each in pids.values() for pid in each}, time.monotonic()
+    before = {pid: cpu_time_s(stat_fields(pid)) for each in pids.values() for pid in each}
+    began_s = time.monotonic()
     await asyncio.sleep(MEASURE_S)
     figures = {
         "PSS MB": pss_mb,

@@ -81,13 +81,15 @@ async def write_for_ever(coordinator: Coordinator, folder: str) -> None:
 async def race(coordinator: Coordinator, rounds: str) -> None:
     """Try to take over each epoch in turn from whoever has it; say which were won, and how many attempts were refused."""
     session = await coordinator.open_session("racer")
-    refused, epoch = 0, 1
+    refused = 0
+    epoch = 1
     say("ready")
     while epoch <= int(rounds):
         snapshot = await coordinator.read(f"{GROUP}/", TIMEOUT_S)
         if lease_key(GROUP) not in snapshot.entries:
             continue  # nobody has fired the gun yet
-        entry, vote = snapshot.entries[lease_key(GROUP)], snapshot.entries[vote_key(GROUP, "c")]
+        entry = snapshot.entries[lease_key(GROUP)]
+        vote = snapshot.entries[vote_key(GROUP, "c")]
         seen = decode_record(entry.value).epoch
         if seen >= epoch:
             epoch = seen + 1

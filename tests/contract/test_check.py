@@ -183,8 +183,10 @@ async def test_whatever_the_first_byte_there_is_a_result_in_time(kind: str, ever
 @pytest.mark.parametrize(("kind", "level"), CASES)
 async def test_a_cancelled_probe_ends_at_once_and_leaves_nothing_behind(kind: str, level: Level) -> None:
     async with hung_target(kind) as port:
-        before, tasks = descriptors(), asyncio.all_tasks()
-        check, log = make(kind, level, port), RunLog()
+        before = descriptors()
+        tasks = asyncio.all_tasks()
+        check = make(kind, level, port)
+        log = RunLog()
         running = asyncio.create_task(check.probe(200.0, log))
         await eventually_async(lambda: any("connecting" in line for line in log.lines))
         running.cancel()
@@ -207,7 +209,8 @@ def served(kind: str) -> int:
 async def test_a_check_may_be_used_again_after_a_failure_and_closed_twice(kind: str, level: Level) -> None:
     check = make(kind, level, 1)
     await check.close()
-    first, second = await check.probe(1.0, RunLog()), await check.probe(1.0, RunLog())
+    first = await check.probe(1.0, RunLog())
+    second = await check.probe(1.0, RunLog())
     assert (first.status, first.sentence) == (second.status, second.sentence)
     await check.close()
     await check.close()

@@ -18,7 +18,8 @@ from tests.polling import eventually_async
 
 
 async def test_all_clients_name_the_same_store(connect_client: Connect) -> None:
-    one, two = await connect_client(), await connect_client()
+    one = await connect_client()
+    two = await connect_client()
     assert await one.identity() == await two.identity() != ""
     place = one.description.split(";")[0]  # what one of them has learnt about the servers beyond that, the other may not know yet
     assert place == two.description.split(";")[0] != ""
@@ -44,7 +45,8 @@ async def test_values_are_bytes_of_any_kind(coordinator: Coordinator) -> None:
 
 
 async def test_read_is_never_stale(connect_client: Connect) -> None:
-    writer, reader = await connect_client(), await connect_client()
+    writer = await connect_client()
+    reader = await connect_client()
     for number in range(50):
         index = await put(writer, KEY, str(number).encode())
         assert await entry_of(reader, KEY) == Entry(str(number).encode(), index)
@@ -135,7 +137,8 @@ async def test_check_not_exists(coordinator: Coordinator) -> None:
 
 
 async def test_check_session(coordinator: Coordinator) -> None:
-    mine, other = await coordinator.open_session("mine"), await coordinator.open_session("other")
+    mine = await coordinator.open_session("mine")
+    other = await coordinator.open_session("other")
     await refuse(coordinator, Operation(Verb.CHECK_SESSION, KEY, session=mine))
     await put(coordinator, KEY)
     await refuse(coordinator, Operation(Verb.CHECK_SESSION, KEY, session=mine))
@@ -168,7 +171,8 @@ async def test_cas_and_set_by_anybody_keep_the_lock(coordinator: Coordinator, co
 
 
 async def test_lock(coordinator: Coordinator) -> None:
-    mine, other = await coordinator.open_session("mine"), await coordinator.open_session("other")
+    mine = await coordinator.open_session("mine")
+    other = await coordinator.open_session("other")
     await commit(coordinator, Operation(Verb.LOCK, KEY, session=mine, value=b"1"))
     index = await commit(coordinator, Operation(Verb.LOCK, KEY, session=mine, value=b"2"))
     assert await entry_of(coordinator, KEY) == Entry(b"2", index, mine)
@@ -191,7 +195,8 @@ async def test_lock_by_a_session_that_ended_or_never_was_is_refused(coordinator:
 
 
 async def test_unlock(coordinator: Coordinator) -> None:
-    mine, other = await coordinator.open_session("mine"), await coordinator.open_session("other")
+    mine = await coordinator.open_session("mine")
+    other = await coordinator.open_session("other")
     await refuse(coordinator, Operation(Verb.UNLOCK, KEY, session=mine, value=b"0"))
     await commit(coordinator, Operation(Verb.LOCK, KEY, session=mine, value=b"1"))
     await refuse(coordinator, Operation(Verb.UNLOCK, KEY, session=other, value=b"2"))
@@ -213,7 +218,8 @@ async def test_unlock_without_a_value_needs_a_later_operation_that_writes_the_ke
 
 
 async def test_unlock_without_a_value_lets_the_key_go_for_another(coordinator: Coordinator) -> None:
-    mine, other = await coordinator.open_session("mine"), await coordinator.open_session("other")
+    mine = await coordinator.open_session("mine")
+    other = await coordinator.open_session("other")
     await commit(coordinator, Operation(Verb.LOCK, KEY, session=mine, value=b"1"))
     await commit(coordinator, Operation(Verb.UNLOCK, KEY, session=mine), Operation(Verb.LOCK, KEY, session=other, value=b"2"))
     assert (await entry_of(coordinator, KEY)).session == other
@@ -265,7 +271,8 @@ async def test_a_session_lives_until_it_is_closed(coordinator: Coordinator, conn
 
 
 async def test_closing_a_session_releases_its_keys_and_keeps_their_values(coordinator: Coordinator) -> None:
-    mine, other = await coordinator.open_session("mine"), await coordinator.open_session("other")
+    mine = await coordinator.open_session("mine")
+    other = await coordinator.open_session("other")
     index = await commit(coordinator, Operation(Verb.LOCK, KEY, session=mine, value=b"1"))
     foreign = await commit(coordinator, Operation(Verb.LOCK, "pg/other", session=other, value=b"1"))
     await coordinator.close_session(mine)
@@ -342,7 +349,8 @@ async def test_wait_answers_after_its_time_with_what_there_is(coordinator: Coord
 
 @pytest.mark.parametrize("deletes", [False, True])
 async def test_wait_wakes_for_a_change_of_another_client(connect_client: Connect, deletes: bool) -> None:
-    waiter, writer = await connect_client(), await connect_client()
+    waiter = await connect_client()
+    writer = await connect_client()
     index = await put(writer, KEY, b"1")
     await put(writer, "pg/stays", b"1")
     before = await waiter.read("pg/", TIMEOUT_S)
@@ -365,7 +373,8 @@ async def test_wait_wakes_for_a_change_of_its_own_client(coordinator: Coordinato
 
 
 async def test_wait_sleeps_through_changes_of_other_folders(connect_client: Connect) -> None:
-    waiter, writer = await connect_client(), await connect_client()
+    waiter = await connect_client()
+    writer = await connect_client()
     await put(writer, KEY)
     before = await waiter.read("pg/", TIMEOUT_S)
     waiting = await begin_wait(waiter, "pg/", before.index)
@@ -378,7 +387,8 @@ async def test_wait_sleeps_through_changes_of_other_folders(connect_client: Conn
 
 
 async def test_wait_sees_a_change_that_was_made_between_reading_and_waiting(connect_client: Connect) -> None:
-    waiter, writer = await connect_client(), await connect_client()
+    waiter = await connect_client()
+    writer = await connect_client()
     before = await waiter.read("pg/", TIMEOUT_S)
     await put(writer, KEY)
     async with asyncio.timeout(60):
@@ -386,7 +396,8 @@ async def test_wait_sees_a_change_that_was_made_between_reading_and_waiting(conn
 
 
 async def test_several_waits_wake_together(connect_client: Connect) -> None:
-    waiter, writer = await connect_client(), await connect_client()
+    waiter = await connect_client()
+    writer = await connect_client()
     index = await put(writer, KEY)
     waits = [await begin_wait(waiter, "pg/", index) for _ in range(3)]
     await put(writer, KEY, b"2")

@@ -23,7 +23,8 @@ from tests.plugins.left_out import require_part
 from tests.servers.keepalived import Keepalived
 from tests.unit.actions.netns import MOVE, ip, wired
 
-FOUR, SIX = "192.0.2.100/24", "2001:db8::64/64"
+FOUR = "192.0.2.100/24"
+SIX = "2001:db8::64/64"
 
 Make = Callable[[Path, ExitStack], Mapping[str, object]]
 

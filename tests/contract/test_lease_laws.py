@@ -57,7 +57,8 @@ terms = st.builds(Terms, st.sampled_from([0.5, 1.0, 5.0, 10.0]), st.sampled_from
 def test_at_the_moment_a_lease_expires_its_holder_is_over_and_fenced(
     holder: DriftingClocks, observer: DriftingClocks, of_record: Terms, commit_s: float, see_s: float
 ) -> None:
-    record, seen_s = replace(PLAIN, terms=of_record), commit_s + see_s
+    record = replace(PLAIN, terms=of_record)
+    seen_s = commit_s + see_s
     tenure = Tenure(record, 1, "session", holder.at(0))
     sight = look(None, record, 1, observer.at(seen_s))
     expires_s = observer.moment_after_s(seen_s, sight.wait_s)
@@ -90,7 +91,8 @@ class World:
 
     def send(self, new: Terms, fate: str) -> None:
         sequence = self.tenure.last_sequence + 1
-        record, over = replace(PLAIN, sequence=sequence, nonce=f"n{sequence}", terms=new), self.tenure.index
+        record = replace(PLAIN, sequence=sequence, nonce=f"n{sequence}", terms=new)
+        over = self.tenure.index
         self.tenure = with_attempt(self.tenure, Attempt(record, self.holder.at(self.now_s)))
         if fate == "delayed":
             self.in_flight.append((record, over))

@@ -55,7 +55,8 @@ async def test_formation_on_the_words_of_all(coordinator: Coordinator) -> None:
 
 
 async def test_formation_is_refused_where_a_lease_is(coordinator: Coordinator) -> None:
-    session, other = await coordinator.open_session("a"), await coordinator.open_session("b")
+    session = await coordinator.open_session("a")
+    other = await coordinator.open_session("b")
     await form(coordinator, session)
     await refuse(coordinator, *formation(record_of("b", 1), other, ()))
     await refuse(coordinator, *formation(record_of("a", 1), session, ()))
@@ -77,7 +78,8 @@ async def test_renewal(coordinator: Coordinator) -> None:
 
 
 async def test_renewal_by_another_session_or_a_dead_one_is_refused(coordinator: Coordinator) -> None:
-    session, other = await coordinator.open_session("a"), await coordinator.open_session("b")
+    session = await coordinator.open_session("a")
+    other = await coordinator.open_session("b")
     entry = await form(coordinator, session)
     await refuse(coordinator, *renewal(record_of("b", 1, 2), other, entry.index))
     await coordinator.close_session(session)
@@ -86,7 +88,8 @@ async def test_renewal_by_another_session_or_a_dead_one_is_refused(coordinator: 
 
 
 async def test_relock_under_a_new_session(coordinator: Coordinator) -> None:
-    old, new = await coordinator.open_session("a"), await coordinator.open_session("a")
+    old = await coordinator.open_session("a")
+    new = await coordinator.open_session("a")
     before = await form(coordinator, old)
     await coordinator.close_session(old)
     await refuse(coordinator, *relock(record_of("a", 1, 2), new, before))
@@ -98,14 +101,16 @@ async def test_relock_under_a_new_session(coordinator: Coordinator) -> None:
 
 
 async def test_relock_while_the_old_session_still_stands(coordinator: Coordinator) -> None:
-    old, new = await coordinator.open_session("a"), await coordinator.open_session("a")
+    old = await coordinator.open_session("a")
+    new = await coordinator.open_session("a")
     before = await form(coordinator, old)
     await run(coordinator, relock(record_of("a", 1, 2), new, before))
     assert (await entry_of(coordinator, LEASE)).session == new
 
 
 async def test_vacating_leaves_a_record_without_a_lock(coordinator: Coordinator) -> None:
-    session, other = await coordinator.open_session("a"), await coordinator.open_session("b")
+    session = await coordinator.open_session("a")
+    other = await coordinator.open_session("b")
     entry = await form(coordinator, session)
     vacated = record_of("a", 1, 2, LeaseState.VACATED)
     await refuse(coordinator, *vacating(vacated, session, entry.index - 1))
@@ -126,7 +131,8 @@ async def test_vacating_after_a_renewal_from_the_same_index_is_refused(coordinat
 
 
 async def test_takeover_of_a_vacated_lease_needs_no_votes(coordinator: Coordinator) -> None:
-    session, other = await coordinator.open_session("a"), await coordinator.open_session("b")
+    session = await coordinator.open_session("a")
+    other = await coordinator.open_session("b")
     entry = await form(coordinator, session)
     await run(coordinator, vacating(record_of("a", 1, 2, LeaseState.VACATED), session, entry.index))
     await run(coordinator, takeover(record_of("b", 2), other, await entry_of(coordinator, LEASE), ()))
@@ -134,7 +140,8 @@ async def test_takeover_of_a_vacated_lease_needs_no_votes(coordinator: Coordinat
 
 
 async def test_takeover_with_votes_from_a_session_that_still_lives(coordinator: Coordinator) -> None:
-    session, other = await coordinator.open_session("a"), await coordinator.open_session("b")
+    session = await coordinator.open_session("a")
+    other = await coordinator.open_session("b")
     entry = await form(coordinator, session)
     await run(coordinator, takeover(record_of("b", 2), other, entry, await votes_of(coordinator, "b", "c")))
     taken = await entry_of(coordinator, LEASE)
@@ -143,7 +150,8 @@ async def test_takeover_with_votes_from_a_session_that_still_lives(coordinator: 
 
 
 async def test_takeover_fails_after_a_late_renewal(coordinator: Coordinator) -> None:
-    session, other = await coordinator.open_session("a"), await coordinator.open_session("b")
+    session = await coordinator.open_session("a")
+    other = await coordinator.open_session("b")
     entry = await form(coordinator, session)
     votes = await votes_of(coordinator, "b", "c")
     await run(coordinator, renewal(record_of("a", 1, 2), session, entry.index))
@@ -152,7 +160,8 @@ async def test_takeover_fails_after_a_late_renewal(coordinator: Coordinator) -> 
 
 
 async def test_takeover_fails_after_a_vote_was_withdrawn(coordinator: Coordinator) -> None:
-    session, other = await coordinator.open_session("a"), await coordinator.open_session("b")
+    session = await coordinator.open_session("a")
+    other = await coordinator.open_session("b")
     entry = await form(coordinator, session)
     votes = await votes_of(coordinator, "b", "c")
     await commit(coordinator, Operation(Verb.CAS, vote_key(GROUP, "c"), index=votes[1].index, value=b"up"))
@@ -160,7 +169,8 @@ async def test_takeover_fails_after_a_vote_was_withdrawn(coordinator: Coordinato
 
 
 async def test_takeover_fails_for_a_vote_that_was_never_cast(coordinator: Coordinator) -> None:
-    session, other = await coordinator.open_session("a"), await coordinator.open_session("b")
+    session = await coordinator.open_session("a")
+    other = await coordinator.open_session("b")
     entry = await form(coordinator, session)
     await refuse(coordinator, *takeover(record_of("b", 2), other, entry, (CountedVote("c", 7),)))
 
@@ -174,7 +184,8 @@ async def test_the_second_challenger_fails(coordinator: Coordinator) -> None:
 
 
 async def test_takeover_of_a_key_whose_session_ended(coordinator: Coordinator) -> None:
-    session, other = await coordinator.open_session("a"), await coordinator.open_session("b")
+    session = await coordinator.open_session("a")
+    other = await coordinator.open_session("b")
     before = await form(coordinator, session)
     votes = await votes_of(coordinator, "b", "c")
     await coordinator.close_session(session)
@@ -184,7 +195,8 @@ async def test_takeover_of_a_key_whose_session_ended(coordinator: Coordinator) -
 
 
 async def test_takeover_by_a_dead_session_fails(coordinator: Coordinator) -> None:
-    session, other = await coordinator.open_session("a"), await coordinator.open_session("b")
+    session = await coordinator.open_session("a")
+    other = await coordinator.open_session("b")
     entry = await form(coordinator, session)
     await coordinator.close_session(other)
     await refuse(coordinator, *takeover(record_of("b", 2), other, entry, ()))

@@ -93,7 +93,8 @@ async def is_here(signpost: LeaderEndpoint, leader: Leader) -> bool:
 
 
 async def test_turned_clients_reach_the_leader_and_nobody_else(scene: Scene) -> None:
-    signpost, leader = scene.signpost(), scene.leader("pg2")
+    signpost = scene.signpost()
+    leader = scene.leader("pg2")
     assert not await is_here(signpost, leader)
     await signpost.update(leader, GUARD)
     assert await is_here(signpost, leader)
@@ -113,7 +114,8 @@ async def test_turned_again_it_changes_nothing(scene: Scene) -> None:
 
 async def test_a_turn_that_was_cut_off_anywhere_is_mended_by_the_next(scene: Scene) -> None:
     for most in range(10):
-        permits, leader = Permits(most), scene.leader("pg2" if most % 2 == 0 else "pg1")
+        permits = Permits(most)
+        leader = scene.leader("pg2" if most % 2 == 0 else "pg1")
         try:
             await scene.signpost().update(leader, permits.guard)
         except ActionTooLate:

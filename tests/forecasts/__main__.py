@@ -34,7 +34,8 @@ def main() -> int:
     for seed in seeds:
         print(f"seed {seed}", file=sys.stderr)
         generator = Generator(seed)
-        free, (latency, slowed) = generator.headroom(KINDS, EACH), generator.latency(LATENCIES)
+        free = generator.headroom(KINDS, EACH)
+        (latency, slowed) = generator.latency(LATENCIES)
         with serving(binary, promtool, free, latency) as prometheus:
             for name, expression in rules.items():
                 fires = firing(prometheus, expression, len(free))[""]

@@ -16,7 +16,8 @@ def _lowest(values: Values, width: int) -> Values:
     covered = 1
     while covered < width:
         step = min(covered, width - covered)
-        values, covered = np.fmin(values, _offset(values, step)), covered + step
+        values = np.fmin(values, _offset(values, step))
+        covered = covered + step
     return values
 
 

@@ -16,7 +16,9 @@ Mask = NDArray[np.bool_]
 STEP_S = 300
 HOUR = 3600 // STEP_S
 DAY = 24 * HOUR
-BEGIN, END, LENGTH = 8 * DAY, 15 * DAY, 18 * DAY
+BEGIN = 8 * DAY
+END = 15 * DAY
+LENGTH = 18 * DAY
 T = np.arange(LENGTH, dtype=float)
 
 
@@ -54,7 +56,8 @@ class Generator:
 
     def _since_cleanup(self, period: float, until: float = LENGTH) -> Values:
         """The work since the last run of a periodic cleanup, in periods."""
-        work, phase = self._work(), self._uniform(0, period)
+        work = self._work()
+        phase = self._uniform(0, period)
         cleanup = (np.minimum(T, until) + phase) // period * period - phase
         return (work - work[np.maximum(cleanup, 0).astype(int)]) / period
 
@@ -63,7 +66,8 @@ class Generator:
 
     def _with_leak(self, base: Values, shortest: float, longest: float, power: float = 1) -> Values:
         """Add a leak that takes between `shortest` and `longest` to use up what the peaks of `base` leave."""
-        full, work = self._exhaustion(), self._work()
+        full = self._exhaustion()
+        work = self._work()
         start = max(0, int(full - self._log_uniform(shortest, longest)))
         progress = np.maximum(work - work[start], 0) / (work[full] - work[start])
         return base + (1.005 - np.quantile(base, 0.98)) * progress**power
@@ -95,7 +99,8 @@ class Generator:
 
     def nightly_dump(self) -> Values:
         """The previous dump is deleted when the new one is complete."""
-        elapsed, length = self._time_of_day(), self._log_uniform(HOUR / 2, 4 * HOUR)
+        elapsed = self._time_of_day()
+        length = self._log_uniform(HOUR / 2, 4 * HOUR)
         size = np.minimum(elapsed / length, 1) * (elapsed < length + 3) * (1 + 0.03 * self._noise(DAY))
         return _rescaled(size, self._uniform(0.6, 0.93), self._uniform(0.1, 0.4))
 
@@ -128,7 +133,8 @@ class Generator:
 
     def leak_returns(self) -> Values:
         """The resource was almost exhausted a few days earlier, and space was freed without fixing the cause."""
-        base, freed = 0.85 * self.flat(), self._uniform(3 * DAY, BEGIN - HOUR)
+        base = 0.85 * self.flat()
+        freed = self._uniform(3 * DAY, BEGIN - HOUR)
         incident = (self._uniform(0.9, 0.99) - base) * _ramp(freed - DAY, DAY) * (freed > T)
         return self._with_leak(base, 8 * HOUR, 3 * DAY) + incident
 
@@ -145,7 +151,8 @@ class Generator:
 
     def latency(self, rows: int) -> tuple[Values, Mask]:
         """Seconds with a daily cycle, spikes and sometimes a nightly job; and where they were slowed down, which is in every other row."""
-        values, slowed = np.empty((rows, LENGTH)), np.zeros((rows, LENGTH), bool)
+        values = np.empty((rows, LENGTH))
+        slowed = np.zeros((rows, LENGTH), bool)
         for row in range(rows):
             noise = np.exp(self._uniform(0.05, 0.25) * self._noise() + 0.08 * self._noise(3 * HOUR))
             spikes = np.where(self._random.random(LENGTH) < 0.004, self._uniform(3, 30, LENGTH), 1)

@@ -15,7 +15,8 @@ from tests.plugins.left_out import require_part
 @pytest.mark.slow
 def test_prometheus_fires_at_exactly_the_samples_at_which_the_model_does() -> None:
     generator = Generator(seed=1)
-    free, (latency, _) = generator.headroom(KINDS, each=3), generator.latency(12)
+    free = generator.headroom(KINDS, each=3)
+    (latency, _) = generator.latency(12)
     with serving(require_part("Prometheus"), require_part("promtool"), free, latency) as prometheus:
         found = firing(prometheus, shipped("QuorateRunsOut"), len(free))
         found["slower"] = firing(prometheus, shipped("QuorateCheckSlower"), len(latency))[""]
@@ -35,7 +36,10 @@ def test_prometheus_fires_at_exactly_the_samples_at_which_the_model_does() -> No
     ],
 )
 def test_a_warning_counts_only_if_it_is_true_and_in_time(runs_out: bool, hours_before: list[float], expected: Score) -> None:
-    at, free, fires, score = END - DAY, np.ones((1, LENGTH)), np.zeros((1, END), bool), Score()
+    at = END - DAY
+    free = np.ones((1, LENGTH))
+    fires = np.zeros((1, END), bool)
+    score = Score()
     free[0, at:] = not runs_out
     fires[0, [at - int(hours * HOUR) for hours in hours_before]] = True
     score.add_exhaustions(free, fires)

@@ -14,7 +14,8 @@ from tests.forecasts.evaluation import groups
 from tests.plugins.left_out import require_part
 
 pytestmark = pytest.mark.slow
-HOUR, DAY = 60, 24 * 60
+HOUR = 60
+DAY = 24 * 60
 
 
 def assert_firing(folder: Path, series: Mapping[str, list[float]], step_min: int, expected: Mapping[tuple[int, int], list[str]]) -> None:

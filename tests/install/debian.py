@@ -69,7 +69,8 @@ def _ldd(program: Path) -> str:
 @functools.cache
 def for_all_users(path: Path) -> Path:
     """`path`, or its counterpart in a temporary copy of its tree if root's cache is closed to the user that a server runs as."""
-    trees, real = tree_of("").resolve(), path.resolve()
+    trees = tree_of("").resolve()
+    real = path.resolve()
     if os.geteuid() != 0 or not real.is_relative_to(trees) or all(each.stat().st_mode & stat.S_IXOTH for each in real.parents):
         return path
     copy = Path(tempfile.mkdtemp(prefix="q-debian-", dir="/tmp"))

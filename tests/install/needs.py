@@ -178,7 +178,8 @@ def _find_repmgr() -> Path | None:
 
 
 def _obtain_newest_python(_: Say) -> None:
-    name, can_make_venvs = f"python{NEWEST_PYTHON}", ("-m", "ensurepip", "--version")
+    name = f"python{NEWEST_PYTHON}"
+    can_make_venvs = ("-m", "ensurepip", "--version")
     if (python := find_program(name, "pip ", can_make_venvs)) is None:
         install_program(name, f"python={NEWEST_PYTHON}")
         python = cache_bin() / name

@@ -72,7 +72,9 @@ async def until_received(each: Member, primary: PostgresServer) -> None:
 
 async def test_a_standby_does_not_follow_one_that_it_is_ahead_of(one_group: Group) -> None:
     """That one is elected and not yet promoted: on one timeline still, nothing in their histories differs."""
-    a, b, c = one_group.a, one_group.b, one_group.c
+    a = one_group.a
+    b = one_group.b
+    c = one_group.c
     await b.do(stop_receiving(b))
     a.server.psql("INSERT INTO t SELECT generate_series(1, 1000)")
     await until_received(c, a.server)

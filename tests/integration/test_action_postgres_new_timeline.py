@@ -81,7 +81,8 @@ async def test_it_can_be_promoted(begun: Begun) -> None:
 async def test_it_can_be_killed_started_and_follow_again(begun: Begun) -> None:
     """It never came up: its last checkpoint is in the part that was not received. Where that is older, it lost what it had, and could not
     follow from there."""
-    b, c = begun.b, begun.c
+    b = begun.b
+    c = begun.c
     c.server.kill()
     await c.do(Start(c.instance, c.session))
     await eventually_async(lambda: rows(c) == ROWS)

@@ -155,7 +155,8 @@ async def test_a_rewind_that_failed_before_it_wrote_leaves_everything_as_it_was(
 
 async def test_a_member_is_not_rewound_to_a_server_that_is_no_longer_the_primary(one_split: Split) -> None:
     """The leader's last heartbeat said primary, but its host has come back read-only, possibly from a snapshot."""
-    old, new = one_split.old, one_split.new
+    old = one_split.old
+    new = one_split.new
     await new.do(Stop(new.instance, new.session))
     await new.do(Start(new.instance, new.session))
     assert new.server.psql("SELECT pg_is_in_recovery()") == "t"
@@ -166,7 +167,8 @@ async def test_a_member_is_not_rewound_to_a_server_that_is_no_longer_the_primary
 
 
 async def test_a_member_is_not_rewound_to_a_server_that_becomes_a_standby_during_the_replay(one_split: Split) -> None:
-    old, new = one_split.old, one_split.new
+    old = one_split.old
+    new = one_split.new
     new.server.psql("CHECKPOINT")
 
     async def demote_upstream(step: str) -> None:
@@ -219,7 +221,8 @@ async def test_an_agent_that_dies_in_a_rewind_leaves_what_the_next_one_mends(one
 
 
 async def test_a_copy_replaces_everything(split: Split, record_property: Callable[[str, object], None]) -> None:
-    mode, owner = split.old.server.data_dir.stat().st_mode, split.old.server.data_dir.stat().st_uid
+    mode = split.old.server.data_dir.stat().st_mode
+    owner = split.old.server.data_dir.stat().st_uid
     (split.old.server.data_dir / "left-behind").write_text("x")
     _, took_ms = await split.old.timed(copy(split))
     assert await split.old.has(copy(split))
@@ -239,7 +242,8 @@ async def test_a_copys_first_start_has_as_much_time_as_the_copy(one_split: Split
 
 async def test_a_copy_is_no_standby_until_it_is_whole(one_split: Split) -> None:
     """It streams, too: under its node's name commits would wait for it, and it would be elected with half of the data."""
-    old, new = one_split.old, one_split.new
+    old = one_split.old
+    new = one_split.new
     new.server.psql("ALTER SYSTEM SET log_connections = on")
     new.server.psql("SELECT pg_reload_conf()")
     await copy(one_split)._fetch()
@@ -296,7 +300,8 @@ async def test_without_a_complete_copy_nothing_is_removed(one_split: Split) -> N
 
 def breaks_off(monkeypatch: pytest.MonkeyPatch, name: str, after: int, work: Callable[[], None]) -> None:
     """Run `work`, which dies at its `after`-th call of this method of Path."""
-    true, left = getattr(Path, name), after
+    true = getattr(Path, name)
+    left = after
 
     def counted(self: Path, *arguments: object, **more: object) -> object:
         nonlocal left
@@ -403,7 +408,8 @@ async def test_without_space_for_two_copies_only_redundant_data_is_removed(own_d
 
 async def test_a_copy_keeps_tablespaces_and_wal_on_their_own_disks(split: Split) -> None:
     """pg_basebackup writes to no folder that is in use: every copy took the member down, and failed."""
-    old, new = split.old.server, split.new.server
+    old = split.old.server
+    new = split.new.server
     disks = server_folder("q-pg-disks-")
     try:
         for name in ("fast", "wal"):
@@ -429,7 +435,8 @@ async def test_a_copy_keeps_tablespaces_and_wal_on_their_own_disks(split: Split)
 
 async def test_a_tablespace_that_two_servers_share_is_not_removed(one_split: Split) -> None:
     """Both run on one host, and the standby replayed its making there."""
-    old, new = one_split.old.server, one_split.new.server
+    old = one_split.old.server
+    new = one_split.new.server
     fast = server_folder("q-pg-fast-")
     try:
         new.psql(f"CREATE TABLESPACE fast LOCATION '{fast}'")

@@ -243,7 +243,8 @@ async def test_a_receiver_that_is_busy_writing_streams_all_the_same(one_group: G
 
 
 async def test_an_upstream_that_comes_up_later_is_found_at_once(one_group: Group) -> None:
-    a, b = one_group.a, one_group.b
+    a = one_group.a
+    b = one_group.b
     await b.do(stop_receiving(b))
     a.server.stop()
     action = follow(b, a)
@@ -257,7 +258,8 @@ async def test_an_upstream_that_comes_up_later_is_found_at_once(one_group: Group
 
 async def test_a_receiver_of_before_its_settings_changed_proves_nothing(one_group: Group) -> None:
     """The startup process starts it anew when it comes to that. Until then the old one streams on, from the same upstream."""
-    a, b = one_group.a, one_group.b
+    a = one_group.a
+    b = one_group.b
     await b.do(follow(b, a))
     changed = b.with_settings(sender_timeout_s=7.0)
     startup = int(b.server.psql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"))
@@ -275,7 +277,9 @@ async def test_a_receiver_of_before_its_settings_changed_proves_nothing(one_grou
 
 
 async def test_a_follower_makes_its_own_slot_and_drops_those_of_others(one_group: Group) -> None:
-    a, b, c = one_group.a, one_group.b, one_group.c
+    a = one_group.a
+    b = one_group.b
+    c = one_group.c
     slots = "SELECT coalesce(string_agg(slot_name, ' ' ORDER BY slot_name), '') FROM pg_replication_slots"
     b.server.psql("SELECT pg_create_physical_replication_slot('quorate_c', true)")
     b.server.psql("SELECT pg_create_physical_replication_slot('users_own', true)")
@@ -289,7 +293,8 @@ async def test_a_follower_makes_its_own_slot_and_drops_those_of_others(one_group
 
 
 async def test_without_a_place_for_a_slot_it_follows_all_the_same(one_group: Group) -> None:
-    a, b = one_group.a, one_group.b
+    a = one_group.a
+    b = one_group.b
     for number in range(10):
         a.server.psql(f"SELECT pg_create_physical_replication_slot('other_{number}')")
     await b.do(stop_receiving(b))
@@ -310,7 +315,9 @@ async def test_the_password_stands_in_one_private_file_that_no_backup_has(one_gr
 
 
 async def test_who_went_on_beyond_the_switch_is_told_so_at_once(one_group: Group) -> None:
-    a, b, c = one_group.a, one_group.b, one_group.c
+    a = one_group.a
+    b = one_group.b
+    c = one_group.c
     await b.do(stop_receiving(b))
     a.server.psql("INSERT INTO t SELECT generate_series(1, 1000)")
     await eventually_async(lambda: rows(c) == 1100)
@@ -345,7 +352,9 @@ async def test_a_follow_that_is_refused_ends_also_where_nothing_was_received_yet
 
 
 async def test_it_does_not_follow_into_the_past(one_group: Group) -> None:
-    a, b, c = one_group.a, one_group.b, one_group.c
+    a = one_group.a
+    b = one_group.b
+    c = one_group.c
     await b.do(stop_receiving(b))
     await promote(b)
     await c.do(stop_receiving(c))
@@ -378,7 +387,9 @@ async def test_a_follow_that_is_late_says_why(one_group: Group, user: str, words
 
 
 async def test_a_placeholder_of_a_promotion_that_never_was_does_not_keep_it_from_the_true_history(one_group: Group) -> None:
-    a, b, c = one_group.a, one_group.b, one_group.c
+    a = one_group.a
+    b = one_group.b
+    c = one_group.c
     await c.do(stop_receiving(c))
     await asyncio.to_thread(files.place_placeholders, c.server.data_dir, 3)
     assert files.known_histories(c.server.data_dir) == (2, 3)

@@ -30,7 +30,9 @@ def imports_in(log: str, thread: str = r"\w+") -> set[str]:
 
 async def test_a_restarted_leader_renews_first_and_imports_the_rest_in_a_thread(postgres_bin: Path) -> None:
     async with running_group(ClusterOptions(bin_dir=postgres_bin, lease={"ttl": "20s", "renew": "400ms"})) as group:
-        supervisor, name, log = group.cluster.supervisor, f"agent {group.leader}", group.cluster.folder / "restarted.log"
+        supervisor = group.cluster.supervisor
+        name = f"agent {group.leader}"
+        log = group.cluster.folder / "restarted.log"
         program = supervisor.programs[name]
         await supervisor.stop(name, signal.SIGKILL)
         supervisor.start(replace(program, command=[sys.executable, str(AGENT), *program.command[3:]], log=log, wanted=True))
@@ -42,5 +44,6 @@ async def test_a_restarted_leader_renews_first_and_imports_the_rest_in_a_thread(
         assert set(LATER) - {"agent.services"} <= imports_in(after, "other")  # import_module() itself is not audited
         assert not imports_in(after, "main"), "an import on the event loop's thread delays the renewals"
         assert await group.whole() == group.leader
-        pid, own = supervisor.programs[name].pid or 0, os.getpriority(os.PRIO_PROCESS, 0)
+        pid = supervisor.programs[name].pid or 0
+        own = os.getpriority(os.PRIO_PROCESS, 0)
         assert os.getpriority(os.PRIO_PROCESS, pid) == own, "the raised priority ends with the start"

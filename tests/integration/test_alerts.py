@@ -34,7 +34,8 @@ from tests.servers.prometheus import Prometheus
 
 NODES = ("n1", "n2", "n3")
 READY_S = 60.0
-SHOP, DISK = {"alertname": "ShopDown"}, {"alertname": "DiskFull", "instance": "pg1"}
+SHOP = {"alertname": "ShopDown"}
+DISK = {"alertname": "DiskFull", "instance": "pg1"}
 NOBODY = "http://127.0.0.1:9"
 
 
@@ -80,7 +81,8 @@ async def test_unrelated_alerts_are_filtered_out_and_no_matching_one_is() -> Non
     "existing", ["route: {receiver: pager}\nreceivers: [{name: pager}]", "alerts/alertmanager.yml"], ids=["plain", "ours"]
 )
 def test_the_route_in_the_manual_takes_no_alert_from_another_receiver(tmp_path: Path, existing: str, severity: str) -> None:
-    amtool, root = require_part("Alertmanager").with_name("amtool"), Path(__file__).parents[2]
+    amtool = require_part("Alertmanager").with_name("amtool")
+    root = Path(__file__).parents[2]
 
     def receivers(configuration: object) -> list[str]:
         (tmp_path / "am.yml").write_text(json.dumps(configuration), encoding="utf-8")

@@ -80,7 +80,8 @@ async def test_wal_comes_from_any_member_and_a_remaining_hole_causes_a_backup(po
             third, _ = await lose_wal(main, second, 4, None)
             checked = await main.check(second, lambda status: is_healthy(status) and len(status.repositories[0].backups) == 2)
             (repository,) = checked.repositories
-            (hole,), (before, after) = repository.holes, repository.restorable
+            (hole,) = repository.holes
+            (before, after) = repository.restorable
             assert (hole.from_wall_s, hole.to_wall_s) == (before.to_wall_s, after.from_wall_s)
             assert [(job["who"], job["outcome"]) for job in await reports(main)][1:] == [("the backup check", "succeeded")]
             assert await asyncio.to_thread(main.restored_rows) == "1,2,3,4,5"
@@ -175,7 +176,8 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
     with Repositories(count=2) as repositories:
         repositories.options |= {"repo1-cipher-type": "aes-256-cbc", "repo1-cipher-pass": "right", "repo2-bundle": "y"}
         async with backed_up_group(postgres_bin, repositories) as main:
-            leader, standby = main.group.leader, main.group.others[0]
+            leader = main.group.leader
+            standby = main.group.others[0]
             await main.check(standby, lambda status: status.status == "unhealthy" and len(status.repositories) == 2)
             assert (await json_of(main, "backup", "run", "main", "--repo", "3", code=1))["outcome"] == "refused"
             await main.run("backup", "run", "other", code=64)
@@ -249,7 +251,8 @@ async def test_a_promotion_goes_above_a_foreign_timeline_and_fills_the_skipped_n
 async def test_a_backup_reads_a_standby_and_falls_back_to_the_primary(postgres_bin: Path) -> None:
     with Repositories() as repositories, ExitStack() as stack:
         async with backed_up_group(postgres_bin, repositories) as main:
-            leader, standby = main.group.leader, main.group.others[0]
+            leader = main.group.leader
+            standby = main.group.others[0]
             process, remote = stack.enter_context(repositories.tls_server(main.config(standby)))
             server = main.server(standby)
             remote |= {"path": server.data_dir, "port": server.port, "socket-path": server.socket_dir, "user": "postgres"}
@@ -290,7 +293,8 @@ async def test_a_full_repository_is_named_and_keeps_its_backups(postgres_bin: Pa
     with Repositories() as repositories, small_file_system(repositories.path(), 200):
         repositories.options |= {"archive-timeout": "5", "job-retry": "0"}
         async with backed_up_group(postgres_bin, repositories) as ready:
-            leader, filler = ready.group.leader, repositories.path() / "filler"
+            leader = ready.group.leader
+            filler = repositories.path() / "filler"
             await ready.run("backup", "run", "main")
             with suppress(OSError):
                 filler.write_bytes(bytes(200 << 20))

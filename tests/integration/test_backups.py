@@ -14,7 +14,8 @@ from tests.servers.pgbackrest import Repositories
 async def test_wal_that_the_old_primary_had_not_archived_is_restorable_after_a_failover(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories) as main:
-            old, standby = main.group.leader, main.group.others[0]
+            old = main.group.leader
+            standby = main.group.others[0]
             job = json.loads((output := await main.run("backup", "run", "main", "-o", "json"))[output.index("{") :])
             status = await main.check(standby, lambda status: status.status == "healthy")
             assert [each.label for each in status.repositories[0].backups] == [each["label"] for each in job["results"]["backups"]]

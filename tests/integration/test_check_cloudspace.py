@@ -89,7 +89,8 @@ async def test_pods_without_a_place_are_no_stuck_scheduler(kubernetes: Kubernete
     add_nodes(kubernetes, 3)
     kubernetes.add_pod("picky", nodeSelector={"disk": "none-has-it"})
     kubernetes.add_pod("gated", schedulingGates=[{"name": "example.test/later"}])
-    deep, ready = make(kubernetes, Level.DEEP, pods_wait=0.5), make(kubernetes, pods_wait=0.5)
+    deep = make(kubernetes, Level.DEEP, pods_wait=0.5)
+    ready = make(kubernetes, pods_wait=0.5)
     result = await eventually_async(lambda: _when(deep, Status.DEGRADED))
     assert result.sentence.startswith("alpha-east has unschedulable pods: pod default/picky has waited ")
     assert "0/3 nodes are available" in result.sentence
@@ -279,7 +280,8 @@ async def test_its_nodes_say_where_it_is(kubernetes: KubernetesServer) -> None:
 
 
 async def test_who_may_not_look(kubernetes: KubernetesServer) -> None:
-    wrong, stranger = await probe(make(kubernetes, token="hunter2")), await probe(make(kubernetes, token=STRANGER))
+    wrong = await probe(make(kubernetes, token="hunter2"))
+    stranger = await probe(make(kubernetes, token=STRANGER))
     words = "cluster alpha-east rejected the credentials as invalid or revoked; renew `token`"
     assert said(wrong) == (Status.UNKNOWN, words)
     words = "the credentials for cluster alpha-east are not permitted to list nodes; bind them to a role with that permission"

@@ -29,7 +29,9 @@ class Scene:
     """A provider, a cluster and a service, and one check of them that is asked as often as a test wants."""
 
     def __init__(self, provider: Spot, kubernetes: KubernetesServer, service: str, folder: Path) -> None:
-        self.spot, self.kubernetes, self.folder = provider, kubernetes, folder
+        self.spot = provider
+        self.kubernetes = kubernetes
+        self.folder = folder
         login = {"token": REFRESH_TOKEN, "ask_every": 0.000001, "api_url": provider.url, "login_url": provider.url}
         self.provider: dict[str, object] = {"type": "spot", "organisation": ORGANISATION, "pools": {"runners": POOL}, **login}
         self.options: dict[str, object] = {"url": kubernetes.url, "ca": str(kubernetes.ca_file), "token": READER, "service_url": service}
@@ -63,7 +65,8 @@ class Scene:
 @pytest.fixture
 async def scene(kubernetes: KubernetesServer, tmp_path: Path) -> AsyncIterator[Scene]:
     async with AsyncExitStack() as stack:
-        provider, service = await stack.enter_async_context(spot()), await stack.enter_async_context(answering_http(200))
+        provider = await stack.enter_async_context(spot())
+        service = await stack.enter_async_context(answering_http(200))
         yield Scene(provider, kubernetes, service, tmp_path)
 
 

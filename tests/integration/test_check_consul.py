@@ -121,7 +121,8 @@ async def test_what_the_token_may_not_do_is_our_fault(binary: Path, tmp_path: Pa
         right = cluster.token_for('operator = "read"\nagent_prefix "" { policy = "read" }\nkey "quorate/check" { policy = "read" }')
         key_only = cluster.token_for('key "quorate/check" { policy = "read" }')
         bare = await probe(url, Level.READINESS, peers=1)
-        well, file = await probe(url, Level.DEEP, token=right), tmp_path / "token"
+        well = await probe(url, Level.DEEP, token=right)
+        file = tmp_path / "token"
         file.write_text(f"{right}\n", encoding="utf-8")
         by_file = await probe(url, Level.DEEP, token_file=file)
         refused = [await probe(url, Level.DEEP, **given) for given in ({}, {"token": key_only}, {"token": "no-such-token"})]

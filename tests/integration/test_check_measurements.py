@@ -52,7 +52,8 @@ async def postgres_run(server: PostgresServer, user: str = "quorate", **keys: ob
 
 @pytest.mark.parametrize("version", oldest_and_newest() or ["none"])
 async def test_postgres(version: str, postgres_bin: Path) -> None:
-    bin_dir, settings = all_bin_dirs().get(version, postgres_bin), {"max_connections": "23", "max_slot_wal_keep_size": "256MB"}
+    bin_dir = all_bin_dirs().get(version, postgres_bin)
+    settings = {"max_connections": "23", "max_slot_wal_keep_size": "256MB"}
     with PostgresServer(bin_dir=bin_dir, settings=settings) as primary, PostgresServer(bin_dir=bin_dir) as standby, ExitStack() as held:
         copy_new_cluster(primary)
         primary.start()
@@ -128,7 +129,9 @@ async def test_redis() -> None:
 
 
 async def test_a_certificate_with_less_than_three_days_left(tmp_path: Path) -> None:
-    authority, context, ends = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), datetime.now(UTC) + timedelta(days=3)
+    authority = trustme.CA()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    ends = datetime.now(UTC) + timedelta(days=3)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     authority.issue_cert("127.0.0.1", not_after=ends).configure_cert(context)
     async with serving(context) as url:

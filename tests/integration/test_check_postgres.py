@@ -136,7 +136,8 @@ async def test_the_facts_take_one_round_trip(pair: tuple[PostgresServer, Postgre
 
 
 async def test_a_promotion_shows_its_timeline_before_the_control_file_does(make_postgres: Maker) -> None:
-    primary, standby = make_postgres(), make_postgres()
+    primary = make_postgres()
+    standby = make_postgres()
     copy_new_cluster(primary)
     primary.start()
     standby.base_backup_from(primary)
@@ -150,7 +151,8 @@ async def test_a_promotion_shows_its_timeline_before_the_control_file_does(make_
 
 
 async def test_a_standby_that_was_restarted_without_its_upstream_still_knows_its_whole_position(make_postgres: Maker) -> None:
-    primary, standby = make_postgres(), make_postgres()
+    primary = make_postgres()
+    standby = make_postgres()
     copy_new_cluster(primary)
     primary.start()
     standby.base_backup_from(primary)
@@ -237,7 +239,8 @@ async def test_lag_is_told_by_the_standby_and_by_its_primary(pair: tuple[Postgre
 
 
 async def test_a_cut_link_is_degraded_although_nothing_is_known_to_be_missing(make_postgres: Maker) -> None:
-    primary, standby = make_postgres(), make_postgres()
+    primary = make_postgres()
+    standby = make_postgres()
     copy_new_cluster(primary)
     primary.start()
     standby.base_backup_from(primary)
@@ -265,7 +268,8 @@ async def test_a_server_with_few_connections_left_is_degraded_and_with_none_it_i
         await eventually_async(lambda: server.psql(counted) == "8", what="the probe's connection is gone")
         for _ in range(2):
             held.enter_context(psycopg.connect(server.socket_dsn("plain")))
-        full, seen = await probe(server), await writable(server)
+        full = await probe(server)
+        seen = await writable(server)
         ready = await probe(server, Level.READINESS, dsn=server.socket_dsn(), password=None)
     assert (ready.status, ready.sentence.endswith("is a primary; only reserved connections are left")) == (Status.DEGRADED, True)
     assert degraded.status is Status.DEGRADED
@@ -280,7 +284,8 @@ async def test_a_server_with_few_connections_left_is_degraded_and_with_none_it_i
 @pytest.mark.parametrize("whole", [False, True], ids=["the postmaster", "all of it"])
 async def test_a_stopped_server_is_unhealthy_at_the_deadline(postgres: PostgresServer, whole: bool) -> None:
     (postgres.signal_all if whole else postgres.signal_postmaster)(signal.SIGSTOP)
-    result, seen = await probe(postgres, timeout_s=0.5), await writable(postgres, timeout_s=0.5)
+    result = await probe(postgres, timeout_s=0.5)
+    seen = await writable(postgres, timeout_s=0.5)
     assert result.status is Status.UNHEALTHY
     assert "accepted the connection but did not respond within 0.5 s" in result.sentence
     assert (seen.writable, seen.reason) == (False, Reason.TIMEOUT)
@@ -290,7 +295,8 @@ async def test_facts_on_an_open_connection_to_a_stopped_server_end_in_time(postg
     async with connected(postgres.socket_dsn()) as connection:
         await read_facts(connection, TIMEOUT_S)
         postgres.signal_all(signal.SIGSTOP)
-        began, tasks = time.monotonic(), asyncio.all_tasks()
+        began = time.monotonic()
+        tasks = asyncio.all_tasks()
         with pytest.raises(ProbeFailed) as caught:
             await read_facts(connection, 0.3)
         assert time.monotonic() - began < PATIENCE_S
@@ -306,7 +312,8 @@ async def test_a_primary_that_waits_for_its_wal_disk_says_so(postgres: PostgresS
     waits = "SELECT wait_event_type = 'IO' AND lower(wait_event) IN ('walwrite', 'walsync') FROM pg_stat_activity WHERE pid = {}"
     async with connected(postgres.socket_dsn()) as writer, connected(postgres.socket_dsn()) as other:
         assert not (await read_facts(other, TIMEOUT_S)).awaits_wal
-        pid, writing = writer.info.backend_pid, asyncio.create_task(writer.execute(loop))
+        pid = writer.info.backend_pid
+        writing = asyncio.create_task(writer.execute(loop))
 
         async def is_caught() -> bool:
             os.kill(pid, signal.SIGSTOP)
@@ -387,7 +394,8 @@ async def test_a_server_that_is_shutting_down_takes_no_writes(postgres: Postgres
 
 
 async def test_a_standby_that_may_not_answer_yet_is_starting(make_postgres: Maker) -> None:
-    primary, standby = make_postgres(), make_postgres()
+    primary = make_postgres()
+    standby = make_postgres()
     copy_new_cluster(primary)
     primary.start()
     standby.base_backup_from(primary)
@@ -448,7 +456,8 @@ async def test_a_password_file_is_read_at_each_run(pair: tuple[PostgresServer, P
 
 
 async def test_a_certificate_of_another_authority_is_unhealthy(postgres_bin: Path, tmp_path: Path) -> None:
-    ours, other = trustme.CA(), trustme.CA()
+    ours = trustme.CA()
+    other = trustme.CA()
     ours.cert_pem.write_to_path(str(tmp_path / "ours.pem"))
     other.cert_pem.write_to_path(str(tmp_path / "other.pem"))
     with PostgresServer(bin_dir=postgres_bin) as server:

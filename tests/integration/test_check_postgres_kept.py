@@ -91,7 +91,8 @@ async def test_a_server_that_is_gone_is_told_by_the_run_that_finds_it(postgres: 
 
 
 async def test_liveness_sees_at_once_that_newcomers_hang(postgres: PostgresServer) -> None:
-    alive, ready = check_of(postgres, Level.LIVENESS), check_of(postgres)
+    alive = check_of(postgres, Level.LIVENESS)
+    ready = check_of(postgres)
     await run(alive)
     await run(ready)
     postgres.signal_postmaster(signal.SIGSTOP)  # the sessions that are there go on
@@ -107,7 +108,8 @@ async def test_liveness_sees_at_once_that_newcomers_are_refused_and_does_not_mak
     with PostgresServer(bin_dir=postgres_bin, settings=settings) as server, contextlib.ExitStack() as held:
         copy_new_cluster(server)
         server.start()
-        alive, ready = check_of(server, Level.LIVENESS), check_of(server)
+        alive = check_of(server, Level.LIVENESS)
+        ready = check_of(server)
         await run(ready)
         assert (await run(alive)).status is Status.HEALTHY
         with contextlib.suppress(psycopg.OperationalError):

@@ -200,7 +200,8 @@ async def test_a_snapshot_that_fails_is_told_and_stops_writes(alone: RedisServer
     (alone.directory / "gone").rmdir()
     alone.said("BGSAVE")
     eventually(lambda: "rdb_last_bgsave_status:err" in alone.do("INFO", "persistence"))
-    alive, deep = await probe(alone), await probe(alone, Level.DEEP)
+    alive = await probe(alone)
+    deep = await probe(alone, Level.DEEP)
     assert (alive.status, alive.sentence.endswith("rejects writes: it cannot save its data to disk")) == (Status.DEGRADED, True)
     assert (deep.status, deep.causes) == (Status.UNHEALTHY, ("persistence_failed",))
     assert "rejects writes: it cannot save its data to disk; the RDB snapshot could not be written to disk" in deep.sentence
@@ -215,7 +216,8 @@ async def test_a_server_that_loads_is_not_ready_and_says_so(binary: Path) -> Non
         server.settings |= {"key-load-delay": "10000", "loading-process-events-interval-bytes": "1024"}
         server.start()
         assert server.said("PING", "") != "+PONG\r\n"
-        liveness, readiness = await probe(server), await probe(server, Level.READINESS)
+        liveness = await probe(server)
+        readiness = await probe(server, Level.READINESS)
     for result in (liveness, readiness):
         assert (result.status, "is loading its dataset" in result.sentence) == (Status.UNHEALTHY, True)
 

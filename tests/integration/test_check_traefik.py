@@ -168,7 +168,8 @@ async def test_a_tcp_service_is_found_too(traefik: TraefikServer) -> None:
 async def test_without_api_or_ping_it_cannot_be_told(binary: Path) -> None:
     with TraefikServer(binary, "http: {}\n", insecure_api=False, ping=False) as server:
         server.start()
-        api, ping = await probe(server), await probe(server, Level.LIVENESS)
+        api = await probe(server)
+        ping = await probe(server, Level.LIVENESS)
     assert (api.status, "does not serve its API" in api.sentence) == (Status.UNKNOWN, True)
     assert (ping.status, "does not serve /ping" in ping.sentence) == (Status.UNKNOWN, True)
 
@@ -185,7 +186,8 @@ http:
     with TraefikServer(binary, guarded, "--api=true", insecure_api=False) as server:
         server.start()
         await reached(server, Level.READINESS, Status.HEALTHY, "", user="quorate", password="hunter2")
-        wrong, missing = await probe(server, user="quorate", password="wrong"), await probe(server)
+        wrong = await probe(server, user="quorate", password="wrong")
+        missing = await probe(server)
     for result in (wrong, missing):
         assert (result.status, result.sentence.endswith("rejected the login: wrong or missing password")) == (Status.UNKNOWN, True)
 

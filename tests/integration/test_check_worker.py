@@ -94,7 +94,8 @@ class Node:
 async def running(directory: Path, checks: Checks, health: tuple[str, ...] = ()) -> AsyncIterator[Node]:
     configuration = load(write_configuration(directory, checks, health), {}, skip_plugins=True)
     results: dict[str, list[Result]] = defaultdict(list)
-    pool, scheduler = WorkerPool(SystemClock()), Scheduler(SystemClock(), on_run=lambda state: results[state.name].append(state.last))
+    pool = WorkerPool(SystemClock())
+    scheduler = Scheduler(SystemClock(), on_run=lambda state: results[state.name].append(state.last))
     with capture_logs() as log:
         node = Node(configuration, pool, scheduler, results, log)
         await scheduler.reload(catalogue_of(configuration, "n1", pool=pool))
@@ -183,7 +184,8 @@ async def test_isolated_checks_take_turns_and_a_faulty_plugin_leaves_the_shared_
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pool_module, "MAX_ISOLATED", 1)
-    trigger, names = tmp_path / "trigger", ("a", "b", "c")
+    trigger = tmp_path / "trigger"
+    names = ("a", "b", "c")
     trigger.touch()
     checks = {name: {"type": "faulty", "fault": "abort", "while_exists": str(trigger)} for name in names}
     async with running(tmp_path, checks) as node:
@@ -196,7 +198,8 @@ async def test_isolated_checks_take_turns_and_a_faulty_plugin_leaves_the_shared_
 
 async def test_a_batch_survives_a_member_that_hangs_and_one_that_crashes(tmp_path: Path) -> None:
     checks = {f"good{number}": {**BYSTANDER, "every": "5s"} for number in range(10)}
-    bad, hung = {"type": "faulty", "fault": "abort", "every": "5s"}, {"type": "faulty", "wait_s": 3600, "timeout": "1h", "every": "2h"}
+    bad = {"type": "faulty", "fault": "abort", "every": "5s"}
+    hung = {"type": "faulty", "wait_s": 3600, "timeout": "1h", "every": "2h"}
     async with running(tmp_path, {**checks, "bad": bad, "hung": hung}) as node:
         await eventually_async(lambda: all(node.results[name] for name in (*checks, "bad")))
     assert {name: node.statuses(name) for name in checks} == {name: {Status.HEALTHY} for name in checks}
@@ -253,7 +256,8 @@ async def test_tracebacks_and_output_are_logged_within_limits(tmp_path: Path) ->
 
 async def test_a_reload_validates_plugins_outside_the_agent(tmp_path: Path) -> None:
     async with running(tmp_path, {"good": BYSTANDER}) as node:
-        pid, path = await node.pid_of("good"), tmp_path / "quorate.yaml"
+        pid = await node.pid_of("good")
+        path = tmp_path / "quorate.yaml"
         tree = json.loads(path.read_text(encoding="ascii"))
         with contextlib.closing(FileReader(path, {}, "n1", node.pool)) as reader:
 

@@ -16,7 +16,8 @@ PAGE = Path(__file__).parents[2] / "docs" / "routing.md"
 
 
 def test_a_string_with_all_members_finds_the_leader(make_postgres: Callable[[], PostgresServer]) -> None:
-    primary, standby = make_postgres(), make_postgres()
+    primary = make_postgres()
+    standby = make_postgres()
     copy_new_cluster(primary)
     primary.start()
     standby.base_backup_from(primary)

@@ -24,14 +24,17 @@ from tests.servers.name_servers import ZONE, BindServer, answers
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 EXAMPLE = Path(__file__).parents[2] / "config/examples/cloudspace-traffic/quorate.yaml"
-EAST, WEST = {"east1", "east2"}, {"west1", "west2"}
+EAST = {"east1", "east2"}
+WEST = {"west1", "west2"}
 
 
 class Traffic:
     """The example on loopback. Its checks are faster and `failover_after` is longer, so that an outage is short on a busy machine too."""
 
     def __init__(self, folder: Path, bind: BindServer) -> None:
-        self.folder, self.bind, self.supervisor = folder, bind, Supervisor()
+        self.folder = folder
+        self.bind = bind
+        self.supervisor = Supervisor()
         self.tree = yaml.safe_load(EXAMPLE.read_text(encoding="utf-8").replace(" on:", " 'on':"))  # YAML 1.1 would read true
         self.down: set[str] = set()
         self.targets: list[str] = []
@@ -42,7 +45,9 @@ class Traffic:
         return web.Response(status=503 if request.path.strip("/") in self.down else 200)
 
     def start(self, consul_urls: list[str], balancer_port: int) -> None:
-        tree, key, file = self.tree, self.folder / "peer.key", self.folder / "quorate.yaml"
+        tree = self.tree
+        key = self.folder / "peer.key"
+        file = self.folder / "quorate.yaml"
         key.touch(0o600)
         key.write_text("00112233445566778899aabbccddeeff")
         tree |= {"state_dir": str(self.folder / "state"), "coordination": {"consul": {"url": consul_urls}}}
@@ -105,7 +110,8 @@ def unhealthy_in(group: GroupStatus) -> set[str]:
 
 
 async def test_the_name_follows_the_healthy_cloudspace_and_moves_only_once(traffic: Traffic) -> None:
-    east, west = "lb-east.example.net.", "lb-west.example.net."
+    east = "lb-east.example.net."
+    west = "lb-west.example.net."
     await traffic.until_settled(set())
     assert traffic.targets == [east]
 

@@ -31,7 +31,10 @@ def test_the_database_user_can_write_and_its_data_outlives_the_container(
     with tarfile.open(tmp_path / "directories.tar", "w") as tar:
         for directory in directories:
             entry = tarfile.TarInfo(directory.lstrip("/"))
-            entry.type, entry.mode, entry.uid, entry.gid = tarfile.DIRTYPE, 0o1777, 999, 999
+            entry.type = tarfile.DIRTYPE
+            entry.mode = 0o1777
+            entry.uid = 999
+            entry.gid = 999
             tar.addfile(entry)
     (tmp_path / "Dockerfile").write_text(f"FROM {IMAGE}\nADD directories.tar /\nVOLUME {directories[-1]}\n")
     image = docker.tell("build", "--quiet", str(tmp_path))

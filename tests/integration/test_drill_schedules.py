@@ -26,7 +26,9 @@ async def respond(_: web.Request) -> web.Response:
 @pytest.mark.timeout(WITHIN_S + 20)
 async def test_two_groups_that_are_due_at_one_time_drill_one_after_the_other(tmp_path: Path) -> None:
     api = {name: f"127.0.0.1:{free_port()}" for name in ("n1", "n2", "n3")}
-    app, supervisor, file = web.Application(), Supervisor(), tmp_path / "quorate.yaml"
+    app = web.Application()
+    supervisor = Supervisor()
+    file = tmp_path / "quorate.yaml"
     app.router.add_get("/", respond)
     reports: dict[str, JobStatus] = {}
 

@@ -32,7 +32,8 @@ class Team:
     """The example's agent with two clusters of four nodes each."""
 
     def __init__(self, folder: Path, east: KubernetesServer, west: KubernetesServer) -> None:
-        self.file, self.supervisor = folder / "quorate.yaml", Supervisor()
+        self.file = folder / "quorate.yaml"
+        self.supervisor = Supervisor()
         self.west = west
         self.tree = yaml.safe_load(EXAMPLE.read_text(encoding="utf-8"))
         self.tree["state_dir"] = str(folder / "state")

@@ -83,7 +83,8 @@ def test_a_synchronous_primary_stays_synchronous(primary: PostgresServer, tmp_pa
     primary.psql("ALTER SYSTEM SET synchronous_standby_names = 'pg2'")
     primary.psql("SELECT pg_reload_conf()")
     eventually(lambda: primary.psql("SHOW synchronous_standby_names") == "pg2")
-    source, output = tmp_path / "repmgr.conf", tmp_path / "quorate.yaml"
+    source = tmp_path / "repmgr.conf"
+    output = tmp_path / "quorate.yaml"
     source.write_text(f"node_name=pg1\nconninfo='host=127.0.0.1 sslmode=require'\ndata_directory='{primary.data_dir}'\n")
     for words in (("--data-dir", primary.data_dir, "--address", "127.0.0.1"), ("--from", source)):
         done = init(*words, "--node", "pg1", "--output", output)
@@ -93,7 +94,8 @@ def test_a_synchronous_primary_stays_synchronous(primary: PostgresServer, tmp_pa
 
 
 def test_a_password_that_sentinel_rewrote_is_read_back(tmp_path: Path) -> None:
-    program, password = require_part("Redis"), "Grün-Secret"
+    program = require_part("Redis")
+    password = "Grün-Secret"
     with RedisServer(program) as master, SentinelServer(program, master, 1, password=password) as sentinel:
         master.start()
         sentinel.start()
@@ -105,7 +107,9 @@ def test_a_password_that_sentinel_rewrote_is_read_back(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("part", ["Redis", "Valkey"])
 def test_a_master_and_a_sentinel_are_found_and_a_replica_is_refused(part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    program, output, answers = require_part(part), tmp_path / "etc" / "quorate.yaml", tmp_path / "answers.yaml"
+    program = require_part(part)
+    output = tmp_path / "etc" / "quorate.yaml"
+    answers = tmp_path / "answers.yaml"
     answers.write_text("state_dir: /srv/quorate")
     words = ("--node", "one", "--address", "192.0.2.11", "--output", output, "--answers", answers, "--port")
     with (

@@ -122,7 +122,8 @@ def test_redis(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_sentinel_its_master_and_a_server_beside_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    program, find_all = require_part("Redis"), redis_here.running_redis
+    program = require_part("Redis")
+    find_all = redis_here.running_redis
     with RedisServer(program, password="hunter2") as master, SentinelServer(program, master, 1) as sentinel, RedisServer(program) as other:
         for server in (master, sentinel, other):
             server.start()

@@ -32,7 +32,10 @@ class Agents:
     """Three witnesses of two groups whose only member never starts."""
 
     def __init__(self, folder: Path, consul: ConsulServer, session: aiohttp.ClientSession, group: dict) -> None:
-        self.folder, self.consul, self.session, self.supervisor = folder, consul, session, Supervisor()
+        self.folder = folder
+        self.consul = consul
+        self.session = session
+        self.supervisor = Supervisor()
         self.api = {}
         for node, address in zip(NODES, free_loopback_addresses(3), strict=True):
             with socket.create_server((address, 0)) as unused:

@@ -23,7 +23,8 @@ from tests.plugins.left_out import left_out
 from tests.polling import eventually_async, limit_s
 from tests.servers.postgres import OS_USER, PASSWORDS, PostgresServer, copy_new_cluster, own
 
-TTL_S, FENCE_BUDGET_S = 2.0, 0.3
+TTL_S = 2.0
+FENCE_BUDGET_S = 0.3
 WRITER = Path(__file__).with_name("agents") / "steady_writer.py"
 ROOT = Path(__file__).parents[2]
 

@@ -26,8 +26,10 @@ from agent.reporting.status import StatusDocument
 from agent.web.live import MAX_PAGES
 from tests.polling import eventually_async
 
-GROUP, NODE = "main", "n1"
-TTL_S, RENEW_S = 5.0, 1.0
+GROUP = "main"
+NODE = "n1"
+TTL_S = 5.0
+RENEW_S = 1.0
 CHECKS = 500
 REQUESTS = 250
 ASKED_FOR_S = 8.0
@@ -53,7 +55,8 @@ class Renewals:
 @contextlib.contextmanager
 def watched(coordination: Path) -> Iterator[Renewals]:
     """The renewals from now on; a thread looks, so that whoever asks holds it up as little as can be."""
-    renewals, ended = Renewals(), threading.Event()
+    renewals = Renewals()
+    ended = threading.Event()
 
     def look() -> None:
         with contextlib.closing(sqlite3.connect(coordination, timeout=1)) as db:
@@ -106,7 +109,8 @@ async def leader(tmp_path: Path) -> AsyncIterator[Leader]:
     (tmp_path / "service").mkdir()
     state = tmp_path / "state" / NODE
     state.mkdir(parents=True, mode=0o700)
-    address, nobody = f"127.0.0.1:{free_port()}", free_port()
+    address = f"127.0.0.1:{free_port()}"
+    nobody = free_port()
     tree = {
         "state_dir": str(tmp_path / "state"),
         "coordination": {"local": {"path": str(tmp_path / "coordination.sqlite")}},

@@ -46,7 +46,8 @@ UNSHARE = ("/usr/bin/unshare", "--mount", *(() if os.geteuid() == 0 else ("--map
 class Endpoint(ThreadingHTTPServer):
     """A web server with a status code and a delay that can be changed."""
 
-    code, delay_s = 200, 0.0
+    code = 200
+    delay_s = 0.0
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -71,7 +72,9 @@ class Site:
     """The servers, and everything that watches them."""
 
     def __init__(self, stack: ExitStack, folder: Path) -> None:
-        self.folder, self.config, self.api = folder, folder / "agent" / "quorate.yaml", f"127.0.0.1:{free_port()}"
+        self.folder = folder
+        self.config = folder / "agent" / "quorate.yaml"
+        self.api = f"127.0.0.1:{free_port()}"
         checks = self._start_postgres(stack) | self._start_redis(stack) | self._start_web(stack)
         tree = {
             "state_dir": str(folder / "state"),
@@ -130,7 +133,8 @@ class Site:
         return self._init("redis", "--port", self.redis.port, answers=json.dumps({"groups": {"redis-main": {"members": member}}}))
 
     def _start_web(self, stack: ExitStack) -> dict[str, dict]:
-        self._ca, self._context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._ca = trustme.CA()
+        self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._ca.cert_pem.write_to_path(self.folder / "ca.pem")
         self.issue_certificate(days=90)
         self.shop, self.backend, secure = Endpoint(stack), Endpoint(stack), Endpoint(stack, self._context)

@@ -26,7 +26,8 @@ class Nodes:
     """The agents n1 and n2, and an exec check on n2 whose exit code can be set."""
 
     def __init__(self, folder: Path, webhook: str) -> None:
-        self._folder, self._config = folder, folder / "quorate.yaml"
+        self._folder = folder
+        self._config = folder / "quorate.yaml"
         self._api = {node: f"127.0.0.1:{free_port()}" for node in ("n1", "n2")}
         self.supervisor = Supervisor()
         tree = {

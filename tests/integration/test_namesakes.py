@@ -32,7 +32,8 @@ def start(folder: Path, copy: str, api: str, supervisor: Supervisor) -> Path:
             }
         },
     }
-    file, log = folder / f"{copy}.yaml", folder / f"{copy}.log"
+    file = folder / f"{copy}.yaml"
+    log = folder / f"{copy}.log"
     file.write_text(yaml.safe_dump(tree), encoding="utf-8")
     supervisor.start(Program(copy, [sys.executable, "-m", "agent", "agent", "--config", str(file), "--node", "edge1"], log))
     return log

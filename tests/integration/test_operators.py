@@ -55,7 +55,8 @@ async def test_a_switchover_goes_to_whoever_is_named_but_not_to_who_cannot_lead(
     assert group.sampler.wrote() == (group.leader,)
     group.cluster.start_agent(gone)
     await group.whole()
-    leader, sync = group.leader, await sync_set(group)
+    leader = group.leader
+    sync = await sync_set(group)
     outside = next(name for name in group.others if name not in sync)  # the set is changed first
     for heir in (*sync, outside, leader):
         code, said = await quorate(group, "switchover", "main", "--to", heir, "--reason", "a test", "--yes")

@@ -75,7 +75,8 @@ async def power_off(group: TestGroup, node: str) -> None:
 
 
 async def test_a_forced_failover_keeps_the_lost_rows_until_reinit(group: TestGroup) -> None:
-    old, servers = group.leader, group.cluster.servers
+    old = group.leader
+    servers = group.cluster.servers
     code, result = await quorate(group, "failover", "main", "--to", group.others[0], *CONFIRMED)
     assert (code, result["outcome"], f"quorate switchover main --to {group.others[0]}" in result["sentence"]) == (1, "refused", True)
     for name in group.others:
@@ -93,7 +94,8 @@ async def test_a_forced_failover_keeps_the_lost_rows_until_reinit(group: TestGro
     both = await asyncio.gather(*(quorate(group, *command, *CONFIRMED, "--reason", "disk fire", "--node", name) for name in group.others))
     assert sorted(code for code, _ in both) == [0, 1], both
     assert await asyncio.to_thread(servers[new].psql, "SELECT pg_is_in_recovery()") == "f"
-    entry, loss = await history(group, new, "failover"), min(both, key=lambda each: each[0])[1]["plan"]["loss"]
+    entry = await history(group, new, "failover")
+    loss = min(both, key=lambda each: each[0])[1]["plan"]["loss"]
     assert (entry["leader"], entry["previous_leader"], "disk fire" in entry["sentence"]) == (new, old, True)
     assert (entry["lost_bytes"] or 0) >= (loss["lost_bytes"] or 0)
 

@@ -87,7 +87,8 @@ async def test_an_order_is_asked_twice_and_recorded_with_its_reason(page: Page, 
 
 
 async def test_a_remediation_that_asks_is_the_next_step(browser: Browser) -> None:
-    face, page = Face(runs=(ASKS,)), Page(browser)
+    face = Face(runs=(ASKS,))
+    page = Page(browser)
     async with serving(face) as port:
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
         await page.says(".step", "shop-hangs on edge1 (alert ShopDown): quorate remediation approve r1")

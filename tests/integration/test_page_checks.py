@@ -38,7 +38,9 @@ SAMPLES = (
     Sample("expiry", WALL_S + 3 * 86400),
     Sample("jobs", 1200, {"queue": "mail"}),
 )
-DB, SHOP, DISK = replace(check_status("db"), measurements=SAMPLES), check_status("shop", "http"), check_status("disk", "storage")
+DB = replace(check_status("db"), measurements=SAMPLES)
+SHOP = check_status("shop", "http")
+DISK = check_status("disk", "storage")
 SHOP_DOWN = replace(SHOP, status="unhealthy", sentence="HTTP 503", causes=("unexpected_status",), severity="critical")
 DISK_LOW = replace(DISK, status="degraded")
 
@@ -116,7 +118,8 @@ async def test_healthy_and_then_failing_checks(site: Site, width: int) -> None:
     assert bars == [["good", 20, 12], ["fair", 12, 18], ["bad", 8, 24], ["unknown", 16, 7], ["none", 0, 2]]
     assert await overflow(page) == 0
 
-    site.nodes.own, site.nodes.other = (DB, SHOP_DOWN), (DISK_LOW,)
+    site.nodes.own = (DB, SHOP_DOWN)
+    site.nodes.other = (DISK_LOW,)
     await page.lists(".message", ["unhealthy for 60 s HTTP 503 unexpected_status", "degraded for 60 s disk says so", "healthy db says so"])
     assert await page.tab() == ("bad", "✖ shop is unhealthy as seen by pg1 (+1)")
     assert await page.texts("#banner :is(.why, code, li strong)") == ["HTTP 503", "quorate check shop", "disk is degraded as seen by pg2"]
@@ -134,7 +137,8 @@ async def test_healthy_and_then_failing_checks(site: Site, width: int) -> None:
 async def test_hostile_text_stays_text_and_fits(site: Site, width: int) -> None:
     hostile = replace(SHOP_DOWN, name=HOSTILE, kind=HOSTILE, sentence=HOSTILE, measurements=(Sample("hostile", 1, {"a": HOSTILE}),))
     site.nodes.own = (replace(hostile, name="a&b#c"),)
-    site.nodes.other, site.nodes.problem = (hostile,), HOSTILE
+    site.nodes.other = (hostile,)
+    site.nodes.problem = HOSTILE
     page = await site.open("?check=a%26b%23c", width)
     await page.lists(".log li", [HOSTILE])
     assert await page.texts(NAMES) == [HOSTILE, "a&b#c"]
@@ -179,7 +183,9 @@ async def test_a_long_list_has_pages_and_a_link_opens_its_check(site: Site) -> N
 
 
 async def test_the_checks_of_a_silent_node_are_stale(site: Site) -> None:
-    site.nodes.other, site.nodes.silent_s, site.nodes.omitted = (replace(DB, name="far"),), 300.0, 7
+    site.nodes.other = (replace(DB, name="far"),)
+    site.nodes.silent_s = 300.0
+    site.nodes.omitted = 7
     page = await site.open("?node=pg2")
     await page.lists(".result", ["stale, updated 5 min ago last result: healthy"])
     assert await page.texts("#statuses button") == ["All 1", "1 stale"]
@@ -188,7 +194,9 @@ async def test_the_checks_of_a_silent_node_are_stale(site: Site) -> None:
 
 
 async def test_a_failing_check_is_listed_although_its_node_publishes_no_overview(site: Site) -> None:
-    site.nodes.other, site.nodes.publishes, site.nodes.problem = (DISK_LOW,), False, "no coordinator"
+    site.nodes.other = (DISK_LOW,)
+    site.nodes.publishes = False
+    site.nodes.problem = "no coordinator"
     page = await site.open()
     await page.lists(NAMES, ["disk", "db", "shop"])
     assert await page.text(".result") == "degraded for 60 s disk says so"

@@ -22,7 +22,8 @@ from tests.servers.browser import Browser
 from tests.servers.redis_group import RedisGroup, running_redis_group
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
-PHONE, DESK = (360, 740), (1280, 800)
+PHONE = (360, 740)
+DESK = (1280, 800)
 TOKEN = "a-token-of-annas-own"
 WITHIN_S = 60.0
 T = TypeVar("T")
@@ -121,7 +122,8 @@ async def group(redis_binary: Path, tmp_path: Path, shop: asyncio.Server) -> Asy
 async def test_whoever_is_woken_sees_what_is_wrong_and_what_to_do(group: RedisGroup, shop: asyncio.Server) -> None:
     first = await group.whole()
     with Browser(require_part("Chromium")) as browser:
-        page, witness = Page(browser, group), next(name for name in group.api if name != first)
+        page = Page(browser, group)
+        witness = next(name for name in group.api if name != first)
         await page.open(witness)
         await page.shows("well", "good", f"primary: {first}", "Failover candidate")
 

@@ -32,7 +32,8 @@ async def test_the_page_and_the_metrics_show_backups_drills_and_jobs(postgres_bi
                 main.server(main.group.leader).psql(f"ALTER SYSTEM SET archive_timeout = {seconds}")
                 main.server(main.group.leader).psql("SELECT pg_reload_conf()")
 
-            page, api = Page(browser), main.group.cluster.api[main.group.others[0]]
+            page = Page(browser)
+            api = main.group.cluster.api[main.group.others[0]]
             await asyncio.to_thread(browser.open, f"http://{api}/")
             await page.lists(".protection li > p:first-child", ["Last backup none", "Kill drill never run"])
 

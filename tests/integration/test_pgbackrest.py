@@ -163,7 +163,8 @@ async def test_the_archiver_cannot_run_while_a_file_is_sent_to_one_repository():
             with repositories.outage(1, "frozen"):
                 name = server.psql("SELECT pg_walfile_name(pg_switch_wal()) FROM pg_create_restore_point('test')")
                 frozen = await eventually_async(runs, what="the archiver waits for repository 1")
-                path, options = server.data_dir / "pg_wal" / name, await stanza.read_config()
+                path = server.data_dir / "pg_wal" / name
+                options = await stanza.read_config()
                 sender = asyncio.create_task(archive_relay.send(stanza, options, 1, path))
                 await eventually_async(lambda: leftovers("pgbackrest", path), what="the sender waits for repository 1")
                 before = failures()

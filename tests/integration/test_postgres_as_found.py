@@ -57,7 +57,8 @@ async def start_anew(one: Member) -> None:
 
 async def test_whatever_the_configuration_says_quorates_settings_count(pair: Pair) -> None:
     """Names for which commits wait, as Patroni leaves them; an encoding that answers bytes; ALTER SYSTEM that is forbidden."""
-    a, b = pair.a, pair.b
+    a = pair.a
+    b = pair.b
     for server in (a.server, b.server):
         forbidden = {"allow_alter_system": "off"} if int(server.psql("SHOW server_version_num")) >= 170000 else {}
         set_in_file(server, synchronous_standby_names="*", client_encoding="SQL_ASCII", **forbidden)
@@ -80,7 +81,8 @@ async def test_whatever_the_configuration_says_quorates_settings_count(pair: Pai
 
 
 async def test_a_standby_starts_with_at_least_what_its_primary_had(pair: Pair) -> None:
-    a, b = pair.a, pair.b
+    a = pair.a
+    b = pair.b
     set_in_file(a.server, max_connections="77", max_worker_processes="33")
     a.server.stop()
     a.server.start()
@@ -117,7 +119,8 @@ async def test_a_clean_end_does_not_wait_for_the_archive(pair: Pair, tmp_path: P
 
 async def test_an_archive_that_hangs_holds_up_no_choice(pair: Pair) -> None:
     """The startup process waits for the program, and hears nothing meanwhile."""
-    a, b = pair.a, pair.b
+    a = pair.a
+    b = pair.b
     set_in_file(b.server, restore_command="sleep 100")
     b.server.psql("SELECT pg_reload_conf()")
     a.server.kill()
@@ -155,7 +158,8 @@ async def test_a_slot_of_a_server_outside_is_kept_and_moved_on(pair: Pair) -> No
 
 async def test_the_slot_of_a_node_that_left_the_group_is_dropped(pair: Pair) -> None:
     """It would keep WAL until the disk is full."""
-    a, b = pair.a, pair.b
+    a = pair.a
+    b = pair.b
     for node in ("b", "left"):
         a.server.psql(f"SELECT pg_create_physical_replication_slot('{slot_name(node)}', true)")
     service = PostgresAdapter(a.instance, {"b": b.upstream}, 2.0)

@@ -106,7 +106,8 @@ def promotions(*timelines: int) -> tuple[Promotion, ...]:
 )
 async def test_a_diverged_primary_keeps_its_rows_until_it_is_rewound(pair: Pair, first_start: str, *, checkpoint: bool) -> None:
     await pair.diverge(checkpoint=checkpoint)
-    old, service = pair.a.server, pair.service(pair.a)
+    old = pair.a.server
+    service = pair.service(pair.a)
     if first_start in ("unknown group", "known group"):
         ends = {1: files.read_history(pair.b.server.data_dir, 2)[0][1]}
         group = GroupHistory(frozenset({1, 2}), ends) if first_start == "known group" else GroupHistory()
@@ -125,7 +126,8 @@ async def test_a_diverged_primary_keeps_its_rows_until_it_is_rewound(pair: Pair,
     pid = old.pid()
     await pair.service(pair.a).start_isolated(GUARD, finish_recovery=False)
     assert old.pid() == pid
-    seen, final = await service.read(5.0), await service.stop_receiving(GUARD)
+    seen = await service.read(5.0)
+    final = await service.stop_receiving(GUARD)
     assert (seen.state, seen.upstream, seen.must_restart, seen.sealed, seen.position) == (ServiceState.STANDBY, None, "", True, final)
     assert final.timeline == 1
     assert final.lsn > files.read_history(pair.b.server.data_dir, 2)[0][1]
@@ -149,7 +151,9 @@ async def test_an_isolated_standby_takes_nothing_from_the_archive_and_can_follow
 @pytest.mark.parametrize("pair", VERSIONS, indirect=True)
 async def test_a_standby_that_waits_for_wal_comes_up_only_by_finishing_its_recovery(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.engines.postgres.adapter.STUCK_S", 1.0)
-    a, b, service = pair.a, pair.b, pair.service(pair.b)
+    a = pair.a
+    b = pair.b
+    service = pair.service(pair.b)
     with large_transaction(a.server):
         a.server.psql("CHECKPOINT")
         a.server.psql("INSERT INTO t VALUES (2)")
@@ -172,7 +176,9 @@ async def test_a_standby_that_waits_for_wal_comes_up_only_by_finishing_its_recov
 
 @pytest.mark.parametrize(("pair", "archive_mode"), [(VERSIONS[0], "off"), (VERSIONS[-1], "on")], indirect=["pair"])
 async def test_a_restore_stays_at_its_target_and_archives_beside_a_timeline_of_its_number(pair: Pair, archive_mode: str) -> None:
-    a, b, service = pair.a, pair.b, pair.service(pair.a)
+    a = pair.a
+    b = pair.b
+    service = pair.service(pair.a)
     settings = {"archive_mode": archive_mode, "archive_command": "false", "restore_command": f"cp {pair.archive}/%f %p"}
     restore = pair.stack.enter_context(new_server(major_version(a.server.bin_dir), settings=settings))
     restore.base_backup_from(a.server)
@@ -210,7 +216,8 @@ async def test_a_restore_stays_at_its_target_and_archives_beside_a_timeline_of_i
 
 
 async def test_an_unfinished_restore_is_refused_and_left_as_it_is(pair: Pair) -> None:
-    b, service = pair.b.server, pair.service(pair.b)
+    b = pair.b.server
+    service = pair.service(pair.b)
 
     async def is_refused(evidence: str) -> None:
         before = {path: path.stat().st_mtime_ns for path in b.data_dir.rglob("*")}
@@ -235,7 +242,8 @@ async def test_an_unfinished_restore_is_refused_and_left_as_it_is(pair: Pair) ->
 
 
 async def test_a_member_is_rebuilt_from_any_state(pair: Pair) -> None:
-    b, service = pair.b.server, pair.service(pair.b)
+    b = pair.b.server
+    service = pair.service(pair.b)
 
     def corrupt() -> None:
         b.kill()
@@ -265,7 +273,9 @@ async def test_a_member_is_rebuilt_from_any_state(pair: Pair) -> None:
 
 
 async def test_replace_deletes_only_for_a_usable_primary_and_a_copy_finishes_it(pair: Pair) -> None:
-    a, b, service = pair.a, pair.b, pair.service(pair.b)
+    a = pair.a
+    b = pair.b
+    service = pair.service(pair.b)
     disk = server_folder("q-pg-wal-")
     pair.stack.callback(shutil.rmtree, disk)
     b.server.psql("ALTER SYSTEM SET work_mem = '5MB'")
@@ -290,7 +300,8 @@ async def test_replace_deletes_only_for_a_usable_primary_and_a_copy_finishes_it(
 
 
 async def test_storage_predicts_a_refusal_and_the_rebuild_reports_progress(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    leader, service = pair.service(pair.a), pair.service(pair.b.with_settings(group="main"))
+    leader = pair.service(pair.a)
+    service = pair.service(pair.b.with_settings(group="main"))
     pair.b.server.stop()
     needed = int(pair.a.server.psql(rejoin.SIZE)) + rejoin.SPARE_BYTES
     real_usage = shutil.disk_usage
@@ -304,7 +315,8 @@ async def test_storage_predicts_a_refusal_and_the_rebuild_reports_progress(pair:
     monkeypatch.setattr(shutil, "disk_usage", usage)
     for each in (leader, service):
         await eventually_async(lambda each=each: storage(each))
-    source, own = await storage(leader), await storage(service)
+    source = await storage(leader)
+    own = await storage(service)
     assert source.data_bytes + source.reserve_bytes > own.free_bytes
     assert own.data_bytes == pytest.approx(needed - rejoin.SPARE_BYTES, abs=4 << 20)
     with pytest.raises(ActionError, match="`quorate reinit main b`"):

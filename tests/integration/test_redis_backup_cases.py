@@ -69,7 +69,8 @@ async def accepts_jobs(group: RedisGroup) -> bool:
 async def test_append_only(tmp_path: Path) -> None:
     """The keys survive a restore and a restart of all members, although loading takes longer than restart_timeout."""
     repositories = ResticRepositories(tmp_path)
-    keys, settings = repositories.keys() | {"restart_timeout": "2s"}, APPEND_ONLY | {"key-load-delay": "2000"}
+    keys = repositories.keys() | {"restart_timeout": "2s"}
+    settings = APPEND_ONLY | {"key-load-delay": "2000"}
     settings["loading-process-events-interval-bytes"] = "1024"
     async with running_redis_group(require_part("Redis"), tmp_path, settings, keys) as group:
         await quorate(group, "backup", "setup", "cache", "--node", "r1")
@@ -108,7 +109,8 @@ async def test_append_only(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("part", "settings"), [("Redis", APPEND_ONLY), ("Valkey", {})], ids=["Redis", "Valkey"])
 async def test_new_hosts(tmp_path: Path, part: str, settings: dict[str, str]) -> None:
-    repositories, (old, new) = ResticRepositories(tmp_path, 2), (tmp_path / "o", tmp_path / "n")
+    repositories = ResticRepositories(tmp_path, 2)
+    (old, new) = (tmp_path / "o", tmp_path / "n")
     old.mkdir()
     new.mkdir()
     async with running_redis_group(require_part(part), old, settings, repositories.keys()) as group:
@@ -219,7 +221,9 @@ async def test_an_empty_snapshot_then_a_failover(tmp_path: Path) -> None:
 async def test_a_snapshot_over_tls(tmp_path: Path) -> None:
     """The server requires a client certificate and an ACL user, and is a primary without replicas."""
     authority = trustme.CA()
-    own, ca, pem = authority.issue_cert("redis.example.test"), tmp_path / "ca.pem", tmp_path / "own.pem"
+    own = authority.issue_cert("redis.example.test")
+    ca = tmp_path / "ca.pem"
+    pem = tmp_path / "own.pem"
     authority.cert_pem.write_to_path(ca)
     own.private_key_and_cert_chain_pem.write_to_path(pem)
     settings = {"tls-ca-cert-file": str(ca), "tls-cert-file": str(pem), "tls-key-file": str(pem), "port": "0"}
@@ -314,7 +318,8 @@ async def test_copies_leave_production_alone(tmp_path_factory: pytest.TempPathFa
     async with running_redis_group(require_part("Redis"), tmp_path / "p", keys=repositories.keys()) as production:
         await quorate(production, "backup", "setup", "cache", "--node", "r1")
         await back_up(production, "first")
-        own, files = repositories.labels(), repositories.files()
+        own = repositories.labels()
+        files = repositories.files()
         async with created(hosts("c"), "first", "--copy") as copy:
             assert (await document(copy, "backup", "run", "cache", code=1))["outcome"] == "failed"
             await backup_check(copy, "unhealthy", [])
@@ -343,7 +348,8 @@ async def test_a_repository_of_the_first_release_and_new_addresses(tmp_path: Pat
     repositories.run("init")
     old = repositories.store_as_first_release(b"data", "2020-01-01 00:00:00")
     (tmp_path / "c").mkdir()
-    copy, files = RedisGroup(require_part("Redis"), tmp_path / "c", {}, repositories.keys()), repositories.files()
+    copy = RedisGroup(require_part("Redis"), tmp_path / "c", {}, repositories.keys())
+    files = repositories.files()
     assert "--copy" in await quorate(copy, "create", "cache", "--from-backup", "--copy", "--node", "r1", code=1)
     assert repositories.files() == files
 

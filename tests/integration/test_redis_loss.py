@@ -40,7 +40,8 @@ async def position(of: RedisAdapter) -> Position | None:
 
 
 async def test_a_replica_that_came_back_empty_is_on_none_of_the_groups_timelines(one: RedisMember, two: RedisMember) -> None:
-    leader, replica = service(one, two), service(two, one)
+    leader = service(one, two)
+    replica = service(two, one)
     await leader.start(one.guard)
     await leader.promote(None, (), one.guard)
     await replica.start(two.guard)
@@ -80,7 +81,8 @@ async def test_nobody_waits_for_a_copy_of_a_leader_that_is_gone(one: RedisMember
 async def test_a_copy_that_never_ends_is_told_with_the_setting_that_is_too_small(redis_binary: Path, two: RedisMember) -> None:
     """Redis begins it anew each second; in between it says that it is receiving."""
     with RedisMember(redis_binary, "n1", {"client-output-buffer-limit": "replica 100kb 100kb 1", "repl-backlog-size": "16kb"}) as one:
-        leader, replica = service(one, two), service(two, one)
+        leader = service(one, two)
+        replica = service(two, one)
         await leader.start(one.guard)
         await leader.promote(None, (), one.guard)
         await one.ask("EVAL", "for i = 1, 500 do redis.call('SET', i, i) end", 0)
@@ -322,7 +324,8 @@ async def test_a_lone_master_that_cannot_save_goes_on(one: RedisMember) -> None:
 
 
 async def replicating(one: RedisMember, two: RedisMember) -> tuple[RedisAdapter, RedisAdapter]:
-    leader, replica = service(one, two), service(two, one)
+    leader = service(one, two)
+    replica = service(two, one)
     await leader.start(one.guard)
     await leader.promote(None, (), one.guard)
     await one.ask("SET", "a", "1")

@@ -120,7 +120,8 @@ async def test_who_copies_it_and_is_no_member_is_told_and_not_counted(master: Re
 
 async def test_clients_that_take_all_connections_do_not_hide_it(master: RedisMember) -> None:
     configuration = parse(TEXT.format(port=master.port, folder=Path(master.folder)), "f", {})
-    service, late = redis_service(configuration, "cache", "r1"), redis_service(configuration, "cache", "r1")
+    service = redis_service(configuration, "cache", "r1")
+    late = redis_service(configuration, "cache", "r1")
     assert (await service.read(2.0)).state is ServiceState.PRIMARY
     await master.ask("CONFIG", "SET", "maxclients", 1)
     assert (await service.read(2.0)).state is ServiceState.PRIMARY

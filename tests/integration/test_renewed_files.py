@@ -31,7 +31,8 @@ defaults: {{every: 200ms, rise: 1, fall: 1}}
 async def shown_by_api(port: int) -> bytes:
     """The certificate that the agent shows to a new client."""
     anybody = ssl.create_default_context()
-    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
+    anybody.check_hostname = False
+    anybody.verify_mode = ssl.CERT_NONE
     try:
         _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=anybody)
     except ConnectionRefusedError:  # it does not listen yet

@@ -15,7 +15,8 @@ def postmaster(group: TestGroup, name: str) -> str:
 
 async def test_a_restart_of_the_leader_continues_without_its_command(postgres_bin: Path) -> None:
     async with running_group(ClusterOptions(bin_dir=postgres_bin, lease=PATIENT)) as group:
-        old, standby = group.leader, group.others[0]
+        old = group.leader
+        standby = group.others[0]
         before = postmaster(group, standby)
         code, said = await quorate(group, "restart", "main", standby, "--node", old)
         assert (code, said.splitlines()[-1]) == (0, f"done: the service on {standby} was restarted and is streaming again")

@@ -158,7 +158,8 @@ async def test_restores_across_failovers_survive_a_killed_agent_at_each_step(pos
     with Repositories() as repositories:
         repositories.options["repo1-retention-full"] = "9"
         async with backed_up_group(postgres_bin, repositories) as ready:
-            group, cluster = ready.group, ready.group.cluster
+            group = ready.group
+            cluster = ready.group.cluster
             await command(ready, "backup", "run", "main")
             await ready.write(group.leader, 1)
             first = await now(ready, group.leader)
@@ -205,7 +206,9 @@ async def test_restores_across_failovers_survive_a_killed_agent_at_each_step(pos
 async def test_restores_without_a_member_leave_it_its_data(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories) as ready:
-            leader, (standby, absent), cluster = ready.group.leader, ready.group.others, ready.group.cluster
+            leader = ready.group.leader
+            (standby, absent) = ready.group.others
+            cluster = ready.group.cluster
             await sql(ready, leader, "INSERT INTO t VALUES (1)")
             await all_have(ready, "1")
             await cluster.supervisor.stop(f"agent {absent}", signal.SIGKILL)

@@ -83,7 +83,8 @@ async def test_with_traefik_a_slow_version_is_rolled_back(tmp_path):
 async def test_without_enough_traffic_it_is_undecided_and_one_error_in_ten_is_no_rollback(tmp_path):
     async with shop_behind("haproxy", tmp_path, rollout={"steps": [50, 100], "hold": "1s", "patience": "25s"}) as shop:
         green = shop.sides["green"]
-        green.fault, green.every = "500", 10
+        green.fault = "500"
+        green.every = 10
         rollout = shop.spawn(shop.rollout())
         await shop.until_weights({"blue": 50, "green": 50})
         async with browser() as session:

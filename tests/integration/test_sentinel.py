@@ -141,7 +141,8 @@ async def played(
         await asyncio.to_thread(redis.start)
         names = [f"127.0.0.1:{sentinel.port}" for sentinel in redis.sentinels]
         configuration = parse(file.format(*(server.port for server in redis.servers), sentinels=names), "f.yaml", {})
-        wire, clock = Wire(), SystemClock()
+        wire = Wire()
+        clock = SystemClock()
         scene = Scene(redis, wire, {}, {})
         async with AsyncExitStack() as stack:
             for node in configuration.nodes:

@@ -89,7 +89,8 @@ class Site:
 
     def moved_after_s(self, cause: Callable[[], object]) -> float:
         """Bring a failover about, and wait until the address answers elsewhere; how long after the first word of that new place."""
-        before, began_s = len(self.noted("answers")), time.monotonic()
+        before = len(self.noted("answers"))
+        began_s = time.monotonic()
         cause()
         eventually(lambda: len(self.noted("answers")) > before, 30, "the address answers elsewhere")
         answered_s, _ = self.noted("answers")[before]

@@ -84,7 +84,8 @@ async def test_clients_that_all_wait_are_let_on(make: Make, nodes: Mapping[str, 
 
 
 async def test_a_running_transaction_is_waited_for(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    server, to = make("transaction"), leader(nodes, "pg2")
+    server = make("transaction")
+    to = leader(nodes, "pg2")
     with server.connect() as client, server.connect() as other:
         client.execute("BEGIN")
         assert port_behind(client) == nodes["pg1"].port
@@ -107,7 +108,8 @@ async def test_a_running_transaction_is_waited_for(make: Make, nodes: Mapping[st
 async def test_clients_of_a_host_that_is_gone_without_a_word_are_cut_off(
     make: Make, nodes: Mapping[str, PostgresServer], mode: str
 ) -> None:
-    server, to = make(mode), leader(nodes, "pg2")
+    server = make(mode)
+    to = leader(nodes, "pg2")
     with server.connect() as client:
         client.execute("BEGIN")
         client.execute("SELECT 1")
@@ -148,7 +150,8 @@ async def test_connections_that_were_renewed_by_hand_are_none_with_an_old_leader
 
 
 async def test_a_host_may_have_a_name(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    server, to = make("transaction"), leader(nodes, "pg2", "localhost")
+    server = make("transaction")
+    to = leader(nodes, "pg2", "localhost")
     for node, each in nodes.items():
         text = f"%include {server.directory}/base.ini\n[databases]\n{DATABASE} = host=localhost port={each.port} dbname=postgres\n"
         Path(server.prepared.replace("{node}", node)).write_text(text, encoding="utf-8")

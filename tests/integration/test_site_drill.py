@@ -57,7 +57,8 @@ async def test_all_groups_move_there_and_back_and_lose_nothing(postgres_bin: Pat
             for first in jobs:  # on a busy machine a guard can fail in the warm-up, which changes nothing
                 job = first if first["outcome"] != "refused" else await eventually_async(lambda: repeat(first["subject"]), 3 * PATIENCE_S)  # noqa: B023
                 assert job["outcome"] == "succeeded", job
-                results, visit = job["results"], job["results"]["visit"]
+                results = job["results"]
+                visit = job["results"]["visit"]
                 assert (visit["home_site"], visit["site"], visit["leader"]) == ("east", "west", "pg3")
                 assert {results["old_leader"], results["new_leader"]} <= {*SITES["east"]}
                 assert (results["lost"], results["rpo_s"], results["acknowledged"] > 0) == (0, 0, True)

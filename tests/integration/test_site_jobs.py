@@ -76,7 +76,8 @@ async def test_a_schedule_runs_only_in_the_active_site(postgres_bin: Path) -> No
         assert max(east) < min(west)
 
         async def knows_both_sites(node: str) -> bool:
-            listing, document = await ask(sites, node, "jobs?limit=50"), await client.ask_status(sites.cluster.api[node])
+            listing = await ask(sites, node, "jobs?limit=50")
+            document = await client.ask_status(sites.cluster.api[node])
             is_listed = {in_east, in_west} <= {job["identity"] for job in listing.get("reports", ())}
             return is_listed and document is not None and [each.node for each in document.backups] == ["pg3"]
 

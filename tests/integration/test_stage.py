@@ -92,7 +92,8 @@ def elsewhere() -> Iterator[Path]:
 
 
 async def test_a_restore_has_the_newest_rows_despite_a_skipped_and_a_foreign_timeline(scene: Scene) -> None:
-    node, server = scene.node, scene.node.server
+    node = scene.node
+    server = scene.node.server
     await scene.back_up()
     await scene.insert(1)
     await node.do(Stop(node.instance, node.session))
@@ -140,7 +141,8 @@ async def test_a_stage_stays_in_its_directory(scene: Scene, elsewhere: Path) -> 
         paths = (*elsewhere.rglob("*"), *scene.repositories.path().rglob("*"))
         return {path: path.stat().st_mtime_ns for path in paths}
 
-    before, source = written(), await find_source(scene.stanza, Search(timeline=scene.history))
+    before = written()
+    source = await find_source(scene.stanza, Search(timeline=scene.history))
     scene.stage = Stage(scene.stanza, scene.stage.directory.with_name(f"a name that's too long for a socket {'.' * 80}"))
     try:
         replayed = await scene.stage.restore(source, Target(restore_point="here"))
@@ -161,7 +163,8 @@ async def test_a_stage_stays_in_its_directory(scene: Scene, elsewhere: Path) -> 
 
 @pytest.mark.parametrize("linked", ["data", "data/pg_wal"])
 async def test_an_installation_keeps_the_replaced_data_on_any_file_system(scene: Scene, elsewhere: Path, linked: str, monkeypatch) -> None:
-    node, server = scene.node, scene.node.server
+    node = scene.node
+    server = scene.node.server
     await scene.back_up()
     await scene.insert(1)
     target_wall_s = scene.now()

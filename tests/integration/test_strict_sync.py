@@ -34,7 +34,8 @@ async def replica_probe(group: TestGroup, name: str) -> int:
 async def test_commits_need_a_standby_until_the_setting_is_changed(postgres_bin: Path) -> None:
     async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"sync_timeout": "never"})) as group:
         servers = group.cluster.servers
-        primary, dead = servers[group.leader], await sync_standby(group)
+        primary = servers[group.leader]
+        dead = await sync_standby(group)
         receiver = int(servers[dead].psql("SELECT pid FROM pg_stat_wal_receiver"))
         freeze(receiver)
         try:

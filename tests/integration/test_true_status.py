@@ -97,7 +97,8 @@ async def test_redis_may_load_for_longer_than_start_timeout(redis_binary: Path) 
         await one.ask("EVAL", "for n = 1, 600 do redis.call('SET', n, string.rep('x', 1024)) end", 0)
         await one.ask("SAVE")
         one.kill()
-        service, action = RedisAdapter(one.instance, {}, {}, 1.0), redis_lifecycle.Start(one.instance)
+        service = RedisAdapter(one.instance, {}, {}, 1.0)
+        action = redis_lifecycle.Start(one.instance)
         starting = asyncio.ensure_future(action.apply(one.guard))
         await seen_when(service, lambda seen: "loading" in seen.error)
         hurry(action, 3.0)  # loading takes at least 6 s
@@ -159,7 +160,8 @@ async def test_only_a_server_wide_read_only_default_refuses_writes(pair: Pair) -
 
 
 async def test_blocked_replay_is_reported_as_lag_and_as_the_cause_of_hanging_commits(pair: Pair) -> None:
-    primary, standby = pair.a.server, pair.b.server
+    primary = pair.a.server
+    standby = pair.b.server
     primary.psql("ALTER SYSTEM SET synchronous_standby_names = '*'")
     primary.psql("SELECT pg_reload_conf()")
     await eventually_async(lambda: primary.psql("SELECT sync_state FROM pg_stat_replication") == "sync")

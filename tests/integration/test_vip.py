@@ -18,7 +18,8 @@ from tests.polling import eventually
 pytestmark = pytest.mark.slow
 
 PROGRAM = Path(__file__).parent / "agents" / "vip_hand.py"
-FOUR, SIX = "192.0.2.100/24", "2001:db8::64/64"
+FOUR = "192.0.2.100/24"
+SIX = "2001:db8::64/64"
 BOTH = pytest.mark.parametrize("vip", [FOUR, SIX], ids=["ipv4", "ipv6"])
 KNOCK = """
 import socket, sys

@@ -24,9 +24,12 @@ from tests.unit.actions.netns import MOVE
 
 pytestmark = pytest.mark.slow
 
-HELD, KEPT, OWN = ("192.0.2.100", "2001:db8::64"), "192.0.2.101", "192.0.2.102"
+HELD = ("192.0.2.100", "2001:db8::64")
+KEPT = "192.0.2.101"
+OWN = "192.0.2.102"
 OURS = {*HELD, KEPT, OWN}
-BEHIND, GATEWAY = "198.51.100.0/24", "192.0.2.50"
+BEHIND = "198.51.100.0/24"
+GATEWAY = "192.0.2.50"
 
 
 class Site:
@@ -75,7 +78,8 @@ class Site:
         return [sys.executable, "-m", "agent", *words, "--config", str(self.network.folder / "quorate.yaml"), "--node", name]
 
     def start(self, name: str, keepalived: Path) -> None:
-        host, folder = self.hosts[name], self.network.folder
+        host = self.hosts[name]
+        folder = self.network.folder
         host.run(["mount", "-t", "tmpfs", "none", "/run"])
         host.run(["mkdir", "/run/quorate"])
         text = (ROOT / "docs" / "routing.md").read_text(encoding="utf-8")
@@ -121,7 +125,8 @@ def running() -> Iterator[Site]:
     missing = why_impossible()
     if missing is not None:
         left_out(f"{missing}: a VIP of each mode", "run the tests as root with iproute2 and nftables")
-    keepalived, consul = require_part("keepalived"), require_part("Consul")
+    keepalived = require_part("keepalived")
+    consul = require_part("Consul")
     with Network() as network:
         made = Site(network)
         made.write_configuration()
@@ -138,7 +143,8 @@ def running() -> Iterator[Site]:
 def test_every_vip_is_where_the_leader_is_and_nowhere_else() -> None:
     with running() as site:
         leader = eventually(site.leader, 90, "all that follows the leader is on one host")
-        here, there = site.hosts[leader], site.hosts[site.other(leader)]
+        here = site.hosts[leader]
+        there = site.hosts[site.other(leader)]
         assert "db" in here.run(["ip", "-4", "addr", "show", "to", HELD[0]]).stdout.split()
         for address in (HELD[0], OWN):
             here.run(["ip", "addr", "del", f"{address}/24", "dev", site.interface])

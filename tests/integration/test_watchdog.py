@@ -172,7 +172,8 @@ async def test_a_primary_started_by_hand_is_killed_and_a_sealed_one_is_not(clien
 
 
 async def test_a_standby_without_a_deadline_lives_through_every_start(client: WatchdogClient, make_postgres: MakePostgres) -> None:
-    primary, standby = make_postgres(), make_postgres()
+    primary = make_postgres()
+    standby = make_postgres()
     await asyncio.to_thread(primary.initdb)
     await start(primary)
     await asyncio.to_thread(standby.base_backup_from, primary)

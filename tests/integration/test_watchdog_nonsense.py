@@ -82,7 +82,8 @@ def test_nonsense_neither_moves_nor_ends_a_deadline(tmp_path: Path) -> None:
         acknowledged = running.arm(4.0)
         assert isinstance(acknowledged, protocol.Acknowledged)
         deadline = acknowledged.boot_ns / NANOSECONDS
-        service, other = stack.enter_context(sleeper(data)), stack.enter_context(sleeper(bystander))
+        service = stack.enter_context(sleeper(data))
+        other = stack.enter_context(sleeper(bystander))
         in_production(data, service.pid)
         said = 0
         while said < MOST and time.clock_gettime(time.CLOCK_BOOTTIME) < deadline - 1:

@@ -123,7 +123,8 @@ async def fewest_wakings(pid: int) -> float:
     """
     fewest = float("inf")
     for _ in range(ROUNDS):
-        before, began_s = status_of(pid)["voluntary_ctxt_switches"], time.monotonic()
+        before = status_of(pid)["voluntary_ctxt_switches"]
+        began_s = time.monotonic()
         await asyncio.sleep(EVERY_S)
         fewest = min(fewest, (status_of(pid)["voluntary_ctxt_switches"] - before) / (time.monotonic() - began_s))
         if fewest < WAKINGS_A_SECOND:

@@ -24,7 +24,11 @@ from tests.lab import fences, running, scenario, soak
 from tests.lab.network import LabFailed
 from tests.lab.priority import share_of_the_processor
 
-EX_OK, EX_FAILED, EX_USAGE, EX_LAB, EX_INTERRUPTED = 0, 1, 64, 70, 130
+EX_OK = 0
+EX_FAILED = 1
+EX_USAGE = 64
+EX_LAB = 70
+EX_INTERRUPTED = 130
 
 
 class _Parser(argparse.ArgumentParser):

@@ -24,7 +24,10 @@ class Alerting:
     """`targets`: the agents' addresses with their ports."""
 
     def __init__(self, host: Host, folder: Path, observer: Observer, targets: Sequence[str]) -> None:
-        self._host, self._folder, self._observer, self._targets = host, folder, observer, targets
+        self._host = host
+        self._folder = folder
+        self._observer = observer
+        self._targets = targets
         self._over = threading.Event()
         self._thread = threading.Thread(target=self._listen, daemon=True, name="hears Prometheus")
         self.fired: dict[str, int] = {}

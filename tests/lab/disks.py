@@ -12,7 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 
 CLONE_NEWNS = 0x00020000
-MS_REC, MS_PRIVATE = 0x4000, 1 << 18
+MS_REC = 0x4000
+MS_PRIVATE = 1 << 18
 MNT_DETACH = 2
 BALLAST = ".ballast"
 CHUNK = 1 << 20

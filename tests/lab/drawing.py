@@ -96,7 +96,8 @@ def _partition(chance: random.Random) -> list[Written]:
 
 
 def _one_way(chance: random.Random) -> list[Written]:
-    one, others = chance.choice(MEMBER), chance.choice((("h1", "h2", "h3"), "all"))
+    one = chance.choice(MEMBER)
+    others = chance.choice((("h1", "h2", "h3"), "all"))
     source, target = chance.choice(((one, others), (others, one)))
     return [{"fault": Fault.ONE_WAY, "from": source, "to": target}]
 

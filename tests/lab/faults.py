@@ -190,7 +190,8 @@ def _is_plugged(lab: Lab, name: str) -> bool:
 
 
 def _one_way(lab: Lab, step: Step) -> str:
-    sources, targets = lab.select(step.from_), lab.select(step.to)
+    sources = lab.select(step.from_)
+    targets = lab.select(step.to)
     lab.network.one_way([name for name in sources if _is_plugged(lab, name)], [name for name in targets if _is_plugged(lab, name)])
     return f"nothing passes from {', '.join(sources)} to {', '.join(targets)}"
 

@@ -225,7 +225,8 @@ class LabHost:
     def fill_disk(self, disk: Disk) -> int:
         """Not a byte is left on it, as the host itself sees it; how many there were."""
         place = place_of(self.folder, disk)
-        taken, left = 0, ""
+        taken = 0
+        left = ""
         for _ in range(FILLS):  # what the service frees in between is free again
             taken += disks.fill(place)
             left = self.host.run(["stat", "-f", "-c", "%a", str(place)]).stdout.strip()

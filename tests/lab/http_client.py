@@ -46,7 +46,8 @@ class Visitor:
 
     def run(self) -> None:
         """At fixed times, until the input ends."""
-        number, next_ns = 0, now_ns()
+        number = 0
+        next_ns = now_ns()
         while not select.select([0], [], [], max(0.0, (next_ns - now_ns()) / 1e9))[0]:
             sent_ns = now_ns()
             if (late_ns := sent_ns - next_ns) > LATE_NS:

@@ -22,7 +22,9 @@ import time
 from dataclasses import dataclass, field
 
 RESTART_PAUSE_S = 0.1
-MS_BIND, MS_REC, MS_PRIVATE = 0x1000, 0x4000, 1 << 18
+MS_BIND = 0x1000
+MS_REC = 0x4000
+MS_PRIVATE = 1 << 18
 NEW_NAMESPACES = 0x40000000 | 0x20000000 | 0x08000000 | 0x04000000 | 0x00020000
 """Network, processes, IPC, host name, mounts."""
 LIBC = ctypes.CDLL(None, use_errno=True)
@@ -102,7 +104,8 @@ class Init:
         unit = self.units.get(name)
         if unit is None:
             return
-        unit.wanted, unit.due_s = False, None
+        unit.wanted = False
+        unit.due_s = None
         self._signal(name, signal.SIGCONT)
         self._signal(name, number)
 

@@ -96,7 +96,8 @@ class Lab:
         """What began when, by its name."""
         self._began_s = time.monotonic()
         cgroups.sweep()
-        self._in_memory, self._untimed = in_memory, untimed
+        self._in_memory = in_memory
+        self._untimed = untimed
         if scenario.small_disks or in_memory:
             disks.own_mounts()
         self.network = Network(self._heard)
@@ -327,9 +328,11 @@ class Lab:
         try:
             command = ["env", *words, "bash", "-euo", "pipefail", "-c", f"source {shlex.quote(str(FUNCTIONS))}\n{script}"]
             done = host.host.run(command, self.patience_s(SCRIPT_S))
-            said, code = (done.stdout + done.stderr).strip(), done.returncode
+            said = (done.stdout + done.stderr).strip()
+            code = done.returncode
         except subprocess.TimeoutExpired:
-            said, code = f"not done within {self.patience_s(SCRIPT_S):g} s", 1
+            said = f"not done within {self.patience_s(SCRIPT_S):g} s"
+            code = 1
         shown = " ".join(script.split())
         self.note(f"{host.name}$ {shown[:SHOWN_CHARACTERS]}: exit {code}{': ' if said else ''}{said}")
         if code:

@@ -157,7 +157,8 @@ def lost(ledger: Iterable[Acknowledged], present: frozenset[int]) -> list[int]:
 
 def lost_by_phase(ledger: Sequence[Acknowledged], present: frozenset[int], phases: Sequence[tuple[str, int]]) -> dict[str, int]:
     """A lost row was written before the fault that lost it, so it counts for the phase in which the next surviving row was written."""
-    counts, beginnings = {name: 0 for name, _ in phases}, [began_ns for _, began_ns in phases]
+    counts = {name: 0 for name, _ in phases}
+    beginnings = [began_ns for _, began_ns in phases]
     phase = len(phases) - 1
     for row in reversed(ledger if phases else ()):
         if row.identity in present:
@@ -185,7 +186,8 @@ def _overlaps(samples: Samples) -> list[tuple[int, int]]:
 
 def blind_s(samples: Samples) -> float:
     """Seconds in which a round was due that began too late. Several samplers of one process that were late together were so once."""
-    total_ns, seen_ns = 0, 0
+    total_ns = 0
+    seen_ns = 0
     for by_ns, at_ns in sorted(samples.late, key=lambda late: late[1]):
         if by_ns > LATE_NS:
             total_ns += at_ns - max(at_ns - by_ns, seen_ns)
@@ -265,14 +267,16 @@ def leader_changes(history: Sequence[Holder]) -> int:
 
 def longest_without_s(changes: Sequence[tuple[int, bool]], from_ns: int, end_ns: int) -> float:
     """The longest time between the two in which something was not so. `changes`: when it became so or not so, in order."""
-    worst_ns, since = 0, from_ns if not _was(changes, from_ns) else None
+    worst_ns = 0
+    since = from_ns if not _was(changes, from_ns) else None
     for at_ns, is_so in changes:
         if not from_ns < at_ns <= end_ns:
             continue
         if not is_so and since is None:
             since = at_ns
         elif is_so and since is not None:
-            worst_ns, since = max(worst_ns, at_ns - since), None
+            worst_ns = max(worst_ns, at_ns - since)
+            since = None
     if since is not None:
         worst_ns = max(worst_ns, end_ns - since)
     return worst_ns / 1e9

@@ -17,7 +17,8 @@ MEMORY_BYTES = 1 << 30
 """Of a host whose memory runs short: Consul, Postgres, agent and watchdog with their interpreters take about 0.3 GB of it."""
 LONGEST_S = 1800
 """A hog ends by itself."""
-CPU_UNIT, MEMORY_UNIT = "cpu_hog", "memory_hog"
+CPU_UNIT = "cpu_hog"
+MEMORY_UNIT = "memory_hog"
 STOPS = 3
 
 

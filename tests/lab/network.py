@@ -291,7 +291,8 @@ class Network:
                 self._bridge.ip(f"tuntap add dev {tap} mode tap", f"link set {tap} txqueuelen {TAP_QUEUE_FRAMES}")
                 self._add_isolated_port(tap, bridge)
             command = [sys.executable, "-m", "tests.lab.relay", *taps, str(round_trip_s)]
-            log, environment = str(self.folder / "relay.log"), {"PYTHONPATH": str(ROOT)}
+            log = str(self.folder / "relay.log")
+            environment = {"PYTHONPATH": str(ROOT)}
             self._bridge.order(do="keep", name="|".join(pair), command=command, log=log, environment=environment, restart=True)
 
     def add(self, name: str, number: int, site: str | None = None) -> Host:
@@ -333,7 +334,8 @@ class Network:
 
     def partition(self, a: Iterable[str], b: Iterable[str]) -> None:
         """From now on not a packet passes between a host of `a` and one of `b`. Adds to earlier cuts."""
-        a, b = list(a), list(b)
+        a = list(a)
+        b = list(b)
         self._cuts |= {pair for x in self._known(a) for y in self._known(b) if x != y for pair in ((x, y), (y, x))}
         self._load_cuts()
 
@@ -379,7 +381,8 @@ class Network:
         """End everything and remove the folder. May be called again."""
         for host in self.hosts.values():
             if host.is_up:
-                space, host._space = host.space, None
+                space = host.space
+                host._space = None
                 space.end()
         if hasattr(self, "_bridge"):
             self._bridge.end()

@@ -31,7 +31,8 @@ from urllib.parse import urlsplit
 LOOK_S = 0.1
 PROBE_S = 0.05
 TIMEOUT_S = 0.3
-SENTINEL_PORT, SENTINEL_MASTER = 26379, "mymaster"
+SENTINEL_PORT = 26379
+SENTINEL_MASTER = "mymaster"
 SENTINEL_LOOK_S = 0.01
 LEASE_PATH = "/v1/kv/quorate/main/lease?stale"
 LEADER_PATH = "/v1/status/leader"
@@ -131,7 +132,8 @@ class SentinelWatch:
             lines = [answer.readline().rstrip() for _ in range(2 * int(answer.readline()[1:]))]
         words = lines[1::2]  # each has its length before it
         said = dict(zip(words[::2], words[1::2], strict=False))
-        epoch, leader = int(said["config-epoch"]), said["ip"]
+        epoch = int(said["config-epoch"])
+        leader = said["ip"]
         newest = max((each for each, _ in self._named), default=0)
         if epoch >= newest and (epoch, leader) not in self._named:  # during a failover some have its epoch and the old address
             self._named.add((epoch, leader))

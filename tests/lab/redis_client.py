@@ -61,9 +61,12 @@ class Client:
 
     async def write(self) -> None:
         """One attempt after the other, each `every_s` at most."""
-        lines, place, identity = [Line(target) for target in self._plan.targets], 0, 0
+        lines = [Line(target) for target in self._plan.targets]
+        place = 0
+        identity = 0
         while lines:
-            identity, began_ns = identity + 1, now_ns()
+            identity = identity + 1
+            began_ns = now_ns()
             try:
                 session = await lines[place].session()
                 sent_ns = now_ns()
@@ -97,7 +100,9 @@ class Client:
 
     async def sample(self, name: str, target: str) -> None:
         """Ask one member at fixed times whether it takes a write."""
-        line, takes, next_ns = Line(target), False, now_ns()
+        line = Line(target)
+        takes = False
+        next_ns = now_ns()
         while True:
             if (late_ns := now_ns() - next_ns) > LATE_NS and name == self._first:  # one loop: when it is late, it is so for all of them
                 self._files["samples"].write(f"late {late_ns} {now_ns()}\n")

@@ -16,7 +16,9 @@ from collections import deque
 
 from tests.lab.priority import be_punctual
 
-TUNSETIFF, IFF_TAP, IFF_NO_PI = 0x400454CA, 0x0002, 0x1000
+TUNSETIFF = 0x400454CA
+IFF_TAP = 0x0002
+IFF_NO_PI = 0x1000
 FRAME_BYTES = 2048
 MAX_FRAMES = 20_000
 """In transit at one time. Further frames are dropped, as by a congested router."""

@@ -22,7 +22,8 @@ from tests.lab.telling import told_outage_s
 from tests.lab.watching import Said
 from tests.lab.wire import now_ns
 
-BLIND_S_MAX, BLIND_SHARE = 1.0, 0.05
+BLIND_S_MAX = 1.0
+BLIND_SHARE = 0.05
 """Blind for longer than this, and than this share of the run, the sampler may have missed something."""
 READ_BACK_TIMEOUT_S = 30.0
 WATCH_S = 0.25
@@ -133,7 +134,8 @@ def _do_steps(lab: Lab, zero_ns: int) -> tuple[int | None, list[str]]:
     first_ns: int | None = None
     missed: list[str] = []
     running: list[threading.Thread] = []
-    leader, since_ns = lab.leader(), zero_ns
+    leader = lab.leader()
+    since_ns = zero_ns
     for step in lab.scenario.ordered_steps:
         _sleep_until(lab, max(zero_ns + int(step.at * 1e9), since_ns + int(step.wait * 1e9)))
         if step.after is not None and not _comes(lab, _has_come(lab, step.after, leader, since_ns), _patience_s(lab, step.after)):
@@ -203,7 +205,8 @@ def _read_back(lab: Lab, outcome: Outcome, zero_ns: int, first_ns: int, missed: 
     lab.note("the end: the client stops")
     for client in lab.clients:
         client.stop()
-    ledger, samples = lab.client.ledger(), lab.client.samples()
+    ledger = lab.client.ledger()
+    samples = lab.client.samples()
     closed_ns = measures.closed_ns(ledger, end_ns, now_ns())
     outcome.outage_s = round(measures.outage_s(ledger, first_ns, closed_ns), 3)
     outcome.outages_s = measures.outages_s(ledger, lab.phases, closed_ns)
@@ -246,7 +249,8 @@ def _read_back(lab: Lab, outcome: Outcome, zero_ns: int, first_ns: int, missed: 
 
 
 def _read_other_group(lab: Lab, group: RunningGroup, end_ns: int) -> GroupOutcome:
-    ledger, samples = group.client.ledger(), group.samples()
+    ledger = group.client.ledger()
+    samples = group.samples()
     rows = frozenset(row.identity for row in ledger) if group.given.engine == "service" else group.rows(READ_BACK_TIMEOUT_S)
     return GroupOutcome(
         measures.outages_s(ledger, lab.phases, end_ns),
@@ -364,7 +368,8 @@ def _judge_drills(off_s_max: float, outcome: Outcome) -> Iterator[str]:
 def _judge_the_rest(expect: Expect, outcome: Outcome) -> Iterator[str]:
     """What must happen: that it did not is None or too little."""
     for what in ("fenced_after_s", "new_primary_after_s", "vip_lag_s", "dns_lag_s", "notified_after_s"):
-        value, limit = getattr(outcome, what), getattr(expect, f"{what}_max")
+        value = getattr(outcome, what)
+        limit = getattr(expect, f"{what}_max")
         if limit is not None and (value is None or value > limit):
             yield f"{what}: {value}, at most {limit:g} expected"
     for what, least in (("outage_s", expect.outage_s_min), ("crashes", expect.crashes_min)):
@@ -377,7 +382,8 @@ def _judge_the_rest(expect: Expect, outcome: Outcome) -> Iterator[str]:
     if expect.critical_alerts is not None and set(expect.critical_alerts) != set(outcome.alerts):
         yield f"alerts: {outcome.alerts}, {list(expect.critical_alerts)} expected"
     for what in ("leader_changes", "all_streaming", "consul_elections", "failsafe_periods"):
-        value, wanted = getattr(outcome, what), getattr(expect, what)
+        value = getattr(outcome, what)
+        wanted = getattr(expect, what)
         if wanted is not None and value != wanted:
             yield f"{what}: {value}, {wanted} expected"
 

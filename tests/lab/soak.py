@@ -100,7 +100,9 @@ class Soak:
             self._last = drawn
 
     def _round(self, drawn: Round) -> None:
-        lab, began_ns, mark = self._lab, now_ns(), self._lab.client.mark()
+        lab = self._lab
+        began_ns = now_ns()
+        mark = self._lab.client.mark()
         lab.note(f"round {drawn.number}: {drawn.name}; healed after {drawn.hold_s:g} s")
         for step in drawn.steps:
             _sleep_until(lab, began_ns + int(step.at * 1e9))
@@ -128,7 +130,8 @@ class Soak:
 
     def _recover(self, healed_ns: int) -> None:
         """Until the group is whole, in sync, and takes writes. Raises _NotRecovered."""
-        lab, deadline_ns = self._lab, healed_ns + int(RECOVERY_S * 1e9)
+        lab = self._lab
+        deadline_ns = healed_ns + int(RECOVERY_S * 1e9)
         while now_ns() < deadline_ns:
             lab.client.check()
             if lab.is_whole_again(healed_ns):
@@ -141,7 +144,8 @@ class Soak:
         raise _NotRecovered(f"the group is not whole {RECOVERY_S:g} s after all was healed")
 
     def _judge(self, drawn: Round, began_ns: int, mark: int) -> None:
-        lab, report = self._lab, self._report
+        lab = self._lab
+        report = self._report
         overlap_s = measures.overlap_s(lab.client.samples(mark))
         ledger = lab.client.ledger()
         lost = self._lost_of(ledger)
@@ -174,7 +178,8 @@ class Soak:
         return lost_of(self._lab, ledger, READ_BACK_S)
 
     def _sum_up(self) -> None:
-        lab, report = self._lab, self._report
+        lab = self._lab
+        report = self._report
         report.seconds = round((now_ns() - self._began_ns) / 1e9, 1)
         report.faults = dict(sorted(self._kinds.items()))
         report.not_done = dict(sorted(self._not_done.items()))

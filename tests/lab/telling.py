@@ -28,7 +28,10 @@ class Telling:
     """Asks every agent for its status, again and again. `urls`: by host."""
 
     def __init__(self, observer: Observer, urls: Mapping[str, str], token_file: Path, group: str) -> None:
-        self._observer, self._urls, self._token_file, self._group = observer, urls, token_file, group
+        self._observer = observer
+        self._urls = urls
+        self._token_file = token_file
+        self._group = group
         self._over = threading.Event()
         self._threads = [threading.Thread(target=self._listen, args=(url,), daemon=True) for url in urls.values()]
         self.told: list[Told] = []
@@ -64,7 +67,8 @@ class Telling:
 def told_outage_s(told: Iterable[Told], from_ns: int, end_ns: int) -> float:
     """The longest time after `from_ns` for which nobody took writes, by what the agents said of it while it lasted."""
     said = sorted((each for each in told if from_ns < each.at_ns <= end_ns), key=lambda each: each.at_ns)
-    back_ns, longest_ns = end_ns, 0
+    back_ns = end_ns
+    longest_ns = 0
     for each in reversed(said):
         if each.is_taken:
             back_ns = each.at_ns

@@ -137,7 +137,8 @@ def test_a_commit_that_waits_for_nobody_is_an_outage(tmp_path: Path, postgres_bi
 
 def test_a_second_writer_made_on_purpose_is_an_overlap(tmp_path: Path, postgres_bin: Path) -> None:
     with ExitStack() as stack:
-        one, other = stack.enter_context(stand_alone(postgres_bin)), stack.enter_context(stand_alone(postgres_bin))
+        one = stack.enter_context(stand_alone(postgres_bin))
+        other = stack.enter_context(stand_alone(postgres_bin))
         running = stack.enter_context(client(tmp_path, Plan(str(tmp_path), members={"one": local(one), "other": local(other)})))
         eventually(lambda: measures.overlap_s(running.samples()) > 0.3, 10, "two primaries for 0.3 s")
         one.kill()

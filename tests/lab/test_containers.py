@@ -110,7 +110,8 @@ def test_each_part_of_the_stack_may_end(docker: DockerHost, compose: Client) -> 
     compose.wait_until_whole("quorate-quorate1-1")
     for service in ("quorate", "pg"):
         docker.shell(f"docker compose stop {service}{leader[-1]}")
-        before, leader = leader, compose.write(not_on=leader)
+        before = leader
+        leader = compose.write(not_on=leader)
         last_entry = f"docker compose exec -T quorate{leader[-1]} quorate history pg-main | tail -n 1"
         until(docker, f"{last_entry} | grep -E 'on pg{before[-1]}|pg{before[-1]} released'")
         docker.shell("docker compose up -d")

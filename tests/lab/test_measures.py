@@ -160,7 +160,8 @@ def test_the_longest_time_without() -> None:
 
 
 def test_a_lost_row_counts_for_the_phase_in_which_writes_resumed() -> None:
-    ledger, phases = rows(1, 2, 3, 15, 21, 22, 31), [("site lost", 4 * S), ("failback", 20 * S), ("end", 30 * S)]
+    ledger = rows(1, 2, 3, 15, 21, 22, 31)
+    phases = [("site lost", 4 * S), ("failback", 20 * S), ("end", 30 * S)]
     assert measures.lost_by_phase(ledger, frozenset({0, 3, 4, 5}), phases) == {"site lost": 2, "failback": 0, "end": 1}
     assert measures.lost_by_phase(ledger, frozenset(), []) == {}
 

@@ -60,7 +60,8 @@ def cpu_s(host: Host) -> float:
 
 
 def test_a_frozen_host_stands_still_goes_on_and_can_be_killed(host: Host, tmp_path: Path) -> None:
-    misery, log = Misery(host), tmp_path / "log"
+    misery = Misery(host)
+    log = tmp_path / "log"
     host.keep("counter", [sys.executable, "-c", COUNT], log)
     eventually(lambda: log.exists() and len(log.read_text().splitlines()) > 5, 5, "it counts")
     misery.freeze()

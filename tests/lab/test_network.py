@@ -68,7 +68,8 @@ def reaches(source: Host, address: str) -> bool:
 
 
 def test_hosts_reach_one_another_by_both_families(network: Network) -> None:
-    h1, h2 = network.hosts["h1"], network.hosts["h2"]
+    h1 = network.hosts["h1"]
+    h2 = network.hosts["h2"]
     serve(h2, network.folder)
     eventually(lambda: reaches(h1, "192.0.2.12"), 5, "IPv4")
     eventually(lambda: reaches(h1, "2001:db8::12"))
@@ -186,7 +187,8 @@ def test_loss_takes_its_share_in_both_directions_of_that_host_alone(network: Net
 
 
 def test_a_link_that_is_down_is_like_a_cable_pulled(network: Network) -> None:
-    h1, h2 = network.hosts["h1"], network.hosts["h2"]
+    h1 = network.hosts["h1"]
+    h2 = network.hosts["h2"]
     serve(h2, network.folder)
     eventually(lambda: reaches(h1, h2.address), 5, "before")
     network.link("h2", up=False)
@@ -198,7 +200,8 @@ def test_a_link_that_is_down_is_like_a_cable_pulled(network: Network) -> None:
 
 
 def test_a_crashed_host_is_silent_and_comes_back_as_another_boot(network: Network) -> None:
-    h1, h2 = network.hosts["h1"], network.hosts["h2"]
+    h1 = network.hosts["h1"]
+    h2 = network.hosts["h2"]
     serve(h2, network.folder)
     eventually(lambda: reaches(h1, h2.address), 5, "before")
     pids = h2.processes()

@@ -47,7 +47,8 @@ async def test_with_wait_only_what_a_replica_has_is_acknowledged(tmp_path: Path)
     with RedisMember(binary, "n1") as one, RedisMember(binary, "n2") as two:
         target = await master(one)
         with client(Plan(str(tmp_path), [target], wait_for=1)):
-            notes, ledger = tmp_path / "notes", tmp_path / "ledger"
+            notes = tmp_path / "notes"
+            ledger = tmp_path / "ledger"
             eventually(lambda: notes.exists() and "no replica has it in time" in notes.read_text(), 10)
             assert ledger.read_text() == ""
             await two.do(Start(two.instance))

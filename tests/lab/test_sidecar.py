@@ -28,7 +28,8 @@ def runs(host: Host, command: str) -> bool:
 def host() -> Iterator[Host]:
     """`./sh` stands in for the shell of the database's container."""
     with Network() as network:
-        host, log = network.add("pod", 11), network.folder / "log"
+        host = network.add("pod", 11)
+        log = network.folder / "log"
         scripts = shutil.copytree(ROOT / "config/container", network.folder / "scripts")
         mount = f"chmod -R a+rX {scripts} && mount -t tmpfs none /run && ln -s {scripts}/quorate-call /run/sh"
         assert host.run(["sh", "-c", mount]).returncode == 0

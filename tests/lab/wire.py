@@ -50,7 +50,9 @@ class Wire:
 
     def ask(self, conninfo: str, sql: str) -> None:
         """Begin a question: connect first if there is no connection. 200 ms to connect, 200 ms for the statement."""
-        self.answer, self.failure, self._warned = None, "", ""
+        self.answer = None
+        self.failure = ""
+        self._warned = ""
         if self.stage is Stage.READY:
             self._send(sql.encode())
             return
@@ -58,7 +60,8 @@ class Wire:
         self._deadline_ns = now_ns() + int(CONNECT_S * 1e9)
         self._conn = pq.PGconn.connect_start(conninfo.encode())
         self._conn.notice_handler = self._notice
-        self.stage, self._events = Stage.CONNECTING, select.POLLOUT
+        self.stage = Stage.CONNECTING
+        self._events = select.POLLOUT
         if self._conn.status == pq.ConnStatus.BAD:
             self._break(self._words())
 
@@ -92,7 +95,8 @@ class Wire:
         """Drop the connection without a word to the server's process."""
         if self._conn is not None:
             self._conn.finish()
-        self._conn, self.stage = None, Stage.CLOSED
+        self._conn = None
+        self.stage = Stage.CLOSED
 
     def _connect(self) -> None:
         assert self._conn is not None
@@ -110,7 +114,8 @@ class Wire:
         assert self._conn is not None
         self.sent_ns = now_ns()
         self._deadline_ns = self.sent_ns + int(ASK_S * 1e9)
-        self.stage, self._events = Stage.ASKING, select.POLLIN
+        self.stage = Stage.ASKING
+        self._events = select.POLLIN
         try:
             self._conn.send_query(sql)
             self._conn.flush()

@@ -154,7 +154,8 @@ class Builder:
     def _record(self, words: Words) -> LeaseRecord:
         is_sync = self.group.durability is Durability.SYNC
         set_ = words.take("sync_set", ["pg2"] if is_sync else None)
-        final, wrote_to = words.take("final_position"), words.take("wrote_to")
+        final = words.take("final_position")
+        wrote_to = words.take("wrote_to")
         voters = tuple(words.take("voters", self.group.voters))
         holder = words.take("holder", "pg1")
         return LeaseRecord(
@@ -292,7 +293,8 @@ class Builder:
         epoch = None if tenure is None or armed == "none" else tenure.epoch
         deadline = None if tenure is None or epoch is None else tenure.deadline
         if isinstance(armed, Mapping):
-            epoch, deadline = armed["epoch"], instant(armed["deadline"])
+            epoch = armed["epoch"]
+            deadline = instant(armed["deadline"])
         standing = frozenset(FenceLayer(f) for f in words.take("standing", [f.value for f in self.group.required_fences]))
         fences = FenceView(
             standing=standing,
@@ -383,7 +385,8 @@ class Builder:
         """Described like the active site's coordinator. By default it has no lease, and the same heartbeats."""
         if self.group.sites is None or self.group.active_site is None:
             return None
-        words, site = Words("standby_site", raw), min({*self.group.sites.of.values()} - {self.group.active_site})
+        words = Words("standby_site", raw)
+        site = min({*self.group.sites.of.values()} - {self.group.active_site})
         contact = self._when(words.take("contact"), 0.5)
         there = build(
             {"node": self.node, "lease": {"key": "absent"}, **{key: raw[key] for key in raw.keys() - {"contact"}}}, self.at_s
@@ -391,7 +394,8 @@ class Builder:
         return StandbySite(site, there.coordination, there.lease, there.members, contact)
 
     def _recollection(self, name: str, words: Words) -> Recollection:
-        epoch, is_holder = words.take("knows_epoch", self.record.epoch), name == self.record.holder
+        epoch = words.take("knows_epoch", self.record.epoch)
+        is_holder = name == self.record.holder
         leads = words.take("leads", is_holder and not self.record.paused)
         return Recollection(epoch, HERE[0], self.group.voters, self.record.wrote_to, was_primary=is_holder, leads=leads)
 

@@ -18,7 +18,8 @@ def objections(view: View, now: Instant) -> list[str]:
 
 
 def _lease(view: View, _: Instant) -> Iterator[str]:
-    lease, record = view.lease, view.lease.record
+    lease = view.lease
+    record = view.lease.record
     if record is not None and (not lease.exists or lease.entry is None or lease.sight is None):
         yield "a record that was read has an entry and a sight"
     if not lease.exists and lease.entry is not None:
@@ -40,7 +41,8 @@ def _lease(view: View, _: Instant) -> Iterator[str]:
 
 
 def _tenure(view: View, now: Instant) -> Iterator[str]:
-    tenure, record = view.tenure, view.lease.record
+    tenure = view.tenure
+    record = view.lease.record
     if tenure is None:
         return
     if tenure.record.holder != view.node:
@@ -120,7 +122,8 @@ def _commands(view: View, _: Instant) -> Iterator[str]:
 
 
 def _promises(view: View, _: Instant) -> Iterator[str]:
-    promise, record = view.promise, view.lease.record
+    promise = view.promise
+    record = view.lease.record
     if promise is None or promise.epoch is None:
         return
     if promise.epoch > view.highest_epoch:

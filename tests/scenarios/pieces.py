@@ -98,7 +98,8 @@ def word_views(raw: Mapping[str, Any], here: list[int], system: str, history: li
         place = None if position == "none" else Position(*position)
         cluster = said.get("system_identifier", None if place is None else system)
         life = said.get("incarnation", f"boot-{node}")
-        stream, took_writes = said.get("replication_id", ""), said.get("took_writes", False)
+        stream = said.get("replication_id", "")
+        took_writes = said.get("took_writes", False)
         words[node] = FormationConsent(node, 600 + number, life, place, cluster, tuple(Branch(*b) for b in history), stream, took_writes)
     return words
 
@@ -136,7 +137,8 @@ def routes(raw: list[Any], moment: Callable[[Any], Instant | None]) -> tuple[Vip
         words = Words("routes", {"present": said == "present"} if isinstance(said, str) else said)
         present = words.take("present", default=False)
         asked = moment(words.take("asked"))
-        name, rival = words.take("name", "vip 192.0.2.100"), words.take("rival", "")
+        name = words.take("name", "vip 192.0.2.100")
+        rival = words.take("rival", "")
         made.append(VipView(name, None if present == "unknown" else present, rival, asked))
         words.close()
     return tuple(made)
@@ -145,7 +147,8 @@ def routes(raw: list[Any], moment: Callable[[Any], Instant | None]) -> tuple[Vip
 def override(said: Mapping[str, Any]) -> Override:
     """By default, the forced failover that made pg1 the leader."""
     words = Words("overrides", said)
-    at, copy_all = Position(*words.take("position", [2, 3000])), words.take("copy_all", default=False)
+    at = Position(*words.take("position", [2, 3000]))
+    copy_all = words.take("copy_all", default=False)
     made = Override(words.take("epoch", 7), words.take("node", "pg1"), words.take("timeline", 3), at, copy_all=copy_all)
     words.close()
     return made
@@ -156,8 +159,10 @@ def orders(raw: list[Mapping[str, Any]], when: Callable[[float | None, float], I
     made = []
     for said in raw:
         words = Words("orders", said)
-        kind, down = OrderKind(words.take("kind")), tuple(words.take("assume_down", []))
-        keeps, position = words.take("keeps_primary", default=False), words.take("position")
+        kind = OrderKind(words.take("kind"))
+        down = tuple(words.take("assume_down", []))
+        keeps = words.take("keeps_primary", default=False)
+        position = words.take("position")
         order = Order(
             OrderRequest(kind, words.take("node", "pg2"), down),
             epoch=8 if kind is OrderKind.RECOVER and not keeps else 7,

@@ -27,7 +27,9 @@ LEASE_IS_OVER = {Situation.VACANT, Situation.EXPIRED}
 
 def status_of(step: Step, decision: Decision) -> GroupStatus:
     """As the agent says it."""
-    view, now, outlook = step.scene.view, step.scene.now, decision.outlook
+    view = step.scene.view
+    now = step.scene.now
+    outlook = decision.outlook
     status = build_group_status(view, decision.situation.value, decision.reason, "", outlook.blocking, now)
     blockers = tuple(reason.blocker.value for reason in outlook.reasons)
     watch = GroupWatch()

@@ -26,7 +26,10 @@ class Hand:
 
     def __init__(self, world: World, node: Node, command: c.Command) -> None:
         assert node.knowledge is not None
-        self.world, self.node, self.command, self.known = world, node, command, node.knowledge
+        self.world = world
+        self.node = node
+        self.command = command
+        self.known = node.knowledge
         world.count += 1
         self.number = world.count
 
@@ -74,7 +77,9 @@ class Hand:
 
     def write_lease(self, order: c.FormGroup | c.RenewLease | c.VacateLease | c.TakeLease) -> None:
         record = replace(order.record, nonce=f"n{self.number}")
-        known, sent, session = self.known, self.now, self.known.session or ""
+        known = self.known
+        sent = self.now
+        session = self.known.session or ""
         if known.tenure is not None and not isinstance(order, c.TakeLease):
             known.tenure = lease.with_attempt(known.tenure, Attempt(record, sent))
         index = 0 if known.tenure is None else known.tenure.index
@@ -113,7 +118,8 @@ class Hand:
         self.hand_over()
 
     def hand_over(self) -> None:
-        tenure, node = self.known.tenure, self.node
+        tenure = self.known.tenure
+        node = self.node
         if tenure is None or tenure.deadline is None:
             return
         new = watch.Deadline(tenure.epoch, watch.Moment(tenure.deadline.boot_ns, tenure.deadline.raw_ns), tenure.record.nonce)
@@ -132,7 +138,8 @@ class Hand:
     # -------------------------------------------------------------- the service
 
     def permits(self) -> bool:
-        known, fences = self.known, self.known.fences
+        known = self.known
+        fences = self.known.fences
         tenure = known.tenure
         if tenure is None or tenure.epoch != self.command.epoch or known.high.epoch > self.command.epoch or tenure.deadline is None:
             return False
@@ -158,10 +165,13 @@ class Hand:
             case c.StartService():
                 self.begin(service)
             case c.StopReceiving(epoch=epoch):
-                service.upstream, service.receiving, self.known.stopped_for_epoch = None, False, epoch
+                service.upstream = None
+                service.receiving = False
+                self.known.stopped_for_epoch = epoch
                 return service.state is ServiceState.STANDBY
             case c.FollowLeader(leader=leader):
-                service.upstream, self.known.stopped_for_epoch = leader, None
+                service.upstream = leader
+                self.known.stopped_for_epoch = None
             case c.RejoinService(leader=leader, mode=mode):
                 return self.rejoin(service, self.world.nodes[leader].service, leader, mode)
             case c.PromoteService():
@@ -178,14 +188,16 @@ class Hand:
 
     def begin(self, service: Service) -> None:
         if service.state is ServiceState.DOWN:
-            service.state, service.upstream = ServiceState.STANDBY, None
+            service.state = ServiceState.STANDBY
+            service.upstream = None
 
     def stop(self, service: Service) -> bool:
         """A clean stop waits until every standby that receives has everything."""
         if service.state is not ServiceState.DOWN:
             for other in self.world.nodes.values():
                 if other.service.receiving and other.service.upstream == self.node.name:
-                    other.service.log, other.service.timeline = list(service.log), service.timeline
+                    other.service.log = list(service.log)
+                    other.service.timeline = service.timeline
                     other.service.history = service.history
             service.kill()
         return True
@@ -194,8 +206,12 @@ class Hand:
         if source.state is not ServiceState.PRIMARY:
             return False
         if mode is c.RejoinMode.COPY or source.timeline != service.timeline:  # else pg_rewind says that no rewind is required
-            service.log, service.timeline, service.history = list(source.log), source.timeline, source.history
-        service.state, service.upstream, self.known.stopped_for_epoch = ServiceState.STANDBY, leader, None
+            service.log = list(source.log)
+            service.timeline = source.timeline
+            service.history = source.history
+        service.state = ServiceState.STANDBY
+        service.upstream = leader
+        self.known.stopped_for_epoch = None
         return True
 
     def promote(self, service: Service, order: c.PromoteService) -> bool:
@@ -205,8 +221,11 @@ class Hand:
             service.sync_names = order.sync_names
         new = max([service.timeline, *(p.timeline for p in order.known_promotions)]) + 1
         service.history = (*service.history, Branch(service.timeline, len(service.log)))
-        service.timeline, service.state = new, ServiceState.PRIMARY
-        service.effective_lsn, service.upstream, service.receiving = len(service.log), None, False
+        service.timeline = new
+        service.state = ServiceState.PRIMARY
+        service.effective_lsn = len(service.log)
+        service.upstream = None
+        service.receiving = False
         self.node.own_timelines = self.known.own_timelines = (*self.node.own_timelines, (order.epoch, new))
         self.world.promotions += 1
         return True

@@ -27,11 +27,13 @@ class Store:
         self.is_up = True
 
     def run(self, transaction: Transaction) -> Committed | Refused:
-        work, index = dict(self.entries), self.index + 1
+        work = dict(self.entries)
+        index = self.index + 1
         for number, operation in enumerate(transaction):
             if not self._apply(work, operation, index):
                 return Refused(number, f"{operation.verb} {operation.key}")
-        self.entries, self.index = work, index
+        self.entries = work
+        self.index = index
         return Committed(index)
 
     def _apply(self, work: dict[str, Entry], op: Operation, index: int) -> bool:
@@ -83,7 +85,9 @@ class Service:
     effective_lsn: int | None = None
 
     def kill(self) -> None:
-        self.state, self.receiving, self.effective_lsn = ServiceState.DOWN, False, None
+        self.state = ServiceState.DOWN
+        self.receiving = False
+        self.effective_lsn = None
 
     def is_prefix_of(self, other: Service) -> bool:
         return other.log[: len(self.log)] == self.log

@@ -133,7 +133,8 @@ class World:
 
     def kill_agent(self, node: Node) -> None:
         if node.knowledge is not None:
-            node.disk, node.knowledge = node.knowledge.high, None
+            node.disk = node.knowledge.high
+            node.knowledge = None
 
     def poll(self, node: Node) -> None:
         """Read the group's folder every 100 ms."""
@@ -151,7 +152,8 @@ class World:
         read = None if known.reading is None else known.reading.lease
         if known.tenure is not None or read is None or read.record is None or read.entry is None or known.went_back:
             return
-        record, fences = read.record, known.fences
+        record = read.record
+        fences = known.fences
         mine = record.holder == node.name and record.state is LeaseState.HELD and record.incarnation != known.incarnation
         if (
             mine
@@ -174,7 +176,8 @@ class World:
 
     def look(self, node: Node) -> bool:
         """Facts of the own service and of the leader's; True when the others should hear of it."""
-        known, service = node.knowledge, node.service
+        known = node.knowledge
+        service = node.service
         assert known is not None
         record = None if known.reading is None else known.reading.lease.record
         if record is not None and record.holder != node.name:
@@ -217,7 +220,8 @@ class World:
                 self.turn(node)
 
     def turn(self, node: Node) -> None:
-        known, now = node.knowledge, self.instant(node)
+        known = node.knowledge
+        now = self.instant(node)
         assert known is not None
         if self.look(node):
             value = encode(known.member_value(now))
@@ -263,7 +267,9 @@ class World:
             raise Broken(f"{self.now_s:.2f}: {node.name} follows {service.upstream}, whose history is another one")
         service.receiving = True
         if self.rng.random() < 0.6:
-            service.log, service.timeline, service.history = list(source.log), source.timeline, source.history
+            service.log = list(source.log)
+            service.timeline = source.timeline
+            service.history = source.history
 
     def is_linked(self, one: Node, other: Node) -> bool:
         """A host that is cut off is cut off from everybody."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 import socket
 import struct
 
-_SRV, _A = 33, 1
+_SRV = 33
+_A = 1
 
 
 def instances(server: str, port: int, name: str) -> list[tuple[str, int]]:

@@ -47,7 +47,8 @@ class Cluster(demo_cluster.Cluster):
 
     def __init__(self, options: ClusterOptions) -> None:
         super().__init__(options.bin_dir, lambda _: None, place_for_servers())
-        self.options, self.environment = options, options.environment
+        self.options = options
+        self.environment = options.environment
 
     def _make_data(self, server: PostgresServer) -> None:
         if self.options.has_templates:

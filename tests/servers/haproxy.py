@@ -42,9 +42,11 @@ class HAProxyServer(OneProcess):
 
     def __init__(self, binary: Path, servers: Mapping[str, int], settings: str = "") -> None:
         super().__init__("haproxy")
-        self.port, self.admin_port = free_port(), free_port()
+        self.port = free_port()
+        self.admin_port = free_port()
         self.servers = servers
-        self.mode, self.backend = "tcp", ""
+        self.mode = "tcp"
+        self.backend = ""
         """`backend`: further lines of the backend."""
         self._binary = binary
         self._settings = settings

@@ -42,7 +42,8 @@ class Keepalived(OneProcess):
     def __init__(self, binary: Path, interface: str, address: str) -> None:
         super().__init__("keepalived")
         self._binary = binary
-        self._interface, self._address = interface, address
+        self._interface = interface
+        self._address = address
 
     @property
     def track_file(self) -> Path:

@@ -31,7 +31,9 @@ from agent.demo.throwaway_postgres import free_port
 from tests.polling import eventually
 from tests.servers.one_process import OneProcess
 
-ADMIN, READER, STRANGER = "admin-hunter2", "reader-hunter2", "stranger-hunter2"
+ADMIN = "admin-hunter2"
+READER = "reader-hunter2"
+STRANGER = "stranger-hunter2"
 """Tokens: of who may do anything, of who may see nodes and pods, of who may see nothing."""
 MANIFESTS = Path(__file__).parents[2] / "config" / "kubernetes"
 """What users install in their clusters. READER has exactly the rights of account.yaml."""
@@ -92,7 +94,9 @@ class KubernetesServer:
         self.scheduler.run(self._programs / "kube-scheduler", "--kubeconfig", config, "--leader-elect=false", "--secure-port=0")
 
     def _start_api(self, etcd: str) -> None:
-        key, tokens, certificate = self.directory / "accounts.key", self.directory / "tokens", self.directory / "server.pem"
+        key = self.directory / "accounts.key"
+        tokens = self.directory / "tokens"
+        certificate = self.directory / "server.pem"
         private = rsa.generate_private_key(public_exponent=65537, key_size=2048)
         plain = serialization.NoEncryption()
         key.write_bytes(private.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, plain))

@@ -155,7 +155,8 @@ class PowerDnsServer(OneProcess):
 
     def prepare(self) -> list[str | Path]:
         """Write what it reads, and its zone if it has none yet; the command that starts it."""
-        backend, schema = powerdns_file(SQLITE_BACKEND), powerdns_file(SQLITE_SCHEMA)
+        backend = powerdns_file(SQLITE_BACKEND)
+        schema = powerdns_file(SQLITE_SCHEMA)
         assert backend is not None
         assert schema is not None
         settings = {

@@ -94,7 +94,9 @@ class Repositories:
         """A directory repository is `down`, `read-only`, or `frozen`: its first file is then a pipe without a writer."""
         archive = self.path(number) / "archive" / self.stanza
         if fault == "frozen":
-            info, kept, pipe = archive / "archive.info", self.directory / "archive.info", self.directory / "pipe"
+            info = archive / "archive.info"
+            kept = self.directory / "archive.info"
+            pipe = self.directory / "pipe"
             os.mkfifo(pipe)
             pipe.chmod(0o644)
             kept.hardlink_to(info)
@@ -118,7 +120,8 @@ class Repositories:
     @contextlib.contextmanager
     def tls_server(self, config: Path) -> Iterator[tuple[subprocess.Popen[bytes], dict[str, object]]]:
         """pgBackRest's server on loopback, and the options for reaching it, without their prefix (`repo1-` or `pg2-`)."""
-        authority, port = trustme.CA(), free_port()
+        authority = trustme.CA()
+        port = free_port()
         issued = authority.issue_cert("localhost", common_name="member")
         files = {}
         for name, pem in (("ca", authority.cert_pem), ("cert", issued.cert_chain_pems[0]), ("key", issued.private_key_pem)):

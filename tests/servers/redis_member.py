@@ -42,7 +42,8 @@ class RedisMember:
         self.folder = Path(tempfile.mkdtemp(prefix=f"q-redis-{node}-"))
         self.port = free_port()
         self.steps: list[str] = []
-        data_dir, config_file = self.folder / "data", self.folder / "redis.conf"
+        data_dir = self.folder / "data"
+        config_file = self.folder / "redis.conf"
         data_dir.mkdir()
         own = {"bind": LOOPBACK, "port": self.port, "dir": data_dir, "unixsocket": self.folder / "sock", "save": '""'}
         lines = {**own, "repl-diskless-sync-delay": 0, **(settings or {})}

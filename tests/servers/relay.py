@@ -30,7 +30,8 @@ class Relay:
 
     def cut_after(self, words: bytes, size: int) -> None:
         """Cut by itself, once: when somebody has said `words` and about `size` bytes have passed since."""
-        self._words, self._left = words, size
+        self._words = words
+        self._left = size
 
     def mend(self) -> None:
         self._open.set()

@@ -59,7 +59,8 @@ class ResticRepositories:
 
     def store_as_first_release(self, content: bytes, time: str) -> str:
         """A snapshot of one key in repository 1, with the tags of release 0.2.0. Returns its label."""
-        before, tags = self.labels(), f"--tag=quorate,keys=1,bytes={len(content)},memory=1"
+        before = self.labels()
+        tags = f"--tag=quorate,keys=1,bytes={len(content)},memory=1"
         self.run("backup", "--stdin", "--stdin-filename=dump.rdb", "--host=cache", tags, f"--time={time}", stdin=content)
         return next(each for each in self.labels() if each not in before)
 

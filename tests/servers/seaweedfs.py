@@ -25,7 +25,9 @@ from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually
 from tests.servers.postgres import server_folder
 
-BUCKET, KEY, SECRET = "backups", "test-key", "test-secret"
+BUCKET = "backups"
+KEY = "test-key"
+SECRET = "test-secret"
 PARTS = ("master", "volume", "filer", "s3")
 
 

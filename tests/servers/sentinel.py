@@ -86,7 +86,8 @@ class SentinelGroup:
         self.wait_until_whole()
 
     def wait_until_whole(self) -> None:
-        others, replicas = len(self.sentinels) - 1, len(self.servers) - 1
+        others = len(self.sentinels) - 1
+        replicas = len(self.servers) - 1
         for sentinel in self.sentinels:
             eventually(lambda s=sentinel: _says(s, others, replicas), 30, "each Sentinel knows the others and the replicas")  # type: ignore[misc]
 

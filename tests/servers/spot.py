@@ -15,8 +15,10 @@ from typing import Any
 from aiohttp import web
 
 REFRESH_TOKEN = "refresh-hunter2"
-NAMESPACE, ORGANISATION = "org-example1", "example-org"
-HALF, HANGS = -1, -2
+NAMESPACE = "org-example1"
+ORGANISATION = "example-org"
+HALF = -1
+HANGS = -2
 OBJECTS = f"/apis/ngpc.rxt.io/v1/namespaces/{NAMESPACE}"
 
 

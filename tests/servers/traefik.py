@@ -25,7 +25,8 @@ class TraefikServer(OneProcess):
         self, binary: Path, dynamic: str, *arguments: str, insecure_api: bool = True, ping: bool = True, watches_folder: bool = False
     ) -> None:
         super().__init__("traefik")
-        self.port, self.web_port = free_port(), free_port()
+        self.port = free_port()
+        self.web_port = free_port()
         self.dynamic_file = self.directory / "dynamic.yaml"
         self.dynamic_file.write_text(dynamic, encoding="utf-8")
         self._command = [

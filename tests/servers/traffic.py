@@ -26,14 +26,18 @@ EDGES = ("edge1", "edge2")
 NODES = (*EDGES, "ops")
 RATE = 50
 ROLLOUT = {"steps": [5, 25, 50, 100], "hold": "2s", "drain": "2s"}
-BLUE, GREEN = {"blue": 100, "green": 0}, {"blue": 0, "green": 100}
+BLUE = {"blue": 100, "green": 0}
+GREEN = {"blue": 0, "green": 100}
 
 
 class Shop:
     """The nodes' files differ only in the addresses of their proxy, which would be the same on separate hosts."""
 
     def __init__(self, folder, consul, sides, proxies):
-        self.folder, self.consul, self.sides, self.proxies = folder, consul, sides, dict(zip(EDGES, proxies, strict=True))
+        self.folder = folder
+        self.consul = consul
+        self.sides = sides
+        self.proxies = dict(zip(EDGES, proxies, strict=True))
         self.api = {node: f"127.0.0.1:{free_port()}" for node in NODES}
         self.supervisor = Supervisor()
         self.seen = []
@@ -124,7 +128,9 @@ class Shop:
         async def steadily():
             async with contextlib.AsyncExitStack() as stack:
                 plain, *sticky = [await stack.enter_async_context(browser(is_sticky=number > 0, headers=headers)) for number in range(21)]
-                urls, began_s, number = [proxy.clients for proxy in self.proxies.values()], time.monotonic(), 0
+                urls = [proxy.clients for proxy in self.proxies.values()]
+                began_s = time.monotonic()
+                number = 0
                 while True:
                     number += 1
                     self.spawn(one(plain if number % sticky_every else sticky[number // sticky_every % 20], urls[number % 2]))

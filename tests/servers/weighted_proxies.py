@@ -32,8 +32,11 @@ class Side:
     """
 
     def __init__(self, name):
-        self.name, self.port = name, free_port()
-        self.fault, self.every, self.is_healthy = "", 1, True
+        self.name = name
+        self.port = free_port()
+        self.fault = ""
+        self.every = 1
+        self.is_healthy = True
         self.is_ready = True
         self.requests = self.errors = self.open = 0
         self.release = asyncio.Event()
@@ -127,7 +130,8 @@ class WeightedHAProxy(HAProxyServer):
         self.backend += "  option httpchk GET /ready\n  timeout check 20s\n  default-server check inter 500ms\n" * has_own_check
         self.backend += "  timeout server 8s\n  http-request set-timeout server 1h if { path /long }\n"
         self.backend += "".join(f"  server {name} 127.0.0.1:{port} cookie {name}\n" for name, port in self.servers.items())
-        self.servers, self.mode = {}, "http"
+        self.servers = {}
+        self.mode = "http"
         self.clients = f"http://127.0.0.1:{self.port}"
         self.options = {"socket": self.socket, "backend": "app", "servers": {"blue": ["b1", "b2"], "green": ["g1"]}}
 

@@ -21,7 +21,8 @@ from agent.simulation.mutants.patching import everywhere, member
 
 def promise_marked_after_its_disk() -> AbstractContextManager[None]:
     async def answer(desk: FailsafeVoter, question: Question) -> PromiseReply:
-        knowledge, now = desk._knowledge, desk._clock.now()
+        knowledge = desk._knowledge
+        now = desk._clock.now()
         reason = why_not_promise(question, standing_of(knowledge, question.epoch, now), now)
         if reason:
             return desk._say(question, reason)
@@ -44,7 +45,8 @@ def promise_not_on_disk() -> AbstractContextManager[None]:
 def vote_marked_after_its_disk() -> AbstractContextManager[None]:
     async def cast_vote(tools: ExecutorContext, command: Command) -> str:
         assert isinstance(command, CastVote)
-        knowledge, vote = tools.knowledge, SentVote(command.epoch, command.down, command.over_index)
+        knowledge = tools.knowledge
+        vote = SentVote(command.epoch, command.down, command.over_index)
         seen = (await vote_writer._lease_as_decided(tools, command.epoch),) if command.down else ()
         if command.down:
             tools.refuse_when_bound(command.epoch)

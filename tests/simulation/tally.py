@@ -21,7 +21,8 @@ from agent import __version__
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs" / "measurements.md"
-BEGIN, END = "<!-- tally:begin -->", "<!-- tally:end -->"
+BEGIN = "<!-- tally:begin -->"
+END = "<!-- tally:end -->"
 RUNS = 50_000
 PORTION = 1_000
 USAGE = 64
@@ -73,7 +74,8 @@ class Row:
 def main() -> int:
     """Run them all, and note each portion that is whole and clean; the exit code."""
     arguments = _arguments()
-    first, end = arguments.seed, arguments.seed + arguments.runs
+    first = arguments.seed
+    end = arguments.seed + arguments.runs
     row = next((noted for noted in rows() if (noted.version, noted.end) == (__version__, first)), None)
     while first < end:
         code, answer = _run(first, min(PORTION, end - first), arguments.jobs, with_mutants=row is None)
@@ -116,7 +118,8 @@ def _arguments() -> argparse.Namespace:
 
 def row_of(answer: Mapping[str, object], version: str) -> Row:
     """What `quorate simulate --mutants --output json` said, as a line of the table."""
-    healing, mutants = answer["healing"], answer["mutants"]
+    healing = answer["healing"]
+    mutants = answer["mutants"]
     assert isinstance(healing, dict)
     assert isinstance(mutants, list)
     healed = () if healing["p50_s"] is None else (healing["p50_s"], healing["p99_s"], healing["max_s"])
@@ -130,7 +133,9 @@ def row_of(answer: Mapping[str, object], version: str) -> Row:
 
 def told(answer: Mapping[str, object]) -> str:
     """What a person wants to know at the end: what broke, who survived, how fast it was."""
-    failed, mutants, shrunk = answer["failed"], answer["mutants"], answer["shrunk"]
+    failed = answer["failed"]
+    mutants = answer["mutants"]
+    shrunk = answer["shrunk"]
     assert isinstance(failed, list)
     assert isinstance(mutants, list)
     lines = [f"seed {each['seed']} after {each['at_s']} s: {each['invariant']}: {each['sentence']}" for each in failed]

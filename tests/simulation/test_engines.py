@@ -8,7 +8,9 @@ from agent.simulation import run
 from agent.simulation.engines import EngineName
 from tests.simulation.failing import complaint
 
-SMOKE, RUNS, PART = 10, 50, 20
+SMOKE = 10
+RUNS = 50
+PART = 20
 OTHERS = (EngineName.REDIS, EngineName.SERVICE)
 PARTS = tuple(range(first, first + PART) for first in range(SMOKE, RUNS, PART))
 

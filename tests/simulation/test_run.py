@@ -65,7 +65,8 @@ def test_the_number_of_processes_changes_nothing() -> None:
 
 def test_a_trace_is_not_part_of_the_run() -> None:
     with run.quiet():
-        plain, (_, traced) = run.run(run.draw(6)), run.run_traced(run.draw(6))
+        plain = run.run(run.draw(6))
+        (_, traced) = run.run_traced(run.draw(6))
     assert (plain.events, plain.at_s, plain.healed_s) == (traced.events, traced.at_s, traced.healed_s)
 
 

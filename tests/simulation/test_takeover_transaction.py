@@ -46,7 +46,8 @@ def test_an_operation_less_is_noticed(operation: str) -> None:
 
 
 def test_one_operation_is_left_out_and_the_others_stay() -> None:
-    entry, votes = Entry(b"", 7, "s1"), (CountedVote("h2", 3), CountedVote("h3", 4))
+    entry = Entry(b"", 7, "s1")
+    votes = (CountedVote("h2", 3), CountedVote("h3", 4))
     whole = lease.takeover(RECORD, "s2", entry, votes)
     for name, is_it in OPERATIONS.items():
         less = without(name)(RECORD, "s2", entry, votes)

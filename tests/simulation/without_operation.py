@@ -60,7 +60,8 @@ def main(name: str) -> int:
 
 def without(name: str) -> Callable[..., Transaction]:
     """`lease.takeover` with the first operation of this kind left out."""
-    real, is_left_out = lease.takeover, OPERATIONS[name]
+    real = lease.takeover
+    is_left_out = OPERATIONS[name]
 
     @functools.wraps(real)
     def takeover(record: LeaseRecord, session: str, entry: Entry, votes: tuple[CountedVote, ...]) -> Transaction:

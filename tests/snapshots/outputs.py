@@ -166,7 +166,8 @@ def in_two_sites() -> View:
 
 def without_active_site(silent_s: float = 75.0, silent: tuple[str, ...] = ("pg1", "pg2", "edge1")) -> View:
     """Its coordinator does not answer, and these nodes send no heartbeats to the other one."""
-    view, then = with_member(in_two_sites(), "pg3", receiving=not silent), NOW.after(-silent_s)
+    view = with_member(in_two_sites(), "pg3", receiving=not silent)
+    then = NOW.after(-silent_s)
     assert view.standby_site is not None
     assert view.lease.sight is not None
     stale = {name: replace(member, moved=then) for name, member in view.members.items() if name != "pg3"}
@@ -207,13 +208,16 @@ def incidents() -> dict[str, View]:
 
 def _document(view: View, decision: Decision) -> StatusDocument:
     """The status as the agent composes it, after it has seen the group healthy until two seconds ago."""
-    outlook, watch, earlier = decision.outlook, GroupWatch(), healthy()
+    outlook = decision.outlook
+    watch = GroupWatch()
+    earlier = healthy()
     group = build_group_status(view, decision.situation.value, state_report(view, decision), "", outlook.blocking, NOW)
     blockers = tuple(reason.blocker.value for reason in outlook.reasons)
     group = replace(group, blockers=blockers, sync_wait=sync_wait_status(decision.sync_wait, NOW))
     watch.look(replace(earlier, service=replace(earlier.service, seen=NOW.after(-2.0))), None, NOW.after(-2.0), WALL_S - 2)
     watch.look(view, decision.sync_wait, NOW, WALL_S)
-    base, is_up = samples.document(), view.standby_site is not None or not decision.context.is_blind
+    base = samples.document()
+    is_up = view.standby_site is not None or not decision.context.is_blind
     coordination = replace(base.coordination, description="Consul at 192.0.2.10:8500", up=is_up)
     groups = (watch.judge(group, view, outlook.heirs, NOW, advice(decision.context, WALL_S)),)
     return replace(base, node=view.node, coordination=coordination, groups=groups, gates=(), ha=None)
@@ -278,6 +282,7 @@ def _notification() -> Iterator[str]:
 def outputs() -> dict[str, str]:
     """The text of each snapshot, by file name."""
     lines = {name: _incident(view) for name, view in incidents().items()}
-    lines["details"], lines["notification"] = _details(), _notification()
+    lines["details"] = _details()
+    lines["notification"] = _notification()
     lines["history"] = iter(("$ quorate history", *_printed(history(_history(), 160), 160)))
     return {f"{name}.txt": "\n".join(line.rstrip() for line in each).rstrip() + "\n" for name, each in lines.items()}

@@ -23,7 +23,8 @@ def redraw(page: str) -> str:
     """The page with the current picture between its two marks. Raises ValueError when it has not exactly one pair of them."""
     if page.count(BEGIN) != 1 or page.count(END) != 1 or page.index(BEGIN) > page.index(END):
         raise ValueError(f"the page must have one {BEGIN} and then one {END}")
-    before, after = page[: page.index(BEGIN)], page[page.index(END) :]
+    before = page[: page.index(BEGIN)]
+    after = page[page.index(END) :]
     return f"{before}{BEGIN}\n{draw()}{after}"
 
 

@@ -163,7 +163,8 @@ def rising(module: Module) -> Iterator[tuple[str, str]]:
     """Each import of a higher floor: where, and what."""
     allowed = FLOORS.get(floor_of(module.name))
     for node, name in code.imports(module) if allowed is not None else ():
-        top, floor = name.split(".", maxsplit=1)[0], floor_of(name)
+        top = name.split(".", maxsplit=1)[0]
+        floor = floor_of(name)
         if top in code.PRODUCT and name != "agent" and floor not in (floor_of(module.name), *(allowed or "").split()):
             yield module.at(node), name
 

@@ -129,7 +129,8 @@ def files() -> Mapping[str, str]:
     }
     images: dict[str, str] = {}
     if (published := results.published()) is not None:
-        parts, images = parts | report.sections(published), report.images(published)
+        parts = parts | report.sections(published)
+        images = report.images(published)
     texts = {path: (ROOT / path).read_text(encoding="utf-8") for path in parts}
     for path, written in parts.items():
         for name, part in written.items():

@@ -147,7 +147,9 @@ class ConsulClient:
             await session.close()
 
     async def _ask(self, session: aiohttp.ClientSession, request: Request[T], timeout_s: float, addresses: int | None = None) -> T:
-        deadline, most, asked = self._clock.now().after(timeout_s), addresses or len(self.addresses.in_order), list[str]()
+        deadline = self._clock.now().after(timeout_s)
+        most = addresses or len(self.addresses.in_order)
+        asked = list[str]()
         url = self.addresses.next_after(asked)
         while url is not None:
             asked.append(url)

@@ -120,7 +120,8 @@ def get_key(prefix: str, key: str) -> Request[bytes | None]:
 
 
 def _entry(item: dict[str, Any]) -> Entry:
-    session, value = item.get("Session"), item["Value"]
+    session = item.get("Session")
+    value = item["Value"]
     return Entry(base64.b64decode(value) if value else b"", int(item["ModifyIndex"]), str(session) if session else None)
 
 

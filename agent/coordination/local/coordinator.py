@@ -78,7 +78,8 @@ class Watcher:
             self._wanted.set()
 
     def _look(self) -> None:
-        looks, version = 0, -1
+        looks = 0
+        version = -1
         while not self._stopped:
             try:
                 seen = self._store.version()
@@ -88,7 +89,8 @@ class Watcher:
                 seen = version + 1  # whoever waits shall read, and hear of it
             if seen != version:
                 self._ring()
-            looks, version = looks + 1, seen
+            looks = looks + 1
+            version = seen
             time.sleep(WATCH_S)  # half the price of an event's wait, fifty times a second
             self._wanted.wait()
         self._store.close()
@@ -115,7 +117,8 @@ class LocalCoordinator:
     @classmethod
     async def open(cls, path: Path, clock: Clock) -> LocalCoordinator:
         """Open the store at `path`, making it when there is none (for this user only: mode 0600). Raises `CoordinationRefused`."""
-        writer, reader = Worker("quorate-local-write"), Worker("quorate-local-read")
+        writer = Worker("quorate-local-write")
+        reader = Worker("quorate-local-read")
 
         def open_stores(_: Ticket) -> tuple[Store, Store, Store]:
             where = path.parent.resolve() / path.name

@@ -51,7 +51,15 @@ NETWORK_FILE_SYSTEMS = {
 }
 """File systems whose locks or shared memory another host may not see, by the f_type of statfs(2)."""
 
-BUSY, LOCKED, PERM, READONLY, IOERR, CORRUPT, FULL, CANTOPEN, NOTADB = 5, 6, 3, 8, 10, 11, 13, 14, 26
+BUSY = 5
+LOCKED = 6
+PERM = 3
+READONLY = 8
+IOERR = 10
+CORRUPT = 11
+FULL = 13
+CANTOPEN = 14
+NOTADB = 26
 """SQLite's primary result codes."""
 
 

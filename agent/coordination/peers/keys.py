@@ -75,7 +75,8 @@ class PeerKeyFile:
     @property
     def keys(self) -> tuple[bytes, ...]:
         """Those of the file, then those that it held lately."""
-        now, current = self._clock.now(), self._file.get().keys
+        now = self._clock.now()
+        current = self._file.get().keys
         self._former |= dict.fromkeys(self._current, now)
         self._current = current
         self._former = {key: since for key, since in self._former.items() if observer_elapsed_s(since, now) < FORMER_S}

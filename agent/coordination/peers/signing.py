@@ -120,9 +120,11 @@ class PeerVerifier:
         key = signed_with(asked, mac, self._keys)
         if key is None or asked.receiver != self.node or not asked.nonce or not asked.sender:
             return Verdict.STRANGER, self._keys.signing
-        now_ns, made_ns = self._clock.now().boot_ns, self._made_ns(asked.stamp)
+        now_ns = self._clock.now().boot_ns
+        made_ns = self._made_ns(asked.stamp)
         self._forget(now_ns)
-        known, name = (asked.sender, asked.nonce) in self._nonces, (asked.sender, asked.nonce)
+        known = (asked.sender, asked.nonce) in self._nonces
+        name = (asked.sender, asked.nonce)
         if made_ns is None or not 0 <= now_ns - made_ns <= STAMP_S * NANOSECONDS or known or len(self._nonces) >= MAX_NONCES:
             return Verdict.STALE, key
         self._nonces[name] = made_ns

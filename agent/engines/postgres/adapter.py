@@ -110,13 +110,15 @@ class PostgresAdapter:
         return replace(seen, inventory=self._inventory, archive_gap=gap, caution=gap or seen.caution)
 
     def use_backups(self, newest_timeline: int | None) -> None:
-        self._audit.is_enabled, self._backed_up_timeline = newest_timeline is None, newest_timeline or 0
+        self._audit.is_enabled = newest_timeline is None
+        self._backed_up_timeline = newest_timeline or 0
 
     def main_pid(self) -> int | None:
         return self._reader.main_pid()
 
     def set_replica_names(self, streams: Mapping[str, str], record: LeaseRecord | None = None) -> None:
-        self._reader.streams, self._record = replace(self._reader.streams, said=streams), record
+        self._reader.streams = replace(self._reader.streams, said=streams)
+        self._record = record
 
     def _group(self) -> GroupHistory:
         record = self._record
@@ -140,7 +142,8 @@ class PostgresAdapter:
 
     async def _keep_slots(self) -> str:
         """Those that are missing hold no WAL for whoever comes next for it: worth a word, not a failover."""
-        follows, seen = self._follows, self._seen
+        follows = self._follows
+        seen = self._seen
         if seen is None or (seen.in_recovery and (not self._instance.kept_slots or follows not in self._upstreams)):
             return ""
         session = PostgresSession(self._instance)
@@ -180,7 +183,8 @@ class PostgresAdapter:
 
     async def _ask_archive(self) -> str:
         """Whether the archive responds, and which timeline is the latest there."""
-        seen, session = self._seen, PostgresSession(self._instance)
+        seen = self._seen
+        session = PostgresSession(self._instance)
         try:
             command = await configured_restore_command(self._instance, session)
         except (ActionError, psycopg.Error):

@@ -41,7 +41,8 @@ class ArchiveAudit:
         if timeline != self._timeline:
             if self._task is not None:
                 self._task.cancel()
-            self._timeline, self._gap = timeline, ""
+            self._timeline = timeline
+            self._gap = ""
             self._task = None if timeline is None else start_loop(partial(self._run, timeline), "audit the WAL archive")
         return self._gap
 

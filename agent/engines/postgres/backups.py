@@ -282,7 +282,8 @@ class PostgresBackups(BackupTool):
             await asyncio.sleep(WATCH_ARCHIVER_S)
             with contextlib.suppress(ActionError, OSError):  # the check reports a bad configuration, and WAL that waits
                 waiting = await asyncio.to_thread(files.waiting_for_archive, self._instance.data_dir)
-                overdue, before = waiting & before, waiting
+                overdue = waiting & before
+                before = waiting
                 if overdue and len(await self.repository_numbers()) > 1:
                     failed, archive_command = await self._query(LAST_FAILURE)
                     if failed in overdue and not archive_relay.bypasses_lock(archive_command):
@@ -297,9 +298,11 @@ class PostgresBackups(BackupTool):
     async def supply(self, wanted: tuple[str, ...]) -> int:
         try:
             server = await self._server()
-            history, replayed_lsn = server.history, server.replayed_lsn
+            history = server.history
+            replayed_lsn = server.replayed_lsn
         except ActionError:
-            history, replayed_lsn = History(0), 0
+            history = History(0)
+            replayed_lsn = 0
         found = await asyncio.to_thread(archive_gaps.complete_files, self._instance.data_dir, wanted, history, replayed_lsn)
 
         async def send(number: int) -> None:
@@ -362,5 +365,6 @@ def _entry(backup: Backup, history: History, *, is_usable: bool) -> BackupEntry:
 
 
 def _earlier_entry(earlier: EarlierBackup) -> BackupEntry:
-    backup, problem = earlier.backup, f"it belongs to an earlier cluster (Postgres {earlier.version})"
+    backup = earlier.backup
+    problem = f"it belongs to an earlier cluster (Postgres {earlier.version})"
     return BackupEntry(backup.label, backup.type, backup.started_wall_s, backup.ended_wall_s, backup.size_bytes, problem, is_usable=False)

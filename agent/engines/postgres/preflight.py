@@ -56,7 +56,8 @@ def _doors(
     configuration: Configuration, group: str, node: str, instance: PostgresInstance, upstreams: dict[str, Upstream]
 ) -> Iterator[LoginTarget]:
     """Every role at every member, this node's own server included, over the network."""
-    section, observer = configuration.groups[group], PostgresProbe(configuration, group)
+    section = configuration.groups[group]
+    observer = PostgresProbe(configuration, group)
     here = Upstream(node, configuration.nodes[node].address, instance.port)
     yield from standby_logins(instance, {node: here, **upstreams})
     for name in section.members:

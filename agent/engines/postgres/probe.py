@@ -24,7 +24,8 @@ class PostgresProbe:
         for name in section.members:
             instance = postgres_of(section, name)
             user, _ = read_login(instance.monitor)
-            tls, address = instance.tls, configuration.nodes[name].address
+            tls = instance.tls
+            address = configuration.nodes[name].address
             place = make_conninfo("", host=address, port=instance.port, user=user, dbname=instance.database)
             dsn = make_conninfo(place, **({} if tls is None else tls.parameters))
             self._targets[name] = parse_target(dsn), instance.monitor

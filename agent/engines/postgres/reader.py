@@ -209,7 +209,8 @@ class PostgresReader:
             return ServiceView(ServiceState.CRASHED, sentence="the postmaster has exited, but other Postgres processes remain")
         version = await asyncio.to_thread(self._control_version)
         if self._offline is None or self._offline.position is None or version != self._offline_version:
-            self._offline, self._offline_version = await self._read_files(), version
+            self._offline = await self._read_files()
+            self._offline_version = version
         if not self._offline.initialised:
             return ServiceView(
                 ServiceState.DOWN, sentence="the data directory is incomplete and needs a new base backup", initialised=False

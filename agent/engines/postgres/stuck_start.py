@@ -24,7 +24,8 @@ class StuckStart:
         """Why the server has to be restarted; empty if it need not be. Reads the WAL at most every STUCK_S."""
         now = self._clock.now()
         if service.state is not ServiceState.STARTING:
-            self._checked, self._reason = None, ""
+            self._checked = None
+            self._reason = ""
         elif self._checked is None:
             self._checked = now
         elif observer_elapsed_s(self._checked, now) >= STUCK_S:

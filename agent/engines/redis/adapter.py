@@ -157,7 +157,8 @@ class RedisAdapter:
 
     async def _stop(self, action: Stop, guard: Guard) -> Position | None:
         seen = await self.read(self._instance.query_timeout_s)
-        before, offset = seen.position, await action.apply(guard)
+        before = seen.position
+        offset = await action.apply(guard)
         ended_at = self._reader.ended_at = None if offset is None or before is None else replace(before, lsn=max(before.lsn, offset))
         if ended_at is not None and ended_at.timeline and seen.state is ServiceState.PRIMARY and not seen.is_reloaded:
             await self._reader.note_end(ended_at)
@@ -278,7 +279,8 @@ def redis_service(configuration: Configuration, group: str, node: str) -> RedisA
     """The instance that `node` runs for `group`, as configured."""
     section = configuration.groups[group]
     instance = redis_instance(configuration, group, node)
-    upstreams, observed = {}, {}
+    upstreams = {}
+    observed = {}
     for name in section.members:
         if name != node:
             observed[name] = address_of(configuration, group, name, instance.local.tls)

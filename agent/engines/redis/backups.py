@@ -32,7 +32,8 @@ def restic_section(configuration: Configuration, group: str) -> ResticSection:
 
 def restic_of(configuration: Configuration, group: str, node: str) -> Restic:
     """For a member. Raises ActionError."""
-    section, given = restic_section(configuration, group), configuration.groups[group]
+    section = restic_section(configuration, group)
+    given = configuration.groups[group]
     members = frozenset(member_tag(name, configuration.nodes[name].address, redis_of(given, name).port) for name in given.members)
     return Restic(redis_instance(configuration, group, node), group, section.repositories, section.env_file, members)
 
@@ -47,7 +48,8 @@ class RedisBackups(BackupTool):
         self._restic = restic_of(configuration, group, node)
 
     async def unmet_requirements(self) -> tuple[Requirement, ...]:
-        restic, unmet = self._restic, []
+        restic = self._restic
+        unmet = []
         checks: list[Callable[[], object]] = [restic.program, restic.variables]
         for check in checks + [partial(companion, restic.instance, name) for name in ("cli", "check-rdb")]:
             try:
@@ -73,9 +75,11 @@ class RedisBackups(BackupTool):
     async def read(self, number: int) -> RepositoryStatus:
         catalog = await self._restic.catalog(number)
         try:
-            lineage, problem = self._restic.require_lineage(catalog), ""
+            lineage = self._restic.require_lineage(catalog)
+            problem = ""
         except ActionError as error:
-            lineage, problem = None, str(error)
+            lineage = None
+            problem = str(error)
         own = dict.fromkeys(each.snapshot for each in catalog.restorable(lineage))
         return RepositoryStatus(
             number,

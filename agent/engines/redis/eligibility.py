@@ -95,10 +95,14 @@ class FullSyncTracker:
     def hear(self, link: LinkFacts | None, now: Instant) -> str:
         """Take what it says of its link. Why no copy ends, in one sentence; empty: one does, or none is needed."""
         if link is None:  # for a moment only, where it is told again to follow the same one
-            self._was_syncing, self._up_since = False, None
+            self._was_syncing = False
+            self._up_since = None
             return ""
         if self._upstream != (link.host, link.port):
-            self._upstream, self._begun, self._was_syncing, self._up_since = (link.host, link.port), 0, False, None
+            self._upstream = (link.host, link.port)
+            self._begun = 0
+            self._was_syncing = False
+            self._up_since = None
         self._begun += link.is_syncing and not self._was_syncing
         self._was_syncing = link.is_syncing
         self._up_since = (self._up_since or now) if link.is_up else None

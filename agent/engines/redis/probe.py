@@ -14,7 +14,8 @@ class RedisProbe:
     """Probes the members of one group."""
 
     def __init__(self, configuration: Configuration, group: str) -> None:
-        self._group, section = group, configuration.groups[group]
+        self._group = group
+        section = configuration.groups[group]
         tls = {name: redis_context(redis_of(section, name)) for name in section.members}
         self._addresses = {name: address_of(configuration, group, name, tls[name]) for name in section.members}
 

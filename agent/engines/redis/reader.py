@@ -103,7 +103,8 @@ class RedisReader:
             return self._silent(life, failed)
         except (ValueError, KeyError):
             return ServiceView(ServiceState.UNKNOWN, sentence="the server did not send a valid Redis response to INFO")
-        self._answered, self.fault = life, ""
+        self._answered = life
+        self.fault = ""
         self._is_append_only = facts.aof_buffer_bytes is not None
         in_vain = self._copies.hear(facts.link if _follows(facts) else None, self._clock.now())
         if facts.is_loading and facts.role is Role.REPLICA:
@@ -141,14 +142,16 @@ class RedisReader:
         self._dates.note_exit()
         oldest_s = await asyncio.to_thread(self._oldest_s)
         if oldest_s is None:
-            sentence, sealed = "Redis is not running", self._is_sealed()
+            sentence = "Redis is not running"
+            sealed = self._is_sealed()
             return ServiceView(ServiceState.DOWN, sentence=sentence, position=self.ended_at, sealed=sealed, unwell=self.fault)
         if oldest_s < YOUNG_S:
             return ServiceView(ServiceState.STARTING, sentence="Redis has just been started")
         return ServiceView(ServiceState.CRASHED, sentence="the Redis server has exited, but its child processes remain")
 
     def _silent(self, life: tuple[int, int], failed: ProbeFailed) -> ServiceView:
-        reason, sentence = failed.failure.reason, failed.failure.sentence
+        reason = failed.failure.reason
+        sentence = failed.failure.sentence
         if reason in FULL or (reason in OURS and reason not in QUIET):
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
         says_busy = isinstance(failed, Refused) and failed.code == "BUSY"  # only after busy-reply-threshold, and only in a script
@@ -162,7 +165,8 @@ class RedisReader:
         return self._known
 
     def _view_of(self, facts: RedisFacts, known: Line | None, members: Mapping[str, str]) -> ServiceView:
-        link, follows = facts.link, _follows(facts)
+        link = facts.link
+        follows = _follows(facts)
         is_empty = known is None and not facts.has_keys
         return ServiceView(
             state=ServiceState.PRIMARY if facts.role is Role.MASTER else ServiceState.STANDBY,

@@ -84,7 +84,8 @@ class SentinelFollower:
     def take(self, verdict: Verdict) -> None:
         """Follow this verdict from now on. Returns at once."""
         was = (self._choice and self._choice.address, self._leader)
-        self._choice, self._leader = verdict.choice, verdict.leader
+        self._choice = verdict.choice
+        self._leader = verdict.leader
         if was != (self._choice and self._choice.address, self._leader):
             self._blocked = 0
             self._changed.set()
@@ -136,7 +137,8 @@ class SentinelFollower:
 
     async def _settle(self) -> float:
         """One pass; how long to wait for the next one."""
-        choice, leads = self._choice, self.leads
+        choice = self._choice
+        leads = self.leads
         if not leads and (choice is None or self._leader == self._place.node):
             return await self._look()
         self._turn_signposts(choice.epoch if leads and choice is not None else None)

@@ -68,8 +68,10 @@ class SentinelLoop:
     ) -> None:
         of = configuration.groups[group]
         self.settings: Sentinel = sentinel_of(of)
-        self._group, self._node = group, node
-        self._clock, self._audit = clock, audit
+        self._group = group
+        self._node = node
+        self._clock = clock
+        self._audit = audit
         self._members = members_of(configuration, group)
         self._witnesses = tuple(sorted(of.witnesses))
         place = Place(group, node, self.settings.hold, self.settings.every)
@@ -144,7 +146,8 @@ class SentinelLoop:
 
     def _judge(self) -> None:
         """A Sentinel has answered, or failed to."""
-        before, self.verdict = self.verdict, self._judged(self.verdict.choice)
+        before = self.verdict
+        self.verdict = self._judged(self.verdict.choice)
         self.follower.take(self.verdict)
         after = self.verdict
         if after.situation is not before.situation:
@@ -168,7 +171,8 @@ class SentinelLoop:
         self.wake()
 
     def _arrived(self, epoch: int) -> None:
-        choice, news = self.verdict.choice, self._news
+        choice = self.verdict.choice
+        news = self._news
         is_news = news is not None and choice is not None and news[0] == choice.address
         after = f", {holder_elapsed_s(news[1], self._clock.now()):.3f} s after +switch-master" if news is not None and is_news else ""
         self._audit.note(EventKind.LEADER_FOLLOWED, self._group, epoch, f"all client routing points to {self._node}{after}")
@@ -216,7 +220,8 @@ class SentinelLoop:
 
     def status(self) -> GroupStatus:
         """The group as this node sees it now."""
-        sight, now = self._sight(), self._clock.now()
+        sight = self._sight()
+        now = self._clock.now()
         self._writes = step(self._writes, writes_of(sight, now))
         return status_of(sight, self._writes, now)
 
@@ -241,7 +246,8 @@ class SentinelLoop:
             raise CoordinationRefused(f"{kind.value} is not available for {self._group}, because Sentinel manages its failover")
         if node is not None:
             raise CoordinationRefused("Sentinel chooses the new master itself, by replica-priority; omit --to")
-        choice, leader = self.verdict.choice, self.verdict.leader
+        choice = self.verdict.choice
+        leader = self.verdict.leader
         if choice is None or leader is None:
             raise CoordinationRefused(f"cannot switch over because the current master is unknown: {self.verdict.sentence}")
         if self._switching is not None or any(view.is_failing_over and not view.problem for view in self.views):

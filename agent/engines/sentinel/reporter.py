@@ -24,9 +24,12 @@ class SentinelReporter:
     """Records the failovers of one group on one node."""
 
     def __init__(self, group: str, node: str, clock: Clock, audit: EventLog, metrics: Metrics, coordinator: Coordinator) -> None:
-        self._group, self._node = group, node
-        self._clock, self._audit = clock, audit
-        self._metrics, self._coordinator = metrics, coordinator
+        self._group = group
+        self._node = node
+        self._clock = clock
+        self._audit = audit
+        self._metrics = metrics
+        self._coordinator = coordinator
         self.drill_note: Callable[[], str] = lambda: ""
         """Names the drill that has interrupted the group, if any."""
         self._leader: str | None = None
@@ -40,10 +43,12 @@ class SentinelReporter:
         now = self._clock.now()
         if verdict.situation is SentinelSituation.SWITCHING and self._unled is None:
             self._unled = now
-        choice, leader = verdict.choice, verdict.leader
+        choice = verdict.choice
+        leader = verdict.leader
         if choice is None or leader is None:
             return
-        before, self._leader = self._leader, leader
+        before = self._leader
+        self._leader = leader
         is_news = before not in (None, leader) and choice.epoch > self._epoch
         self._epoch = max(self._epoch, choice.epoch)
         if is_news:

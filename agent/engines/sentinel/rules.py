@@ -119,10 +119,13 @@ def choose(views: tuple[SentinelView, ...], before: Choice | None, now: Instant)
     answers = [view for view in views if view.hearing is Hearing.ANSWERS]
     named = Counter(view.master for view in answers).most_common(1)
     if named and named[0][1] >= majority_of(len(views)):
-        address, agreed = named[0][0], now
+        address = named[0][0]
+        agreed = now
         epoch = max(view.epoch for view in answers if view.master == address)
     elif before is not None:
-        address, epoch, agreed = before.address, before.epoch, before.agreed
+        address = before.address
+        epoch = before.epoch
+        agreed = before.agreed
     else:
         return None
     counts = {Hearing.REFUSES} if observer_elapsed_s(agreed, now) < REFUSAL_HOLDS_S else set[Hearing]()
@@ -136,7 +139,8 @@ def choose(views: tuple[SentinelView, ...], before: Choice | None, now: Instant)
 
 def _named(views: tuple[SentinelView, ...], choice: Choice | None, leader: str | None, now: Instant) -> tuple[SentinelSituation, str]:
     """The situation, the worst first, and its sentence."""
-    answers, needed = [view for view in views if view.hearing is Hearing.ANSWERS], majority_of(len(views))
+    answers = [view for view in views if view.hearing is Hearing.ANSWERS]
+    needed = majority_of(len(views))
     if len(answers) < needed:
         silent = "; ".join(view.problem for view in views if view.hearing is not Hearing.ANSWERS)
         goes_on = (
@@ -219,7 +223,8 @@ def _unfit(replica: RedisView | None) -> str:
 
 
 def _obstacles(views: tuple[SentinelView, ...], choice: Choice | None, members: Mapping[str, str]) -> Iterator[str]:
-    answers, needed = [view for view in views if view.hearing is Hearing.ANSWERS], majority_of(len(views))
+    answers = [view for view in views if view.hearing is Hearing.ANSWERS]
+    needed = majority_of(len(views))
     able = [view for view in answers if not view.refusal and not view.is_tilted]
     if len(answers) < needed:
         yield f"only {len(answers)} of {len(views)} Sentinels respond ({needed} required)"

@@ -95,7 +95,9 @@ class SentinelWatch:
 
     async def _converse(self) -> None:
         """Connect, subscribe, and ask again and again until that fails."""
-        login, context, progress = login_of(self._settings), context_of(self._settings.tls), Progress(RunLog())
+        login = login_of(self._settings)
+        context = context_of(self._settings.tls)
+        progress = Progress(RunLog())
         self._asked = self._clock.now()
         async with contextlib.AsyncExitStack() as both:
             async with asyncio.timeout(TIMEOUT_S):

@@ -237,7 +237,8 @@ class ServiceAdapter:
             except ActionError as error:
                 self._health.failed(self._clock.now(), str(error))
                 raise
-            self._is_ready, self._is_led = False, True
+            self._is_ready = False
+            self._is_led = True
         try:
             guard.permit()
         except ActionError:
@@ -272,7 +273,8 @@ class ServiceAdapter:
 
     async def _start(self) -> None:
         """Until it runs and, where it has a port, answers there. Raises ActionError."""
-        section, rights = self._section, self._rights()
+        section = self._section
+        rights = self._rights()
         if section.unit is not None:
             await self._start_unit(section.unit)
         elif self._container is not None:
@@ -420,7 +422,8 @@ def lives_elsewhere(process: tuple[int, int]) -> bool:
 def plain_service(configuration: Configuration, group: str, node: str) -> ServiceAdapter:
     """The instance that `node` runs for `group`, as configured."""
     section = service_of(configuration.groups[group], node)
-    folder, budget_s = configuration.state_dir / node, configuration.groups[group].lease.fence_budget
+    folder = configuration.state_dir / node
+    budget_s = configuration.groups[group].lease.fence_budget
     container = container_of(section, folder / f"{group}.cgroup", budget_s)
     place = place_of(section, budget_s) if container is None else container.place
     return ServiceAdapter(section, place, folder / f"{group}.leads", SystemClock(), container)

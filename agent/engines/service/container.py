@@ -64,7 +64,8 @@ class ServiceContainer:
     @property
     def fault(self) -> str:
         """Why this node must not start it, and what to do, by the engine's last word; empty: it may."""
-        name, seen = self.name, self._seen
+        name = self.name
+        seen = self._seen
         if seen is None:
             return self._silence
         if seen.state is ContainerState.MISSING:
@@ -114,7 +115,8 @@ class ServiceContainer:
         except OSError as error:
             self._silence = f"cannot update {self._link}: {error.strerror}"
             raise ActionError(self._silence) from None
-        self._seen, self._silence = seen, ""
+        self._seen = seen
+        self._silence = ""
 
     async def close(self) -> None:
         """Ask no more."""
@@ -211,7 +213,8 @@ def group_of_process(pid: int, identity: str, proc: Path = Path("/proc")) -> Pat
 
 def usual_group(seen: Container, *, has_systemd: bool) -> Path:
     """Where Docker will put one that does not run: needed for the moment between its start and the first look at it."""
-    root, parent = cgroup_root(MOUNTS), seen.cgroup_parent
+    root = cgroup_root(MOUNTS)
+    parent = seen.cgroup_parent
     if not has_systemd:
         return root / (parent.strip("/") or "docker") / seen.identity
     return slice_folder(root, parent or "system.slice") / f"docker-{seen.identity}.scope"

@@ -75,7 +75,10 @@ class Health:
             return said
         if is_active:
             return self._unwell_where_it_runs(said, now)
-        self._active_since, self._was_well, self._is_ill, self._well_since = None, False, False, None
+        self._active_since = None
+        self._was_well = False
+        self._is_ill = False
+        self._well_since = None
         if self._failed is not None:
             rest_s = self.rest_s * 2 ** min(max(0, self._failures - FEW), MOST_DOUBLINGS)
             if observer_elapsed_s(self._failed[0], now) < rest_s:
@@ -87,7 +90,8 @@ class Health:
     def _unwell_where_it_runs(self, said: str, now: Instant) -> str:
         self._active_since = self._active_since or now
         if observer_elapsed_s(self._active_since, now) >= YOUNG_S:
-            self._failed, self._failures = None, 0
+            self._failed = None
+            self._failures = 0
         self._was_well = self._was_well or self._healthy.issuperset(self.checks)
         if not said or (not self._was_well and observer_elapsed_s(self._active_since, now) < self.settle_s):
             self._is_ill, self._well_since = False, self._well_since or now
@@ -95,5 +99,7 @@ class Health:
                 self._bouts = 0
             return ""
         self._bouts += not self._is_ill
-        self._is_ill, self._well_since, self._rests = True, None, (now, said)
+        self._is_ill = True
+        self._well_since = None
+        self._rests = (now, said)
         return said

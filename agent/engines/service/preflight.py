@@ -11,7 +11,8 @@ from agent.engines.service.place import autostart_of, facts_of, unit_fault
 
 
 async def judge(configuration: Configuration, group: str, node: str) -> Findings:
-    section, key = service_of(configuration.groups[group], node), f"groups.{group}.service.unit"
+    section = service_of(configuration.groups[group], node)
+    key = f"groups.{group}.service.unit"
     if section.unit is None or section.runs == "everywhere":
         return Findings()
     facts = await asyncio.to_thread(facts_of, section.unit)

@@ -32,7 +32,8 @@ class ServiceProbe:
     """Probes the members of one group."""
 
     def __init__(self, configuration: Configuration, group: str) -> None:
-        section, tls = configuration.groups[group], configuration.api.tls
+        section = configuration.groups[group]
+        tls = configuration.api.tls
         self._ports = {name: service_of(section, name).asked_port for name in section.members}
         self._hosts = {name: configuration.nodes[name].address for name in section.members}
         scheme = "http" if tls is None else "https"
@@ -48,7 +49,8 @@ class ServiceProbe:
         return await (self._ask_agent(node, timeout_s) if port is None else self._ask_port(node, port, timeout_s))
 
     async def _ask_port(self, node: str, port: int, timeout_s: float) -> tuple[bool | None, str]:
-        look, progress = LastKnownResolver(), Progress(RunLog())
+        look = LastKnownResolver()
+        progress = Progress(RunLog())
         try:
             async with asyncio.timeout(timeout_s):
                 await reach(self._hosts[node], port, timeout_s, progress, look)
@@ -58,7 +60,8 @@ class ServiceProbe:
 
     async def _ask_agent(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """One connection a question: a connection that was cut says nothing about a new one."""
-        look, progress = LastKnownResolver(), Progress(RunLog())
+        look = LastKnownResolver()
+        progress = Progress(RunLog())
         try:
             async with (
                 asyncio.timeout(timeout_s),

@@ -98,7 +98,8 @@ class Executor:
             last.patience.end(f"stopped following {last.command.leader} because a newer command took over")
         self._next += 1
         self._tools.knowledge.in_flight[self._next] = InFlight(command, self._clock.now())
-        before, patience = {one.task for one in running}, CancellableWait()
+        before = {one.task for one in running}
+        patience = CancellableWait()
         task = asyncio.create_task(self._run(self._next, command, before, patience), name=f"command {command.stored_as}")
         self._running[command.resource] = (*running, _Running(command, task, patience))
         return True
@@ -107,7 +108,8 @@ class Executor:
         """One command from begin to end. Never raises but for its own cancellation, which is also an end."""
         began = self._clock.now()
         error: Exception | None = None
-        ok, sentence = False, "cancelled by fencing, VIP removal or agent shutdown"
+        ok = False
+        sentence = "cancelled by fencing, VIP removal or agent shutdown"
         try:
             if before:
                 async with patience.lasts():
@@ -119,9 +121,11 @@ class Executor:
             sentence = await EXECUTORS[type(command)](self._tools, command)
             ok = True
         except (QuorateError, ActionError) as failure:
-            error, sentence = failure, str(failure)
+            error = failure
+            sentence = str(failure)
         except Exception as failure:
-            error, sentence = failure, f"internal error in the agent ({type(failure).__name__}); see the agent's log"
+            error = failure
+            sentence = f"internal error in the agent ({type(failure).__name__}); see the agent's log"
             log.exception("command.broke", command=command.stored_as)
         finally:
             ended = self._clock.now()
@@ -133,7 +137,8 @@ class Executor:
 
     def _refuse_stale(self, command: Command) -> None:
         """A command of an older epoch is dropped, not resumed; a fence or a drop is never stale."""
-        newest, guarded = self._tools.knowledge.high.epoch, (Resource.SERVICE, Resource.ROUTES)
+        newest = self._tools.knowledge.high.epoch
+        guarded = (Resource.SERVICE, Resource.ROUTES)
         if command.epoch < newest and command.resource in guarded and not isinstance(command, GOES_FIRST):
             raise ActionError(f"the command from epoch {command.epoch} is obsolete because epoch {newest} has begun")
 

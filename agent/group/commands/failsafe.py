@@ -24,7 +24,8 @@ SHORTEST_TIMEOUT_S = 0.2
 
 async def ask_promises(tools: ExecutorContext, command: AskPromises) -> str:
     """Ask once around. Raises `CoordinationRefused` when the promises do not suffice, or there is no lease to ask for any more."""
-    tenure, asked = _alive(tools, command.epoch), tools.clock.now()
+    tenure = _alive(tools, command.epoch)
+    asked = tools.clock.now()
     if tenure is None:
         raise CoordinationRefused(f"this node no longer holds a valid lease for epoch {command.epoch}")
     question = failsafe.question_of(tenure, tools.clock.nonce(), command.wrote_to, command.awaits)
@@ -78,7 +79,8 @@ def is_unanimous(tools: ExecutorContext, voters: tuple[str, ...], refusals: list
 
 async def announce_recovery(tools: ExecutorContext) -> None:
     """Tell the nodes that a recovery left out. They may use another coordinator, and would elect a leader there."""
-    knowledge, tenure = tools.knowledge, tools.knowledge.tenure
+    knowledge = tools.knowledge
+    tenure = tools.knowledge.tenure
     recovery = None if tenure is None else tenure.record.last_recovery
     if tenure is None or recovery is None or _alive(tools, tenure.epoch) is None:
         return

@@ -70,13 +70,15 @@ async def renew_vips(tools: ExecutorContext) -> None:
 
 def lifetime_s(tools: ExecutorContext) -> float | None:
     """What is left of the own lease for what points here; None while a pause has stopped its clock. Raises ActionTooLate."""
-    knowledge, tenure = tools.knowledge, tools.knowledge.tenure
+    knowledge = tools.knowledge
+    tenure = tools.knowledge.tenure
     if tenure is None or knowledge.high.epoch > tenure.epoch:
         raise ActionTooLate("this node no longer holds the lease")
     stands_still = tenure.record.paused and all(attempt.record.paused for attempt in tenure.attempts)
     if stands_still and (knowledge.fences.suspended or FenceLayer.WATCHDOG not in knowledge.group.required_fences):
         return None
-    deadline, now = tools.owned_deadline, tools.clock.now()
+    deadline = tools.owned_deadline
+    now = tools.clock.now()
     if deadline is None or has_passed(deadline, now):
         raise ActionTooLate("the lease has expired")
     return remaining_s(deadline, now)

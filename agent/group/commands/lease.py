@@ -81,7 +81,8 @@ def _above_all_seen(tools: ExecutorContext, record: LeaseRecord) -> LeaseRecord:
     there, the key that it makes anew would be taken for the past come back, or for a lease that stands still. That life may have sent as
     many renewals as a tenure remembers over the last that it noted, and as many again over one of them.
     """
-    tenure, high = tools.knowledge.tenure, tools.knowledge.high
+    tenure = tools.knowledge.tenure
+    high = tools.knowledge.high
     if tenure is None or tenure.dated is not None or high.epoch != record.epoch:
         return record
     return replace(record, sequence=max(record.sequence, high.sequence + 2 * lease.MAX_ATTEMPTS + 1))
@@ -89,11 +90,13 @@ def _above_all_seen(tools: ExecutorContext, record: LeaseRecord) -> LeaseRecord:
 
 async def renew_lease(tools: ExecutorContext, command: RenewLease) -> str:
     """Renew over what was written last; under a new session when the old one ended."""
-    wanted, refused = command.record, None
+    wanted = command.record
+    refused = None
     try:
         await tools.remembered.note_record(wanted)
     except StorageError as error:  # a full disk keeps the changes back, not the lease
-        wanted, refused = failsafe.with_charter_of(wanted, _tenure(tools, command).record), error
+        wanted = failsafe.with_charter_of(wanted, _tenure(tools, command).record)
+        refused = error
     tenure = _tenure(tools, command)
     attempt = _remember(tools, wanted)
     record = attempt.record
@@ -309,7 +312,8 @@ async def _suspend(tools: ExecutorContext, watchdog: Watchdog, epoch: int) -> bo
 
 def _stays_paused(tools: ExecutorContext) -> bool:
     """The pause is committed, no renewal that lifts it is in flight, and no resume is requested."""
-    tenure, reading = tools.knowledge.tenure, tools.knowledge.reading
+    tenure = tools.knowledge.tenure
+    reading = tools.knowledge.reading
     if tenure is None or reading is None:
         return False
     return tenure.stays_paused and not any(intent.kind is IntentKind.RESUME for intent in reading.intents)
@@ -317,8 +321,11 @@ def _stays_paused(tools: ExecutorContext) -> bool:
 
 def may_disarm(tools: ExecutorContext) -> bool:
     """A pause disarms the fences once every live voter has confirmed it. From then on only a resume arms them."""
-    knowledge, reading = tools.knowledge, tools.knowledge.reading
-    tenure, now, renew_s = knowledge.tenure, tools.clock.now(), knowledge.group.renew_s
+    knowledge = tools.knowledge
+    reading = tools.knowledge.reading
+    tenure = knowledge.tenure
+    now = tools.clock.now()
+    renew_s = knowledge.group.renew_s
     if tenure is None or reading is None or not _stays_paused(tools):
         return False
     if knowledge.fences.suspended:
@@ -335,7 +342,8 @@ def time_left_s(tools: ExecutorContext) -> float | None:
 
 def farewell(tools: ExecutorContext) -> str | None:
     """What happens if this node's agent does not come back; None: nothing, it does not lead."""
-    knowledge, tenure = tools.knowledge, tools.knowledge.tenure
+    knowledge = tools.knowledge
+    tenure = tools.knowledge.tenure
     if tenure is None:
         return None
     if tenure.record.paused and knowledge.fences.suspended:

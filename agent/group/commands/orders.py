@@ -72,7 +72,8 @@ async def _adopt_store(tools: ExecutorContext, below_epoch: int, *, recovered_ep
     forgets_below = below_epoch if knowledge.went_back or knowledge.foreign_store else 0
     await tools.remembered.adopt_store(knowledge.store, recovered_epoch, forgets_below)
     if forgets_below:
-        knowledge.foreign_store, knowledge.committed_index = False, 0
+        knowledge.foreign_store = False
+        knowledge.committed_index = 0
         if knowledge.own_vote is not None and knowledge.own_vote.epoch < forgets_below:
             knowledge.own_vote = None
         if tools.remembered.state.takeover is None:

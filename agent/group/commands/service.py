@@ -38,7 +38,8 @@ log = structlog.get_logger()
 @asynccontextmanager
 async def _journaled(tools: ExecutorContext, command: Command) -> AsyncIterator[str]:
     """Begin and end an entry of the journal around a command; an entry without an end is what a crash or a fence leaves."""
-    entry, cancelled = "", False
+    entry = ""
+    cancelled = False
     with contextlib.suppress(*disk_errors(command)):
         entry = await tools.journal.begin(command.stored_as, command.epoch, tools.knowledge.group.name)
     try:
@@ -111,7 +112,8 @@ async def _join(tools: ExecutorContext, epoch: int) -> None:
 
 async def start(tools: ExecutorContext, command: StartService) -> str:
     async with _journaled(tools, command) as entry:
-        service, guard = tools.the_service(), tools.open_guard(command, entry)
+        service = tools.the_service()
+        guard = tools.open_guard(command, entry)
         if command.isolated and isinstance(service, SupportsIsolatedStart):
             await service.start_isolated(guard, finish_recovery=command.finish_recovery)
         else:
@@ -122,7 +124,8 @@ async def start(tools: ExecutorContext, command: StartService) -> str:
 async def stop_receiving(tools: ExecutorContext, command: StopReceiving) -> str:
     async with _journaled(tools, command) as entry:
         position = await tools.the_service().stop_receiving(tools.open_guard(command, entry))
-        tools.knowledge.stopped_for_epoch, tools.knowledge.stopped_at = command.epoch, position
+        tools.knowledge.stopped_for_epoch = command.epoch
+        tools.knowledge.stopped_at = position
     return f"stopped replication{_where(tools, position)} for the election in epoch {command.epoch}"
 
 

@@ -24,7 +24,8 @@ async def cast_vote(tools: ExecutorContext, command: CastVote) -> str:
     """Write the vote over the index it was last read with, if the lease has not moved since the decision."""
     knowledge = tools.knowledge
     seen = (await _lease_as_decided(tools, command.epoch),) if command.down else ()
-    vote, before = SentVote(command.epoch, command.down, command.over_index), knowledge.own_vote
+    vote = SentVote(command.epoch, command.down, command.over_index)
+    before = knowledge.own_vote
     if command.down:
         tools.refuse_when_bound(command.epoch)
     knowledge.own_vote = vote  # no await since the look at the promise, and before the disk: group/failsafe_voter.py
@@ -49,7 +50,8 @@ async def _lease_as_decided(tools: ExecutorContext, epoch: int) -> Operation:
 
     Without the check a copy that comes late, when the folder was emptied and the lease made anew, would stand against that one.
     """
-    group, reading = tools.knowledge.group, tools.knowledge.reading
+    group = tools.knowledge.group
+    reading = tools.knowledge.reading
     snapshot = await tools.coordinator.read(lease_key(group.name), group.renew_s * 2)
     entry = snapshot.entries.get(lease_key(group.name))
     try:

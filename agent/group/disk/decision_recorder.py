@@ -23,7 +23,8 @@ class Recorder:
 
     def decided(self, view: View, decision: Decision, now: Instant) -> None:
         """A turn was taken. What it went in with is kept when what it came out with differs from the turn before."""
-        memory, self._memory = self._memory, decision.memory
+        memory = self._memory
+        self._memory = decision.memory
         commands = tuple(c for c in decision.commands if not isinstance(c, RenewLease))
         signature = (decision.situation.value, *(c.stored_as for c in commands))
         if signature == self._signature:

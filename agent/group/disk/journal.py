@@ -165,7 +165,8 @@ class Journal:
             os.close(fd)
             raise
         os.close(self._fd)
-        self._fd, self._size = fd, len(carried)
+        self._fd = fd
+        self._size = len(carried)
 
     # ------------------------------------------------------------------ the start
 

@@ -46,7 +46,8 @@ class PersistentGroupState:
         (Coordination restored from before a change of the set would have a member chosen that lacks what was acknowledged since; from
         before a pause, or longer terms, it would have a holder taken for dead that still leads.)
         """
-        mark, highest = HighWaterMark(epoch, sequence), self.state.highest
+        mark = HighWaterMark(epoch, sequence)
+        highest = self.state.highest
         if mark <= highest:
             return
         differs = promises is not None and promises != self._promises
@@ -169,7 +170,8 @@ class PersistentGroupState:
         (A vote whose writing was given up may still have landed, and taken an earlier promise off the disk.)
         """
         async with self._turn:
-            state, in_doubt = change(self.state), self._is_in_doubt
+            state = change(self.state)
+            in_doubt = self._is_in_doubt
             if state == self.state and not (in_doubt and durable):
                 return
             self._is_in_doubt = in_doubt or durable
@@ -178,7 +180,8 @@ class PersistentGroupState:
             except StorageError as error:
                 self._is_in_doubt = in_doubt or isinstance(error, PerhapsWritten)
                 raise
-            self.state, self._is_in_doubt = state, in_doubt and not durable
+            self.state = state
+            self._is_in_doubt = in_doubt and not durable
 
 
 def _seen(state: GroupState, mark: HighWaterMark) -> GroupState:

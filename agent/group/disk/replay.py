@@ -62,7 +62,8 @@ def _differences(record: DecisionRecord, decision: Decision) -> Iterator[Differe
     rules = rule_names(decision)
     if record.situation and record.rules != rules:
         yield Difference("rules", _listed(record.rules), _listed(rules))
-    then, now = command_names(record.commands), command_names(decision.commands)
+    then = command_names(record.commands)
+    now = command_names(decision.commands)
     if then != now:
         yield Difference("commands", _listed(then), _listed(now))
         return

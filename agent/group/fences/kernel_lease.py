@@ -167,7 +167,8 @@ class KernelLease:
         """`keeps_standing`: once is never; a lease that was armed before runs on meanwhile."""
         if problem and problem != self.problem:
             log.warning("port.unleased", group=self._group, reason=problem)
-        self.stands, self.problem = not problem or (keeps_standing and self.stands), problem
+        self.stands = not problem or (keeps_standing and self.stands)
+        self.problem = problem
 
     # ------------------------------------------------------------------ what the thread does
 

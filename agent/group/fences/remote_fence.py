@@ -32,7 +32,8 @@ class RemoteFencer:
         def fill(text: str) -> str:
             return filled(text, node, address, epoch)
 
-        given, timeout_s = self._fence, self._fence.timeout
+        given = self._fence
+        timeout_s = self._fence.timeout
         if given.docker is not None:
             container = given.docker.containers.get(node)
             if container is None:

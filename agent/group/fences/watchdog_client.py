@@ -358,7 +358,9 @@ class WatchdogClient:
             self.on_death()
 
     def _hang_up(self) -> None:
-        connection, self._socket, self._greeting = self._socket, None, None
+        connection = self._socket
+        self._socket = None
+        self._greeting = None
         if connection is not None:
             asyncio.get_running_loop().remove_reader(connection)
             connection.close()

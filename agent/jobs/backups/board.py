@@ -57,7 +57,8 @@ class Board:
     """One group's reports, as last read."""
 
     def __init__(self, group: str, coordinator: Coordinator, clock: Clock) -> None:
-        self._coordinator, self._clock = coordinator, clock
+        self._coordinator = coordinator
+        self._clock = clock
         self._folder = f"_backups/{group}/"
         self._changed: Instant | None = None
         self.leader: LeaderReport | None = None

@@ -37,7 +37,10 @@ class BackupCheck:
     """The check `GROUP-backup`. `start` may be called again after a reload."""
 
     def __init__(self, host: Host, group: str, control: Callable[[], Awaitable[JobControl]], jobs: Callable[[], JobsStatus]) -> None:
-        self._host, self._group, self._control, self._jobs = host, group, control, jobs
+        self._host = host
+        self._group = group
+        self._control = control
+        self._jobs = jobs
         self._board = Board(group, host.groups.coordinator_of(group), host.clock)
         self._report = MemberReport()
         self._problem: str | None = None
@@ -49,7 +52,8 @@ class BackupCheck:
         """From memory."""
         report = self._board.leader
         if report is None:
-            group, sentence = self._host.group(self._group), "no leader has read the repositories yet"
+            group = self._host.group(self._group)
+            sentence = "no leader has read the repositories yet"
             if group is not None and group.leader is None:
                 sentence += f". If the group's data was lost, restore it with: quorate create {self._group} --from-backup"
             return BackupStatus(self._group, "", "", 0.0, Status.UNKNOWN.value, sentence)
@@ -75,13 +79,15 @@ class BackupCheck:
         self._tell_service(None)
 
     async def _cancel(self) -> None:
-        tasks, self._tasks = self._tasks, []
+        tasks = self._tasks
+        self._tasks = []
         await _end(*tasks)
 
     async def _watch_active_site(self) -> None:
         """Watch the board until the group moves, and then begin again: a wait in the former site's coordinator would see no change."""
         while True:
-            site, task = self._host.groups.active_site(self._group), asyncio.create_task(self._board.watch())
+            site = self._host.groups.active_site(self._group)
+            task = asyncio.create_task(self._board.watch())
             try:
                 while self._host.groups.active_site(self._group) == site:
                     if (await asyncio.wait({task}, timeout=POLL_S))[0]:
@@ -109,7 +115,8 @@ class BackupCheck:
                 await _end(task)
 
     async def _accompany(self, survey: Survey, task: asyncio.Task[None]) -> None:
-        ended, members = self._ended_jobs(), self._board.members
+        ended = self._ended_jobs()
+        members = self._board.members
         while self._host.groups.is_primary_here(self._group, or_unresponsive=True):
             if (await asyncio.wait({task}, timeout=POLL_S))[0]:
                 return task.result()
@@ -124,7 +131,8 @@ class BackupCheck:
         return [kind.last.identity for kind in self._jobs().kinds if kind.subject == self._group and kind.last is not None]
 
     def _note_status(self) -> None:
-        status, audit = self.status, self._host.audit
+        status = self.status
+        audit = self._host.audit
         own = (each.newest_timeline for each in status.repositories if not (each.problem and each.is_broken))
         self._tell_service(max(own, default=0))
         if status.status != self._logged:
@@ -153,7 +161,8 @@ class BackupCheck:
 
     async def _serve(self, tool: BackupTool) -> None:
         """Answer the leader's requests, and keep this member's report in the coordinator."""
-        host, written = self._host, None
+        host = self._host
+        written = None
         while True:
             request = self._request()
             if request is not None and request.identity != self._report.answered:

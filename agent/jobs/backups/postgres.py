@@ -94,7 +94,8 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
     async def back_up(self, context: JobContext[BackupResults]) -> None:
         self._refuse_unconfigured()
         stanza = stanza_of(self.host.configuration, self.subject, self.host.node)
-        remaining, failures = await self._remaining(stanza, context.results), []
+        remaining = await self._remaining(stanza, context.results)
+        failures = []
         context.progress("waiting for a checkpoint")
         await finish_promotion(stanza.instance)
         for number in remaining:
@@ -164,7 +165,8 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
         return True
 
     def _reads_from_standby(self, context: JobContext[BackupResults]) -> bool:
-        backups, group = self.host.configuration.groups[self.subject].backups, self.host.group(self.subject)
+        backups = self.host.configuration.groups[self.subject].backups
+        group = self.host.group(self.subject)
         if backups is None or backups.read_from != "standby":
             return False
         if group is not None and any(is_streaming(group, member.name) for member in group.members):
@@ -173,8 +175,11 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
         return False
 
     async def _run(self, number: int, stanza: Stanza, context: JobContext[BackupResults], *, from_standby: bool, expires: bool) -> None:
-        text, clock = f"repository {number}{', from a standby' if from_standby else ''}", self.host.clock
-        stalled, started, is_running = asyncio.timeout(STALLED_S), clock.now(), True
+        text = f"repository {number}{', from a standby' if from_standby else ''}"
+        clock = self.host.clock
+        stalled = asyncio.timeout(STALLED_S)
+        started = clock.now()
+        is_running = True
         first_deadline = stalled.when()
         assert first_deadline is not None
 

@@ -84,7 +84,8 @@ async def take_snapshot(
     host: Host, group: str, context: JobContext[Any], only: int | None = None, *, prunes: bool = True
 ) -> tuple[tuple[StoredSnapshot, ...], str]:
     """Back up this member. Returns what was stored, and why the other repositories failed."""
-    restic, keep_s = restic_of(host.configuration, group, host.node), restic_section(host.configuration, group).keep
+    restic = restic_of(host.configuration, group, host.node)
+    keep_s = restic_section(host.configuration, group).keep
     await asyncio.to_thread(lambda: (restic.program(), restic.variables()))
     file = await context.scratch(restic.instance.data_dir) / FILE_NAME
     await asyncio.to_thread(make_private, restic.instance, file.parent)
@@ -92,7 +93,9 @@ async def take_snapshot(
     context.progress(f"copying the data of {host.node}")
     tls = redis_of(host.configuration.groups[group], host.node).tls
     snapshot = await dump(restic.instance, None if tls is None else tls.client_tls, file)
-    stored, failures, prunable = [], [], {}
+    stored = []
+    failures = []
+    prunable = {}
     for number in restic.numbers(only):
         context.progress(f"storing the snapshot in repository {number}")
         try:

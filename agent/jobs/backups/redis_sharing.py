@@ -57,7 +57,8 @@ async def sharing_problem(configuration: Configuration, group: str, node: str, n
     """Empty if no member is known to differ. Backups and restores must also work without the coordinator. Raises ActionError."""
     if configuration.coordination.local is not None:  # all members are on one host
         return ""
-    clock, others = SystemClock(), []
+    clock = SystemClock()
+    others = []
     own = Sighting(await restic_of(configuration, group, node).identity(number), clock.wall_s())
     with contextlib.suppress(QuorateError, OSError):
         coordinator = await open_coordinator(configuration, clock, configuration.nodes[node].site)

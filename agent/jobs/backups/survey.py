@@ -59,7 +59,10 @@ class Survey:
     """One term of this node as the group's leader. It begins with what the previous leader published."""
 
     def __init__(self, host: Host, tool: BackupTool, board: Board, control: Callable[[], Awaitable[JobControl]]) -> None:
-        self._host, self._tool, self._board, self._control = host, tool, board, control
+        self._host = host
+        self._tool = tool
+        self._board = board
+        self._control = control
         self._group = tool.configuration.groups[tool.group]
         self._repositories: list[_Repository] = []
         self._problem = ""
@@ -97,9 +100,11 @@ class Survey:
 
     async def _numbers(self) -> tuple[int, ...]:
         try:
-            numbers, self._problem = await self._tool.repository_numbers(), ""
+            numbers = await self._tool.repository_numbers()
+            self._problem = ""
         except ActionError as error:
-            numbers, self._problem = (), str(error)
+            numbers = ()
+            self._problem = str(error)
         return numbers
 
     async def _keep(self, repository: _Repository) -> None:
@@ -108,9 +113,11 @@ class Survey:
             repository.bell.clear()
             status = await self._read(repository)
             if not status.problem and await self._repair(repository, status):
-                wait_s, repair_s = repair_s, min(READ_S, 2 * repair_s)
+                wait_s = repair_s
+                repair_s = min(READ_S, 2 * repair_s)
             else:
-                wait_s, repair_s = RETRY_S if status.problem or status.is_broken or status.newest is None else READ_S, FIRST_REPAIR_S
+                wait_s = RETRY_S if status.problem or status.is_broken or status.newest is None else READ_S
+                repair_s = FIRST_REPAIR_S
             await wait_for_event(repository.bell, wait_s)
 
     async def _read(self, repository: _Repository) -> RepositoryStatus:
@@ -119,7 +126,8 @@ class Survey:
             status = abridged(await self._tool.read(repository.number))
         except ActionError as error:
             status = replace(repository.status or RepositoryStatus(repository.number), problem=str(error))
-        repository.status, repository.read_wall_s = status, wall_s
+        repository.status = status
+        repository.read_wall_s = wall_s
         repository.broken_since = (repository.broken_since or self._host.clock.now()) if status.is_broken else None
         repository.is_beyond_repair &= status.is_broken
         self._changed.set()
@@ -170,7 +178,8 @@ class Survey:
 
     async def _back_up(self, repository: _Repository) -> None:
         """If another job is open, its end causes the next attempt."""
-        clock, started = self._host.clock, repository.backup_started
+        clock = self._host.clock
+        started = repository.backup_started
         if started is not None and observer_elapsed_s(started, clock.now()) < NEXT_BACKUP_S:
             return
         parameters = {"type": "diff", "repo": repository.number}
@@ -193,9 +202,11 @@ class Survey:
             await wait_for_event(self._changed, MEASURE_S)
 
     async def _status(self) -> BackupStatus:
-        host, name = self._host, self._tool.group
+        host = self._host
+        name = self._tool.group
         lag_s = await self._tool.archive_lag_s(host.clock.wall_s())
-        now, wall_s = host.clock.now(), host.clock.wall_s()
+        now = host.clock.now()
+        wall_s = host.clock.wall_s()
         if lag_s is not None and self._has_taken_over:  # files may be left from this member's earlier term
             lag_s = min(lag_s, observer_elapsed_s(self._began, now))
         due_wall_s = overdue_before_wall_s([each for each in schedules_of(name, self._group) if each.kind == "backup"], wall_s)

@@ -67,7 +67,8 @@ def _findings(evidence: Evidence) -> Iterator[tuple[Status, str]]:
 
 
 def _repository_findings(repository: RepositoryStatus, evidence: Evidence) -> Iterator[tuple[Status, str]]:
-    newest, run = repository.newest, f"run: quorate backup run {evidence.group}"
+    newest = repository.newest
+    run = f"run: quorate backup run {evidence.group}"
     if repository.problem:
         yield Status.UNHEALTHY if newest is None or repository.is_broken else Status.DEGRADED, repository.problem
     elif newest is None:

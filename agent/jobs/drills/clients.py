@@ -57,7 +57,8 @@ def _redis_member(configuration: Configuration, group: str, name: str) -> Server
     from actions.redis.instance import Address  # noqa: PLC0415 - only for this engine
     from actions.workload.redis import RedisServer  # noqa: PLC0415 - the same
 
-    instance, host = redis_of(configuration.groups[group], name), configuration.nodes[name].address
+    instance = redis_of(configuration.groups[group], name)
+    host = configuration.nodes[name].address
     tls = redis_context(instance)
     if instance.tls is not None and instance.tls.ca is None:  # only then is the name verified
         tls = replace(instance.tls.client_tls, server_name=instance.tls.tls_server_name or host).context()

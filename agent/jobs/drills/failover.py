@@ -95,7 +95,8 @@ class FailoverDrill(Kind[Parameters, Results]):
         if refusal := guards.refusal(checked):
             raise JobRefused(refusal, lines)
         assert group.leader is not None
-        section, steps = self._section, self._steps(group, group.leader)
+        section = self._section
+        steps = self._steps(group, group.leader)
         results = Results(
             rto_objective_s=section.objectives.failover.rto,
             rpo_objective_s=section.objectives.failover.rpo_s(section.durability),
@@ -195,7 +196,8 @@ class FailoverDrill(Kind[Parameters, Results]):
             raise JobRefused(f"the drill's client on {self.host.node} cannot write: {error}") from None
         writing = asyncio.create_task(writer.run(), name=f"drill client {self.subject}")
         context.resources.push_async_callback(stop_client, writing)
-        ledger, end_s = writer.ledger, writer.now_s() + WARM_UP_S
+        ledger = writer.ledger
+        end_s = writer.now_s() + WARM_UP_S
         await context.wait_until(lambda: ledger.failures > 0 or ledger.last_s >= end_s, "the end of the warm-up")
         if ledger.failures:
             raise JobRefused(f"the drill's client on {self.host.node} failed during the warm-up: {ledger.last_error}")
@@ -250,7 +252,8 @@ class FailoverDrill(Kind[Parameters, Results]):
         await self._judge(context, writer, seen, warm_s)
 
     async def _judge(self, context: Context, writer: Writer, seen: Observation, warm_s: float) -> None:
-        group, ledger = self.host.group(self.subject), writer.ledger
+        group = self.host.group(self.subject)
+        ledger = writer.ledger
         has_resumed = seen.has_resumed
         results = replace(
             _with_history(context.results, await self._history() or (), context.job.started_wall_s),
@@ -279,7 +282,8 @@ class FailoverDrill(Kind[Parameters, Results]):
         began_s = writer.now_s()
         longest_gap_s = max(1.0, 2 * writer.write_timeout_s)
         while True:
-            group, now_s = self.host.group(self.subject), writer.now_s()
+            group = self.host.group(self.subject)
+            now_s = writer.now_s()
             if group is None:
                 raise JobUndecided(f"the agent on {self.host.node} no longer knows the state of {self.subject}")
             seen = Observation(

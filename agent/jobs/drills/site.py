@@ -89,7 +89,8 @@ class SiteDrill(FailoverDrill):
         return replace(super()._conditions(group), move_refusal=self._plan_move(group, self.parameters.site).refusal)
 
     def _plan_move(self, group: GroupStatus, site: str) -> PlanStatus:
-        groups, there = self.host.groups, nodes_named(self.host.configuration, (site,))
+        groups = self.host.groups
+        there = nodes_named(self.host.configuration, (site,))
         recovery = plan_status(self.subject, groups.plan(self.subject, OrderRequest(OrderKind.RECOVER, ""), site))
         if group.leader in there:
             return replace(recovery, refusal=f"{group.leader} in site {site} is already the leader")
@@ -120,7 +121,8 @@ class SiteDrill(FailoverDrill):
 
     async def come_back(self, context: Context) -> None:
         writer, _, _ = self._client(context)
-        home, end_s = _visit(context.results).home_site, writer.now_s() + RETURN_GUARDS_S
+        home = _visit(context.results).home_site
+        end_s = writer.now_s() + RETURN_GUARDS_S
         while True:
             await context.ensure_owner()
             group = self._group()
@@ -136,7 +138,9 @@ class SiteDrill(FailoverDrill):
         await self._move(context, home)
 
     async def watch(self, context: Context) -> None:
-        (writer, writing, warm_s), visit, returned_s = self._client(context), _visit(context.results), context.local.get(RETURNED)
+        (writer, writing, warm_s) = self._client(context)
+        visit = _visit(context.results)
+        returned_s = context.local.get(RETURNED)
         assert isinstance(returned_s, float)
         seen = await self._observe(context, writer, visit.leader)
         await stop_client(writing)
@@ -153,14 +157,17 @@ class SiteDrill(FailoverDrill):
 
     async def _move(self, context: Context, site: str) -> None:
         """The guards have just held, with no wait since, so the plan is the one that they saw."""
-        group, groups, job = self._group(), self.host.groups, context.job
+        group = self._group()
+        groups = self.host.groups
+        job = context.job
         plan = self._plan_move(group, site)
         if plan.refusal or group.leader is None:
             raise JobFailed(f"cannot move to site {site}: {plan.refusal}")
         if groups.active_site(self.subject) is None:
             await self._switch_over(context, group.leader, plan.node)
             return
-        request, why = OrderRequest(OrderKind.RECOVER, plan.node), job.why or f"site drill {job.identity}"
+        request = OrderRequest(OrderKind.RECOVER, plan.node)
+        why = job.why or f"site drill {job.identity}"
         order = await groups.submit_order(self.subject, request, plan.token, job.who, why, accepts_loss=False)
         context.progress(f"waiting for {plan.node} to take the lease")
         while order.outcome is None:

@@ -174,7 +174,8 @@ class GroupRestore(Kind[P, R]):
 
     def plan_with(self, results: R, staging: tuple[Step, ...], afterwards: tuple[Step, ...] = (), source: str = "") -> Plan[R]:
         """The engine's steps, with the shared ones between them. `source` is the backup that the job is expected to use."""
-        group, node = self.subject, results.node
+        group = self.subject
+        node = results.node
         others = self._others_by_eligibility(node)
         unchanged = "The other members still have the present data. To return to it"
         back = f"{unchanged}: quorate recover {group} --to {others[0]}, then quorate reinit {group} {node}" if others else ""

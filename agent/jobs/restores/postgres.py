@@ -109,7 +109,8 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         context.record(replace(context.results, obstacle=context.results.obstacle or refusal))
 
     async def _require_room(self, context: Context) -> None:
-        source, node = context.results.source, self.host.node
+        source = context.results.source
+        node = self.host.node
         assert source is not None
         try:
             is_staging_here = node == context.results.node
@@ -118,7 +119,8 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
             raise JobRefused(f"nothing was changed: on {node}, {error}") from error
 
     async def stage(self, context: Context) -> None:
-        source, stage = context.results.source, await self._stage(context)
+        source = context.results.source
+        stage = await self._stage(context)
         assert source is not None
         with refusing():
             search = await self._search(context)

@@ -72,16 +72,20 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
 
     async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
         require_backups(self.host, self.subject)
-        section, document = self.host.configuration.groups[self.subject], self.host.status()
-        status, drills = self.host.group(self.subject), section.drills or Drills()
+        section = self.host.configuration.groups[self.subject]
+        document = self.host.status()
+        status = self.host.group(self.subject)
+        drills = section.drills or Drills()
         node = drill_rules.choose_node(self.subject, status, section.members, document.gates, drills.only_while, is_scheduled)
         assert status is not None
-        settings, objectives = drills.restore, section.objectives.restore
+        settings = drills.restore
+        objectives = section.objectives.restore
         directory = drill_rules.directory_text(settings)
         results = Results(objectives.rto, objectives.rpo, node, status.epoch, directory, settings.database, settings.sql)
         if is_scheduled:
             results = replace(results, after_repo=drill_rules.last_tested(document.jobs, self.subject))
-        archive_s, lost = 2 * objectives.rpo + 2 * ARCHIVE_WAIT_S, JobOutcome.UNDECIDED
+        archive_s = 2 * objectives.rpo + 2 * ARCHIVE_WAIT_S
+        lost = JobOutcome.UNDECIDED
         steps = (
             Step("mark", "create a restore point, and wait until it is archived", Place.LEADER, archive_s, if_unclaimed=lost),
             Step("restore", f"restore the newest backup on {node}, and verify it", node, STALL_S + objectives.rto, if_unclaimed=lost),
@@ -94,7 +98,9 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
 
     async def mark(self, context: Context) -> None:
         """The WAL segment is not switched, so the wait is what an application's write would see."""
-        instance, name, started = self._stanza.instance, f"quorate-{context.job.identity}-{context.job.attempt}", self.host.clock.now()
+        instance = self._stanza.instance
+        name = f"quorate-{context.job.identity}-{context.job.attempt}"
+        started = self.host.clock.now()
         segment, system_identifier = await query(instance, RESTORE_POINT, (name,))
         context.progress(f"waiting for WAL segment {segment} to be archived")
         is_archived = await wait_until_archived(self._stanza, segment, 2 * context.results.rpo_objective_s)
@@ -108,7 +114,8 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
             raise JobFailed(f"WAL segment {segment} was not archived within {rpo_s:.0f} s. Check archive_command in the server's log")
 
     async def restore(self, context: Context) -> None:
-        stanza, started = self._stanza, self.host.clock.now()
+        stanza = self._stanza
+        started = self.host.clock.now()
         settings = drill_rules.settings_of(self.host.configuration.groups[self.subject])
         directory = drill_rules.directory_text(settings)
         context.record(replace(context.results, directory=directory, database=settings.database, sql=settings.sql))
@@ -148,7 +155,8 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
             raise JobRefused(f"pgBackRest has no repository {number}; repositories: {', '.join(map(str, numbers))}")
         context.record(replace(context.results, repo=number))
         context.progress(f"reading repository {number}")
-        history, system_identifier = await history_of(stanza.instance), context.results.system_identifier
+        history = await history_of(stanza.instance)
+        system_identifier = context.results.system_identifier
         backups = [backup for backup in (await stanza.info(number)).backups if history.includes(backup)]
         if backups and backups[-1].has_damaged_pages:
             raise JobFailed(f"the newest backup, {backups[-1].label}, has pages with invalid checksums. Back up an intact member")

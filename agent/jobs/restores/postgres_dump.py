@@ -102,7 +102,8 @@ class PostgresDump(Kind[DumpParameters, Results]):
 
     async def dump(self, context: Context) -> None:
         """The member shares its disk with the copy, so the work ends before that is full."""
-        stanza, parent = self._stanza, self._parent
+        stanza = self._stanza
+        parent = self._parent
         reserve_bytes = min(await file_system_bytes(parent, self.host.node) // 20, MAX_RESERVE_BYTES)
         stage = await job_stage(context, stanza, parent, reserve_bytes=reserve_bytes)
         file = stage.directory / FILE_NAME

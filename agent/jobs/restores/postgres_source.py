@@ -49,7 +49,8 @@ class SourceParameters(Section):
 
 def plan_source(host: Host, group: str, parameters: SourceParameters) -> str:
     """Describe the source, going by the backup check's last report. Raises JobRefused if the target cannot be reached."""
-    target_wall_s, now_wall_s = parameters.target.wall_s, host.clock.wall_s()
+    target_wall_s = parameters.target.wall_s
+    now_wall_s = host.clock.wall_s()
     repositories = host.repositories(group)
     if target_wall_s is not None and target_wall_s > now_wall_s:
         raise JobRefused(f"{format_time(target_wall_s)} is in the future; it is now {utc_text(now_wall_s)}")

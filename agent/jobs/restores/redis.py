@@ -93,7 +93,9 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         _use(source, context)
 
     async def stage(self, context: Context) -> None:
-        number, snapshot, stage = context.results.repo, _snapshot(context), await self._stage(context)
+        number = context.results.repo
+        snapshot = _snapshot(context)
+        stage = await self._stage(context)
         assert number is not None
         fetch = partial(stage.fetch, progress=context.progress, copies=FINISHED_COPIES)
         with refusing():
@@ -123,7 +125,8 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
 
     async def _hold_retention(self, context: Context) -> None:
         """Before the data is replaced, because the job may never reach its last step, and again then, for a repository that was down."""
-        restic, now_wall_s = self._restic, self.host.clock.wall_s()
+        restic = self._restic
+        now_wall_s = self.host.clock.wall_s()
 
         def entry_for(catalog: Catalog) -> Entry | None:
             lineage = catalog.lineage_of(restic.members)
@@ -158,7 +161,8 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
             await self._hold_retention(context)
             stored, failures = await take_snapshot(self.host, self.subject, context, prunes=False)
         except (ActionError, JobFailed) as error:
-            stored, failures = (), str(error)
+            stored = ()
+            failures = str(error)
         context.conclude(context.job.sentence, (*context.job.report, *(each.line for each in stored)))
         if failures:
             raise JobFailed(f"{self.subject} was restored, but the backup that follows has failed: {failures}")

@@ -50,8 +50,11 @@ class RedisRestoreDrill(Kind[Parameters, Results]):
 
     async def plan(self, *, is_scheduled: bool) -> Plan[Results]:
         count = require_backups(self.host, self.subject, self.parameters.repo)
-        section, document = self.host.configuration.groups[self.subject], self.host.status()
-        status, drills, objectives = self.host.group(self.subject), section.drills or Drills(), section.objectives.restore
+        section = self.host.configuration.groups[self.subject]
+        document = self.host.status()
+        status = self.host.group(self.subject)
+        drills = section.drills or Drills()
+        objectives = section.objectives.restore
         node = drill_rules.choose_node(self.subject, status, section.members, document.gates, drills.only_while, is_scheduled)
         number = self.parameters.repo or (drill_rules.last_tested(document.jobs, self.subject) % count + 1 if is_scheduled else 1)
         results = Results(objectives.rto, objectives.rpo, node, drill_rules.directory_text(drills.restore), number)
@@ -63,7 +66,9 @@ class RedisRestoreDrill(Kind[Parameters, Results]):
         context.record(replace(context.results, directory=drill_rules.directory_text(settings)))
         clock = self.host.clock
         results = context.results
-        restic, started, started_wall_s = restic_of(self.host.configuration, self.subject, self.host.node), clock.now(), clock.wall_s()
+        restic = restic_of(self.host.configuration, self.subject, self.host.node)
+        started = clock.now()
+        started_wall_s = clock.wall_s()
         parent = settings.dir or restic.instance.data_dir
         total_bytes = await file_system_bytes(parent, self.host.node)
         snapshot = (await find_source(self.host.configuration, restic, Search(results.repo), context.event)).snapshot

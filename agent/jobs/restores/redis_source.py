@@ -55,7 +55,8 @@ async def fetch_intact(
     restic: Restic, source: Source, only: int | None, fetch: Callable[[int, Snapshot], Awaitable[None]], tell: Tell
 ) -> Source:
     """Fetch the snapshot, or else the same one from another repository. An older one is the operator's choice. Raises ActionError."""
-    untried, failures = [source], []
+    untried = [source]
+    failures = []
     for attempt in range(len(restic.repositories)):
         candidate = untried.pop(0)
         try:

@@ -62,15 +62,19 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         return self.host.splits[self.subject]
 
     async def plan(self, *, is_scheduled: bool) -> Plan[RolloutResults]:  # noqa: ARG002
-        split, given = self._split, self.parameters
-        section, settings = split.section, split.section.rollout
+        split = self._split
+        given = self.parameters
+        section = split.section
+        settings = split.section.rollout
         if section.balance is not None:
             raise JobRefused(f"the weights of {self.subject} follow its checks (`balance`), so it has no rollouts")
         keys = await split.store.read()
         if problem := split.record_problem(keys):
             raise JobRefused(f"{problem}. Set them first: quorate traffic {self.subject} --set SIDE=100")
-        record, hold_s = stored_record(split.spec, keys.shared), given.hold or settings.hold
-        old, new = record.active, split.spec.other(record.active)
+        record = stored_record(split.spec, keys.shared)
+        hold_s = given.hold or settings.hold
+        old = record.active
+        new = split.spec.other(record.active)
         if given.to not in (None, new):
             raise JobRefused(f"{old} is already active" if given.to == old else f"unknown side {given.to}; the sides are {old} and {new}")
         old_side = split.sides()[old]
@@ -100,7 +104,8 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         results = context.results
         context.conclude("", limitations(results))
         async for record, view in self._observe(context, self._rules(results, 0), is_preparing=True):
-            sides, reports = self._split.sides().values(), reports_for(self._split, record)
+            sides = self._split.sides().values()
+            reports = reports_for(self._split, record)
             problems = [f"{node}: {reason}" for node, report in reports.items() for reason in report.missing.values()]
             problems += [f"{node}: {report.counts_problem}" for node, report in reports.items() if report.counts_problem]
             problems += [f"{side.name} is not healthy ({side.sentence})" for side in sides if not side.is_healthy]
@@ -112,7 +117,8 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             context.progress(f"waiting up to {lasting(min(READY_S, results.patience_s))}: {problems[0]}")
 
     async def shift(self, context: Context) -> None:
-        results, place = context.results, context.job.step - 1
+        results = context.results
+        place = context.job.step - 1
         if place < len(results.steps) and results.steps[place].has_passed:
             return None
         rules = self._rules(results, results.percents[place])
@@ -151,7 +157,8 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         context.conclude(success_text(results), limitations(results))
 
     async def roll_back(self, context: Context) -> None:
-        results, began = context.results, self.host.clock.now()
+        results = context.results
+        began = self.host.clock.now()
         record = (await self._read(context)).shared.record
         if record is None or record.job != context.job.identity:
             return
@@ -198,7 +205,8 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         self, context: Context, rules: StepRules, *, is_preparing: bool = False
     ) -> AsyncIterator[tuple[TrafficRecord, StepView]]:
         """Set the step's weights, and then renew and watch them until the caller has seen enough."""
-        record, clock = await self._write(context, None if is_preparing else rules.percent), self.host.clock
+        record = await self._write(context, None if is_preparing else rules.percent)
+        clock = self.host.clock
         earlier = [step.counts.old for step in context.results.steps if step.percent < ALL and step.counts is not None]
         baseline = (earlier[-1] if earlier else Counts()) if rules.percent == ALL else None
         observer = StepObserver(self._split, clock, rules, record, baseline)
@@ -236,7 +244,8 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
 
     async def _write(self, context: Context, percent: int | None, *, is_final: bool = False) -> TrafficRecord:
         """Store the new side's share, or with None keep the present one. A repeated step finds its record, and with it its counts."""
-        job, results = context.job, context.results
+        job = context.job
+        results = context.results
         while True:
             keys = await self._read(context)
             stored = self._own_record(context, keys)

@@ -31,9 +31,11 @@ def reports_for(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, Prox
 
 def unconfirmed(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, str]:
     """For each node whose proxy is not known to have the record's weights, the reason."""
-    reports, reasons = reports_for(split, record), {}
+    reports = reports_for(split, record)
+    reasons = {}
     for node in split.nodes:
-        report, age_s = reports.get(node), split.report_age_s(node)
+        report = reports.get(node)
+        age_s = split.report_age_s(node)
         if not split.is_connected:
             reasons[node] = "the coordinator is unreachable"
         elif report is None or (record.is_provisional and age_s is None):
@@ -57,7 +59,11 @@ class StepObserver:
     """`baseline` replaces the old side's counts while that side has no traffic."""
 
     def __init__(self, split: TrafficSplit, clock: Clock, rules: StepRules, record: TrafficRecord, baseline: Counts | None) -> None:
-        self._split, self._clock, self._rules, self._record, self._baseline = split, clock, rules, record, baseline
+        self._split = split
+        self._clock = clock
+        self._rules = rules
+        self._record = record
+        self._baseline = baseline
         self._began = self._last_confirmed = clock.now()
         self._last_response: Instant | None = None
         self._first_confirmed: Instant | None = None
@@ -65,10 +71,15 @@ class StepObserver:
         self._queried: tuple[Instant, tuple[Comparison | None, Comparison | None, str]] | None = None
 
     async def view(self) -> StepView:
-        split, rules, now = self._split, self._rules, self._clock.now()
-        missing, reports, sides = unconfirmed(split, self._record), reports_for(split, self._record), split.sides()
+        split = self._split
+        rules = self._rules
+        now = self._clock.now()
+        missing = unconfirmed(split, self._record)
+        reports = reports_for(split, self._record)
+        sides = split.sides()
         if not missing:
-            self._first_confirmed, self._last_confirmed = self._first_confirmed or now, now
+            self._first_confirmed = self._first_confirmed or now
+            self._last_confirmed = now
         held_s = 0.0 if self._first_confirmed is None else observer_elapsed_s(self._first_confirmed, now)
         section = split.section.counts
         counted = await self._from_prometheus(section, held_s) if isinstance(section, PrometheusCounts) else self._from_reports(reports)
@@ -100,7 +111,8 @@ class StepObserver:
         new, old = (
             sum((each.counts.get(side, Counts()) for each in reports.values()), Counts()) for side in (self._rules.new, self._rules.old)
         )
-        now, samples = self._clock.now(), self._samples
+        now = self._clock.now()
+        samples = self._samples
         if not samples or samples[-1][1].new != new:
             self._last_response = now
         samples.append((now, Comparison(new, old)))

@@ -192,9 +192,13 @@ class _Worker:
             with self._tracker.loading():
                 entry.prober = Prober(pickle.loads(entry.factory)())  # noqa: S301 - from the agent
             await asyncio.sleep(0)  # other new checks load before this one's timeout starts
-        began_s, lag_s, busy_s = self._tracker.now_s(), self._total_lag_s(), usage.busy_s
+        began_s = self._tracker.now_s()
+        lag_s = self._total_lag_s()
+        busy_s = usage.busy_s
         outcome = await entry.prober.run(timeout_s)
-        elapsed_s, lag_s, busy_s = self._tracker.now_s() - began_s, self._total_lag_s() - lag_s, usage.busy_s - busy_s
+        elapsed_s = self._tracker.now_s() - began_s
+        lag_s = self._total_lag_s() - lag_s
+        busy_s = usage.busy_s - busy_s
         if outcome.out_of_memory:
             self._tracker.out_of_memory()
         if (outcome.timed_out and busy_s > max(SPINNING_S, timeout_s / 2)) or self._threads_spin(entry, began_s, outcome):

@@ -110,7 +110,8 @@ class WorkerPool:
         if member is None:
             request = Run(next(self._ids), timeout_s, check.is_plugin, check.is_batched, pickle.dumps(check.factory))
             member = self._members[check] = _Member(check, request)
-        delayed, reason = 0, ""
+        delayed = 0
+        reason = ""
         for _ in range(MAX_ATTEMPTS):
             if not member.is_fault_reported or member.backoff.remaining_s(self._clock.now(), 1.0, MAX_RETRY_DELAY_S):
                 break
@@ -145,7 +146,8 @@ class WorkerPool:
     # ------------------------------------------------------------ placement
 
     def _assign(self, member: _Member) -> _Slot:
-        check, since = member.check, member.isolated_since
+        check = member.check
+        since = member.isolated_since
         if since is not None and member.isolations == 1 and observer_elapsed_s(since, self._clock.now()) > PROBATION_S:
             member.isolated_since = None
             log.info("check.isolation_ended", check=check.name)
@@ -162,7 +164,8 @@ class WorkerPool:
         return member.slot
 
     def _leave(self, member: _Member) -> None:
-        slot, member.slot = member.slot, None
+        slot = member.slot
+        member.slot = None
         if slot is None:
             return
         del slot.members[member.request.check_id]
@@ -223,7 +226,8 @@ class WorkerPool:
             process.stop()
 
     def _failed(self, slot: _Slot, failure: Failure) -> None:
-        now, slot.last_failure = self._clock.now(), failure.reason
+        now = self._clock.now()
+        slot.last_failure = failure.reason
         suspects = [slot.members[check_id] for check_id in sorted(failure.suspects) if check_id in slot.members]
         log.warning("check_worker.failed", worker=slot.name, reason=failure.reason, suspects=[each.check.name for each in suspects])
         if slot.owner is not None:
@@ -246,7 +250,8 @@ class WorkerPool:
         fault = failure.problem or f"failed because its worker process {failure.reason}"
         fault += " while it was being loaded" if failure.was_loading else ""
         self._isolate(member, fault, failure.stacks if fault != member.fault else "")
-        member.fault, member.is_fault_reported = fault, False
+        member.fault = fault
+        member.is_fault_reported = False
         member.backoff.record(self._clock.now())
 
 

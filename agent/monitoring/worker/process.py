@@ -70,7 +70,11 @@ class WorkerProcess:
         admission: contextlib.AbstractAsyncContextManager[object],
         on_failure: Callable[[Failure], None],
     ) -> None:
-        self._name, self._clock, self._spawner, self._limits, self._on_failure = name, clock, spawner, limits, on_failure
+        self._name = name
+        self._clock = clock
+        self._spawner = spawner
+        self._limits = limits
+        self._on_failure = on_failure
         self._pending: dict[int, asyncio.Future[Reply | None]] = {}
         self._loaded: dict[int, bytes] = {}
         """For each check that the worker has received, the request for a further run."""
@@ -210,7 +214,9 @@ class WorkerProcess:
 
         Time in which the worker waits for a CPU, or in which the whole host is frozen, does not count as blocked.
         """
-        steps, blocked_s, cpu_s = -1, 0.0, None
+        steps = -1
+        blocked_s = 0.0
+        cpu_s = None
         while True:
             if not self._pending:
                 self._busy.clear()
@@ -218,12 +224,15 @@ class WorkerProcess:
             await asyncio.sleep(POLL_S)
             seen = activity.read(record)
             if seen.steps != steps or not self._pending:
-                steps, blocked_s, cpu_s = seen.steps, 0.0, None
+                steps = seen.steps
+                blocked_s = 0.0
+                cpu_s = None
                 continue
             if _exit_status(process) is not None:  # a forked child keeps its socket open
                 return _exit_failure(process, record)
             fields = stat_fields(process.pid)
-            before_s, cpu_s = cpu_s, cpu_time_s(fields)
+            before_s = cpu_s
+            cpu_s = cpu_time_s(fields)
             blocked_s += POLL_S if fields[0] != b"R" else 0.0 if before_s is None else min(POLL_S, cpu_s - before_s)
             limit_s = START_S if not steps else self._limits.loading_s if seen.is_loading else self._limits.blocked_s
             if blocked_s >= limit_s:
@@ -235,10 +244,13 @@ class WorkerProcess:
 
     async def _log_output(self, printed: asyncio.StreamReader) -> None:
         """Log what checks print. Output beyond the limit is read and discarded."""
-        throttle, since, logged = _Throttle(self._clock), self._clock.now(), 0
+        throttle = _Throttle(self._clock)
+        since = self._clock.now()
+        logged = 0
         while chunk := await printed.read(64 << 10):
             if observer_elapsed_s(since, self._clock.now()) > 60:
-                since, logged = self._clock.now(), 0
+                since = self._clock.now()
+                logged = 0
             allowed = OUTPUT_LINES_PER_MINUTE - logged
             for line in chunk.split(b"\n", allowed)[:allowed]:
                 if text := clean(line.decode("utf-8", "replace"), 500):
@@ -262,7 +274,8 @@ class _Throttle:
             return
         now = self._clock.now()
         self._debt_s = max(0.0, self._debt_s - observer_elapsed_s(self._last, now)) + self._read_bytes / BYTES_PER_S
-        self._last, self._read_bytes = now, 0
+        self._last = now
+        self._read_bytes = 0
         await asyncio.sleep(max(0.0, self._debt_s - 0.1))
 
 
@@ -274,16 +287,21 @@ def describe_exit(code: int) -> str:
 
 
 def _exit_failure(process: subprocess.Popen[bytes], record: int) -> Failure:
-    seen, code = activity.read(record), _exit_status(process)
+    seen = activity.read(record)
+    code = _exit_status(process)
     if seen.exit_reason == ExitReason.MEMORY:
-        reason, problem = "ran out of memory", f"exceeded the memory limit of its worker process ({MAX_RESIDENT_BYTES >> 20} MiB)"
+        reason = "ran out of memory"
+        problem = f"exceeded the memory limit of its worker process ({MAX_RESIDENT_BYTES >> 20} MiB)"
     elif seen.exit_reason == ExitReason.SPINNING:
-        reason, problem = "was busy with a check that did not end", "kept using the CPU after its timeout"
+        reason = "was busy with a check that did not end"
+        problem = "kept using the CPU after its timeout"
     elif code is None:
-        reason, problem = "closed its connection", ""
+        reason = "closed its connection"
+        problem = ""
     else:
         is_external = -code in {signal.SIGKILL, signal.SIGTERM, signal.SIGHUP, signal.SIGINT}
-        reason, problem = f"ended with {describe_exit(code)}", "" if is_external else f"crashed its worker process ({describe_exit(code)})"
+        reason = f"ended with {describe_exit(code)}"
+        problem = "" if is_external else f"crashed its worker process ({describe_exit(code)})"
     return Failure(reason, problem, seen.suspects, seen.is_loading, activity.read_stacks(record))
 
 

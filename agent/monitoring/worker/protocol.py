@@ -149,7 +149,8 @@ def encode_reply(reply: Reply) -> bytes:
 
 def reply_of(check_id: int, outcome: Outcome, part: str) -> Reply:
     """Convert an outcome to bounded plain values. Calls the properties of a plugin's facts, and raises what they raise."""
-    result, bug = outcome.result, outcome.bug
+    result = outcome.result
+    bug = outcome.bug
     facts = None if result.facts is None else _flat_facts(result.facts)
     return Reply(
         check_id,
@@ -176,7 +177,8 @@ def _flat_facts(facts: Facts) -> FlatFacts:
         return FlatFacts(values, parts)
     cloudspace: Any = facts
     pools = tuple(_pool(pool) for pool in islice(cloudspace.pools, MAX_PARTS))
-    available, ends_wall_s = _count(getattr(facts, "available_nodes", None)), _number(getattr(facts, "access_ends_wall_s", None))
+    available = _count(getattr(facts, "available_nodes", None))
+    ends_wall_s = _number(getattr(facts, "access_ends_wall_s", None))
     return FlatCloudspace(values, parts, _text(cloudspace.name), _text(cloudspace.region), pools, available, ends_wall_s)
 
 

@@ -135,7 +135,9 @@ class Tracker:
 
     def _run_thread(self, usage: Usage, run: Callable[[], None]) -> None:
         self._thread_owner.usage = usage
-        thread_id, before_bytes, cell = threading.get_native_id(), self._resident_bytes(), None
+        thread_id = threading.get_native_id()
+        before_bytes = self._resident_bytes()
+        cell = None
         with contextlib.suppress(IndexError):  # the table is full
             cell = self._free_threads.pop()
             self._cells[cell] = usage.check_id
@@ -159,7 +161,8 @@ class Tracker:
             for cell in activity.COMMANDS:
                 if cell not in self._commands or self._commands[cell].returncode is not None:
                     self._commands[cell] = process
-                    self._cells[cell], self._cells[cell + 1] = process.pid, started
+                    self._cells[cell] = process.pid
+                    self._cells[cell + 1] = started
                     return
 
     def _record_growth(self, usage: Usage, before_bytes: int) -> None:

@@ -81,7 +81,8 @@ def copy_a_heartbeat(stage: Stage) -> Moves:
     """Consul comes back from before a takeover. Who took over is out of sight, and a copy of its heartbeat says that it knows of none."""
     yield from stage.led()
     former, _, _ = stage.cast()
-    leader, third = stage.world.hosts["h2"], stage.world.hosts["h3"]
+    leader = stage.world.hosts["h2"]
+    third = stage.world.hosts["h3"]
     stage.isolate(former)
     yield from stage.until(lambda: stage.says_down(leader.name) and stage.says_down(third.name))
     arrive = stage.copy_of(lambda r: writes_heartbeat(r, leader))
@@ -94,7 +95,8 @@ def copy_a_heartbeat_of_an_earlier_life(stage: Stage) -> Moves:
     """The same, but the agent was restarted since that heartbeat."""
     yield from stage.led()
     former, _, _ = stage.cast()
-    leader, third = stage.world.hosts["h2"], stage.world.hosts["h3"]
+    leader = stage.world.hosts["h2"]
+    third = stage.world.hosts["h3"]
     arrive = stage.copy_of(lambda r: writes_heartbeat(r, leader))
     yield 2.2
     leader.kill_agent()

@@ -331,9 +331,12 @@ def same_timeline_twice(stage: Stage) -> Moves:
     yield from stage.led()
     _, standby, third = stage.cast()
     yield from _recover_alone(stage, third)
-    database, chosen = standby.database, third.database
+    database = standby.database
+    chosen = third.database
     fork = chosen.history[-1].switch_lsn
-    database.log, database.timeline, database.history = [*chosen.log[:fork], -1, -2], chosen.timeline, chosen.history
+    database.log = [*chosen.log[:fork], -1, -2]
+    database.timeline = chosen.timeline
+    database.history = chosen.history
     standby.power_on()
     yield 6.0
 

@@ -206,7 +206,8 @@ def stay_starting(stage: Stage) -> Moves:
     """A standby accepts no connections until it is started with an upstream."""
     yield from stage.led()
     _, _, third = stage.cast()
-    third.database.state, third.database.receiving = ServiceState.STARTING, False
+    third.database.state = ServiceState.STARTING
+    third.database.receiving = False
 
 
 def _redis_that_saves(seed: int) -> Plan:

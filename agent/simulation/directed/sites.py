@@ -142,7 +142,8 @@ def _started(stage: Stage) -> Moves:
 
 def _recover_west(stage: Stage) -> Moves:
     """By the command that `status` prints there, as soon as it is accepted."""
-    west, operator = stage.world.hosts["h4"], stage.world.operator
+    west = stage.world.hosts["h4"]
+    operator = stage.world.operator
     yield from stage.until(lambda: operator.advised(west) is not None, SILENCE_S + 10)
     request = operator.advised(west)
     stage.expect(request, PROGRESS, "status names no command that recovers the standby site")
@@ -199,7 +200,8 @@ def there_and_back(stage: Stage) -> Moves:
 
 def first_move_is_interrupted(stage: Stage) -> Moves:
     """A move is ordered before the bootstrap. The named member changes to its own coordinator, and loses power before it has a lease."""
-    world, west = stage.world, stage.world.hosts["h4"]
+    world = stage.world
+    west = stage.world.hosts["h4"]
     world.consuls[WEST].gates.append(lambda request: Fate(is_dropped=True) if writes_lease(request, west) else None)
     yield 2.0
     world.operator.move(west)
@@ -256,10 +258,12 @@ def old_site_finds_no_lease(stage: Stage, *, is_restored: bool) -> Moves:
 def old_site_stalls(stage: Stage, *, in_its_promotion: bool) -> Moves:
     """East's agents run throughout. Its storage comes back after west was recovered."""
     yield from _started(stage)
-    leader, east = _leader(stage), hosts_in(stage.world, EAST)
+    leader = _leader(stage)
+    east = hosts_in(stage.world, EAST)
     _cut_off(stage, EAST)
     for host in east:
-        host.is_promotion_stuck, host.database.is_full = in_its_promotion, not in_its_promotion
+        host.is_promotion_stuck = in_its_promotion
+        host.database.is_full = not in_its_promotion
     leader.kill_service("its storage stalled")
     yield SILENCE_S - 1
     yield from _recover_west(stage)
@@ -306,7 +310,8 @@ def _recover_west_by_mistake(stage: Stage) -> Moves:
     invariants = stage.world.invariants
     _cut_off(stage, EAST)
     yield SILENCE_S - 1
-    invariants.wrongly_assumed_down, invariants.tolerates_split_brain = _leader(stage), True
+    invariants.wrongly_assumed_down = _leader(stage)
+    invariants.tolerates_split_brain = True
     yield from _recover_west(stage)
     yield 2.0
 
@@ -318,7 +323,8 @@ def mistaken_about_the_site(stage: Stage) -> Moves:
     _reconnect(stage)
     yield 5.0
     stage.expect(not old.database.serves, "single-writer", "the old primary still accepts writes after contact")
-    stage.world.invariants.wrongly_assumed_down, stage.world.invariants.tolerates_split_brain = None, False
+    stage.world.invariants.wrongly_assumed_down = None
+    stage.world.invariants.tolerates_split_brain = False
     yield 10.0
     stage.expect(stage.world.situation_of(old.name) == "diverged", SILENT_LOSS, "the old primary is not held")
 
@@ -330,7 +336,8 @@ def stale_site_returns(stage: Stage) -> Moves:
     assert leader is not None
     life = leader.database.life
     _power(stage, WEST, on=False)
-    stage.world.invariants.tolerates_split_brain, stage.world.needs_person = False, True
+    stage.world.invariants.tolerates_split_brain = False
+    stage.world.needs_person = True
     yield 3.0  # no notice of the recovery is under way any more
     _reconnect(stage)
     yield 5.0
@@ -342,7 +349,8 @@ def stale_site_returns(stage: Stage) -> Moves:
 def both_recovered_at_once(stage: Stage) -> Moves:
     """After a power cut in east, each site's operator assumes the other down in the same second."""
     yield from _started(stage)
-    world, leader = stage.world, _leader(stage)
+    world = stage.world
+    leader = _leader(stage)
     _cut_off(stage, EAST)
     _power(stage, EAST, on=False)
     _power(stage, EAST, on=True)
@@ -359,7 +367,9 @@ def both_recovered_at_once(stage: Stage) -> Moves:
 def consent_is_forgotten(stage: Stage) -> Moves:
     """Two nodes consent to a move, lose the link and restart, and see the old primary once more before it stops."""
     yield from _started(stage)
-    world, leader, west = stage.world, _leader(stage), stage.world.hosts["h4"]
+    world = stage.world
+    leader = _leader(stage)
+    west = stage.world.hosts["h4"]
     others = [host for host in world.voters if host.site == EAST and host is not leader]
     stage.strike("freeze_agent", leader, 2.0)
     world.operator.move(west)
@@ -400,7 +410,9 @@ def _schedule(name: str, sentence: str, moves: Callable[[Stage], Moves], plan: C
     return Directed(name, sentence, "sites", moves, plan)
 
 
-ASYNC, SYNC, OTHER_SITE = Durability.ASYNC, Durability.SYNC, SyncStandby.OTHER_SITE
+ASYNC = Durability.ASYNC
+SYNC = Durability.SYNC
+OTHER_SITE = SyncStandby.OTHER_SITE
 ONE_MEMBER = replace(base_spec(), members={"h1": base_spec().members["h1"]}, witnesses=("h2",), durability=ASYNC)
 SCHEDULES: tuple[Directed, ...] = (
     _schedule("site-isolated", "The leader's site is cut off, and later lost.", isolated_and_lost, _three(85.0, ASYNC)),

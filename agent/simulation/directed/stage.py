@@ -139,14 +139,16 @@ class Stage:
         return None if entry is None else decode(VoteValue, entry.value)
 
     def says_down(self, voter: str) -> bool:
-        vote, record = self.vote_of(voter), self.record
+        vote = self.vote_of(voter)
+        record = self.record
         return vote is not None and record is not None and vote.down and vote.epoch == record.epoch
 
     # ------------------------------------------------------------------ moves
 
     def at_step(self, command: str, step: str, then: Callable[[Host], None]) -> None:
         """Do something as any agent is about to do this step of such a command."""
-        world, before = self.world, self.world.passing
+        world = self.world
+        before = self.world.passing
 
         def passing(host: Host, name: str, about: str) -> None:
             before(host, name, about)

@@ -89,7 +89,8 @@ def play(mutant: Mutant, seed: int) -> Ending:
 
 def hunt(mutant: Mutant, seeds: Iterable[int]) -> Hunted:
     """Run until its invariant breaks. Inside `run.quiet`; nothing of it is left in this process."""
-    runs, others = 0, list[str]()
+    runs = 0
+    others = list[str]()
     for seed in seeds:
         runs += 1
         ending = try_once(mutant, seed)

@@ -37,7 +37,8 @@ def failures_of_the_whole(results: Sequence[MutantResult], jobs: int) -> list[Fa
 
 
 def _whole(result: MutantResult) -> Failed | None:
-    seed, mutant = result.seed or 0, BY_NAME[result.name]
+    seed = result.seed or 0
+    mutant = BY_NAME[result.name]
     ending = play(mutant, seed)
     if ending.broken is None:
         return None

@@ -122,7 +122,8 @@ def disarms_under_a_resume() -> AbstractContextManager[None]:
     real = lease_writer.may_disarm
 
     def may_disarm(tools: ExecutorContext) -> bool:
-        knowledge, tenure = tools.knowledge, tools.knowledge.tenure
+        knowledge = tools.knowledge
+        tenure = tools.knowledge.tenure
         knowledge.tenure = None if tenure is None else replace(tenure, attempts=())
         try:
             return real(tools)

@@ -23,7 +23,8 @@ def dated_by_the_reply() -> AbstractContextManager[None]:
     real = lease_writer._hold
 
     async def hold(tools: ExecutorContext, record: LeaseRecord, index: int, sent: Instant) -> None:
-        now, tenure = tools.clock.now(), tools.knowledge.tenure
+        now = tools.clock.now()
+        tenure = tools.knowledge.tenure
         if tenure is not None:
             tools.knowledge.tenure = replace(tenure, attempts=tuple(replace(a, sent=now) for a in tenure.attempts))
         await real(tools, record, index, now)

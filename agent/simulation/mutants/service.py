@@ -108,7 +108,9 @@ def past_is_believed() -> AbstractContextManager[None]:
     real = GroupRuntimeState.__dict__["take_snapshot"]
 
     def take_snapshot(knowledge: GroupRuntimeState, snapshot: object, floor: int, arrived: Instant) -> bool:
-        knowledge.high, knowledge.committed_index, knowledge.heard = HighWaterMark(), 0, HighWaterMark()
+        knowledge.high = HighWaterMark()
+        knowledge.committed_index = 0
+        knowledge.heard = HighWaterMark()
         since = knowledge.reads_since
         is_taken = bool(real(knowledge, snapshot, 0, arrived))
         knowledge.reads_since = since or knowledge.reads_since

@@ -21,7 +21,8 @@ from agent.simulation.mutants.patching import Bend, everywhere, member
 from agent.simulation.mutants.service import row
 from agent.toolkit.instant import Instant
 
-TWO_PRIMARIES, TWO_LEASES = "single-writer", "fence-before-promote"
+TWO_PRIMARIES = "single-writer"
+TWO_LEASES = "fence-before-promote"
 
 
 def no_delay(*, after_a_release: bool) -> Bend:

@@ -10,7 +10,8 @@ from agent.decision.context import Context
 from agent.simulation.mutants.mutant import Mutant
 from agent.simulation.mutants.patching import everywhere
 
-LOSS, PROGRESS = "no-acknowledged-loss", "progress-after-heal"
+LOSS = "no-acknowledged-loss"
+PROGRESS = "progress-after-heal"
 
 
 def promotes_without_a_standby() -> AbstractContextManager[None]:

@@ -117,7 +117,9 @@ def begin(configuration: Configuration) -> Beginning:
 
 
 def _kept(setting: Setting, record: LeaseRecord, snapshot: Snapshot) -> Kept:
-    leads, spec, name = setting.name == record.holder, setting.spec, setting.name
+    leads = setting.name == record.holder
+    spec = setting.spec
+    name = setting.name
     now = Instant(setting.now_ns(0), setting.now_ns(0))
     deadline = now.after(spec.terms.ttl_s)
     knowledge = GroupRuntimeState(name, f"{name}.0-1", spec, HighWaterMark(1, 1), session=f"{name}#0")

@@ -88,7 +88,8 @@ class Edge:
         return cast("Committed | Refused", await self._host.wait("write", transaction))
 
     async def read(self, folder: str, timeout_s: float) -> Snapshot:  # noqa: ARG002
-        arrives, self.arriving = self.arriving, None
+        arrives = self.arriving
+        self.arriving = None
         return cast("Snapshot", await self._host.wait("read", None)) if arrives is None else arrives()
 
     async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:  # noqa: ARG002
@@ -110,7 +111,8 @@ class Edge:
         if not durable:
             self._host.height = state.highest
             return True
-        state, disk = replace(state, writer=self.writer), self._host.disk
+        state = replace(state, writer=self.writer)
+        disk = self._host.disk
         if (state.vote, state.takeover, state.promise) == (disk.vote, disk.takeover, disk.promise):
             self._host.disk = state
             return True

@@ -229,7 +229,8 @@ class SteppedGroup:
 
     def _deliver(self, state: State, number: int, message: Message) -> Step | None:
         """A message gets one step on; None: it cannot."""
-        host, kind = message.host, message.kind
+        host = message.host
+        kind = message.kind
         if kind == "ask":
             return self._question(state, number, message)
         if kind == "said":
@@ -260,7 +261,8 @@ class SteppedGroup:
         source, answer = cast("tuple[int, object]", message.said)
         if not self._hears(state, message.host) or not self._reach(state, source, message.host):
             return None
-        rest, label = self._swap(state, number), "hears what a voter says"
+        rest = self._swap(state, number)
+        label = "hears what a voter says"
         if message.number not in self.facts(state, message.host).waits:
             return Step(label, message.host, "said", rest, not message.is_held)
         waited = next(m for m in state.messages if self.messages[m][:3] == ("await", message.host, message.number))
@@ -288,7 +290,8 @@ class SteppedGroup:
 
     def _committed(self, before: State, after: int) -> None:
         """The lease goes only forwards, changes hands only with a quorum's votes, and never by one who promised not to take it."""
-        old, new = self.stores.record(before.store), self.stores.record(after)
+        old = self.stores.record(before.store)
+        new = self.stores.record(after)
         if new == old:
             return
         if (new.epoch, new.sequence) <= (old.epoch, old.sequence) and new.epoch == old.epoch:
@@ -335,7 +338,9 @@ class SteppedGroup:
         return Step(label, host, "", state._replace(trouble=trouble), is_urgent=False)
 
     def _strikes(self, state: State, host: int) -> Iterator[Step]:
-        facts, kinds, trouble = self.facts(state, host), self.configuration.kinds, state.trouble
+        facts = self.facts(state, host)
+        kinds = self.configuration.kinds
+        trouble = state.trouble
         if "crash" in kinds and facts.is_alive:
             yield Step("FAULT its agent dies", host, "", self._crashed(state, host), is_urgent=False)
         if "service" in kinds and facts.is_running:

@@ -152,9 +152,17 @@ class SteppedHost:
     def __init__(self, setting: Setting, kept: Kept) -> None:
         self.setting = setting
         self.name = setting.name
-        self.tick, self.lives, self.is_alive = kept.tick, kept.lives, kept.is_alive
-        self.disk, self.height, self.guard, self.database = kept.disk, kept.height, kept.guard, kept.database
-        self.nonces, self.sees, self.looked, self.wants_turn = kept.nonces, kept.sees, kept.looked, kept.wants_turn
+        self.tick = kept.tick
+        self.lives = kept.lives
+        self.is_alive = kept.is_alive
+        self.disk = kept.disk
+        self.height = kept.height
+        self.guard = kept.guard
+        self.database = kept.database
+        self.nonces = kept.nonces
+        self.sees = kept.sees
+        self.looked = kept.looked
+        self.wants_turn = kept.wants_turn
         self.given = kept.given
         self.out: list[Sent] = []
         self.waiting: dict[int, asyncio.Future[object]] = {}
@@ -179,7 +187,8 @@ class SteppedHost:
         return Moment(now.boot_ns, now.raw_ns)
 
     def _build(self, knowledge: GroupRuntimeState | None, memory: Memory, state: GroupState | None) -> None:
-        spec, edge = self.setting.spec, Edge(self)
+        spec = self.setting.spec
+        edge = Edge(self)
         self.edge = edge
         remembered = PersistentGroupState(edge, spec.name)
         if knowledge is None:
@@ -227,7 +236,8 @@ class SteppedHost:
         self.wants_turn = False
         if not self.is_alive or self.starts:
             return
-        knowledge, now = self.knowledge, self.now()
+        knowledge = self.knowledge
+        now = self.now()
         record = None if knowledge.reading is None else knowledge.reading.lease.record
         knowledge.observation = None
         if record is not None and record.holder != self.name and record.state is LeaseState.HELD:
@@ -275,14 +285,18 @@ class SteppedHost:
     def _seen(self, number: int) -> Snapshot:
         """A state of the store, with a heartbeat of everybody in it: all live, and all could lead."""
         snapshot = self.setting.snapshots[number]
-        group, record = self.setting.spec.name, decode_record(snapshot.entries[lease_key(self.setting.spec.name)].value)
-        tick, voters = self.tick, self.setting.spec.voters
+        group = self.setting.spec.name
+        record = decode_record(snapshot.entries[lease_key(self.setting.spec.name)].value)
+        tick = self.tick
+        voters = self.setting.spec.voters
         beats = {member_key(group, voter): Entry(_heartbeat(voter, record, tick), BEATS_FROM + tick) for voter in voters}
         return Snapshot(snapshot.index, {**snapshot.entries, **beats})
 
     async def _look(self, floor: int, index: int, snapshot: Snapshot) -> None:
-        knowledge, group = self.knowledge, self.group
-        written, knowledge.committed_index = knowledge.committed_index, floor
+        knowledge = self.knowledge
+        group = self.group
+        written = knowledge.committed_index
+        knowledge.committed_index = floor
 
         def arrives() -> Snapshot:
             knowledge.committed_index = written
@@ -348,7 +362,8 @@ class SteppedHost:
         self._promotion_ended()
 
     def _promotion_ended(self) -> None:
-        promotion, self.promotion = self.promotion, None
+        promotion = self.promotion
+        self.promotion = None
         if promotion is not None and not promotion.done():
             promotion.set_result(None)
 
@@ -356,7 +371,11 @@ class SteppedHost:
         """Nothing of this life runs after this."""
         self.is_alive = self.starts = self.is_looking = False
         self.edge.end()
-        self.waiting, self.saving, self.asked, self.tasks, self.promotion = {}, [], [], [], None
+        self.waiting = {}
+        self.saving = []
+        self.asked = []
+        self.tasks = []
+        self.promotion = None
         self.loop = VirtualLoop(self._clock_s)  # type: ignore[abstract]  # it has of a loop what is used
 
     def do_restart(self) -> None:
@@ -403,7 +422,8 @@ class SteppedHost:
 
     def key(self) -> tuple[object, ...]:
         """The name of this state."""
-        guard, now = self.guard, self.now()
+        guard = self.guard
+        now = self.now()
         name = Namer(now)
         deadline = None if guard.deadline is None else (guard.deadline.epoch, guard.deadline.at.boot_ns - now.boot_ns)
         plain = (
@@ -455,7 +475,8 @@ class SteppedHost:
         return any(getattr(task.get_coro(), "__name__", "") == "refresh_service" for task in self.tasks)
 
     def _may_strike(self) -> bool:
-        guard, moment = self.guard, self.moment()
+        guard = self.guard
+        moment = self.moment()
         running = self.database.state is not ServiceState.DOWN
         due = rules.is_due(guard, moment) or guard.latched
         return running and (due or (self.database.state is ServiceState.PRIMARY and rules.must_hold(guard, moment)))
@@ -469,7 +490,8 @@ class SteppedHost:
         return self.setting.now_ns(self.tick + 1) > end_ns
 
     def _believes(self) -> int | None:
-        tenure, deadline = self.knowledge.tenure, self.tools.owned_deadline
+        tenure = self.knowledge.tenure
+        deadline = self.tools.owned_deadline
         if tenure is None or deadline is None or tenure.vacating or tenure.record.state is not LeaseState.HELD:
             return None
         return None if has_passed(deadline, self.now()) else tenure.epoch

@@ -75,7 +75,8 @@ class Search:
             for state in level:
                 if self._go_on(state, further) or len(self._numbers) > self._limit:
                     return
-            level, self.depth = further, self.depth + bool(further)
+            level = further
+            self.depth = self.depth + bool(further)
         self.is_complete = self.violation is None
 
     def _go_on(self, state: State, further: list[State]) -> bool:

@@ -100,7 +100,8 @@ class Namer:
 
     def knowledge(self, knowledge: GroupRuntimeState) -> tuple[object, ...]:
         """What an agent knows. Of a heartbeat only when it moved: its index is another one with each tick."""
-        sights, service = knowledge.sightings, knowledge.service
+        sights = knowledge.sightings
+        service = knowledge.service
         moved = tuple([(name, self.of(heard.at)) for name, heard in sorted(sights.moved.items())])
         plain = tuple([self.of(getattr(knowledge, name)) for name in _fields(GroupRuntimeState) if name not in SAME_IN_ALL | NAMED_APART])
         flying = tuple([self.of(flight) for flight in knowledge.in_flight.values()])

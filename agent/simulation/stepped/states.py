@@ -82,7 +82,8 @@ class Hosts:
         if number is None:
             number = self._numbers[key] = len(self.all)
             if host.is_at_rest:
-                kept, since = host.keep(), ()
+                kept = host.keep()
+                since = ()
             facts = host.facts()
             self.all.append(Local(kept, since, facts, tuple(_own(facts))))
             if number % COLLECT_EVERY == COLLECT_EVERY - 1:

@@ -12,7 +12,8 @@ import sys
 import threading
 import time
 
-PORT, SENTINEL_PORT = 6379, 26379
+PORT = 6379
+SENTINEL_PORT = 26379
 PATIENCE_S = 0.05
 END_S = 600.0
 
@@ -52,7 +53,9 @@ def main() -> None:
     address, *sentinels = sys.argv[1:]
     for sentinel in sentinels:
         threading.Thread(target=listen, args=(sentinel,), daemon=True).start()
-    before, end_s, pause = "", time.monotonic() + END_S, threading.Event()
+    before = ""
+    end_s = time.monotonic() + END_S
+    pause = threading.Event()
     while time.monotonic() < end_s:
         now = who_answers(address)
         if now and now != before:

@@ -13,7 +13,9 @@ import time
 
 import psycopg
 
-CONNECT_S, STATEMENT_S, EVERY_S = 1, 2.0, 0.02
+CONNECT_S = 1
+STATEMENT_S = 2.0
+EVERY_S = 0.02
 
 
 async def main(conninfo: str, seconds: float, pause_s: float) -> None:
@@ -21,7 +23,8 @@ async def main(conninfo: str, seconds: float, pause_s: float) -> None:
     sql = "INSERT INTO written SELECT extract(epoch FROM clock_timestamp()) FROM pg_sleep(%s)"
     connection: psycopg.AsyncConnection[tuple[object, ...]] | None = None
     while time.monotonic() < end_s:
-        began_s, outcome = time.monotonic(), "ok"
+        began_s = time.monotonic()
+        outcome = "ok"
         try:
             async with asyncio.timeout(STATEMENT_S + pause_s):
                 if connection is None:

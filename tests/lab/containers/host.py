@@ -47,7 +47,8 @@ class DockerHost:
 @contextmanager
 def docker_host() -> Iterator[DockerHost]:
     with share_of_the_processor(), Network() as network:
-        host, folder = network.add("docker", 2), network.folder
+        host = network.add("docker", 2)
+        folder = network.folder
         host.space.ip("addr flush dev eth0")  # the containers' network has these addresses
         (folder / "cli-plugins").mkdir()
         (folder / "cli-plugins" / "docker-compose").symlink_to(require_part("Compose"))

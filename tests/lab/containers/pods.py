@@ -33,7 +33,8 @@ def _pod(pod: str, service: str, spec: Thing, folder: Path) -> Iterator[tuple[st
     yield pod, {"image": "servers", "command": ["sleep", "1h"], "init": True, "hostname": pod, "networks": {"default": {"aliases": names}}}
     before: Thing = {}
     for container in (*spec.get("initContainers", ()), *spec["containers"]):
-        name, rights = f"{pod}-{container['name']}", container["securityContext"]
+        name = f"{pod}-{container['name']}"
+        rights = container["securityContext"]
         made = {
             "image": container["image"] if container["image"].startswith("quorate") else "servers",
             "entrypoint": container.get("command"),

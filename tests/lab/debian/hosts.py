@@ -105,7 +105,8 @@ class DebianHosts:
         self.wait_for_boot(name)
 
     def start_systemd(self, name: str) -> None:
-        cgroup, console = self._cgroup(name), self.network.folder / f"{name}.console"
+        cgroup = self._cgroup(name)
+        console = self.network.folder / f"{name}.console"
         (self.desk / name).write_text(str(cgroup), encoding="ascii")
         variables = {
             "OUTER_MOUNTS": str(Path("/proc/self/ns/mnt").readlink()),

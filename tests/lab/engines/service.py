@@ -19,7 +19,8 @@ from tests.lab.host import BACKEND, LabHost
 from tests.lab.network import LabFailed
 from tests.lab.scenario import GROUP
 
-PORT, BACKEND_PORT = 80, 9000
+PORT = 80
+BACKEND_PORT = 9000
 STATIC = """\
 global: {{checkNewVersion: false, sendAnonymousUsage: false}}
 entryPoints:

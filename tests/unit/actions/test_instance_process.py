@@ -36,7 +36,8 @@ def test_only_the_life_that_is_meant_gets_the_signal(child: subprocess.Popen[byt
 
 
 def test_the_age_of_the_oldest_counts(child: subprocess.Popen[bytes]) -> None:
-    own, young = oldest_s((os.getpid(),)), oldest_s((child.pid, -1))
+    own = oldest_s((os.getpid(),))
+    young = oldest_s((child.pid, -1))
     assert own is not None
     assert young is not None
     assert young <= own <= (oldest_s((child.pid, os.getpid())) or 0.0)

@@ -73,7 +73,9 @@ def test_an_element_has_so_long(line: Netfilter) -> None:
 
 
 def test_what_each_condition_says(line: Netfilter) -> None:
-    v4, v6, vip = ip_address("192.0.2.2"), ip_address("2001:db8::2"), ip_address("192.0.2.9")
+    v4 = ip_address("192.0.2.2")
+    v6 = ip_address("2001:db8::2")
+    vip = ip_address("192.0.2.9")
     rules = [
         (Hook.INPUT, netfilter.tcp_port(5432, Hook.INPUT) + netfilter.port_in_set("open", Hook.INPUT) + netfilter.accept()),
         (Hook.INPUT, netfilter.tcp_port(5432, Hook.INPUT) + netfilter.loopback(Hook.INPUT) + netfilter.drop()),

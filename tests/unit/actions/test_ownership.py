@@ -29,7 +29,9 @@ def test_a_file_and_a_folder_become_somebody_elses(tmp_path: Path) -> None:
 
 def test_what_a_link_leads_to_stays_whose_it_is(tmp_path: Path) -> None:
     """A device that a careless `chown` reached was the machine's."""
-    pipe, outside, inside = tmp_path / "pipe", tmp_path / "outside", tmp_path / "inside"
+    pipe = tmp_path / "pipe"
+    outside = tmp_path / "outside"
+    inside = tmp_path / "inside"
     os.mkfifo(pipe)
     outside.touch()
     (inside / "below").mkdir(parents=True)

@@ -14,7 +14,8 @@ from agent.demo.throwaway_postgres import free_port
 
 def test_what_is_begun_works_in_its_folder_in_a_session_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SECRET", "x")
-    folder, log = tmp_path / "own", tmp_path / "log"
+    folder = tmp_path / "own"
+    log = tmp_path / "log"
     folder.mkdir()
     child = begin(("/bin/sh", "-c", "pwd; echo ${SECRET:-none}; echo $$; ps -o sid= -p $$ || cat /proc/$$/stat"), folder, log, {})
     assert child.wait(10) == 0

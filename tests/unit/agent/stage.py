@@ -382,7 +382,8 @@ async def _staged(folder: Path, spec: GroupSpec, clock: ShiftedClock, *, fenced:
     wires = Wires(await LocalCoordinator.open(folder / "store.db", clock))
     state = StateFolder.open(folder / NODE, WRITER)
     journal = Journal.open(state.path, WRITER.incarnation, clock)
-    service, watchdog = StandInService(folder / "data"), StandInWatchdog()
+    service = StandInService(folder / "data")
+    watchdog = StandInWatchdog()
     remembered = PersistentGroupState(state, spec.name)
     knowledge = GroupRuntimeState(NODE, WRITER.incarnation, spec, HighWaterMark())
     knowledge.session = await wires.open_session("test")
@@ -397,7 +398,8 @@ async def _staged(folder: Path, spec: GroupSpec, clock: ShiftedClock, *, fenced:
         crash_point=CrashPoint({}, state.path),
     )
     stage = Stage(tools, clock, wires, service, watchdog, state)
-    tools.refresh, tools.refresh_reading = stage.refresh, stage.read
+    tools.refresh = stage.refresh
+    tools.refresh_reading = stage.read
     try:
         yield stage
     finally:

@@ -255,7 +255,8 @@ async def test_a_token_that_goes_out_of_its_file_is_good_no_more(config: Path) -
 async def test_what_this_host_lacks_is_said_before_anything_turns(config: Path) -> None:
     text = config.read_text()
     group = "\n  g: {engine: postgres, members: {pg1: {data_dir: /d, socket_dir: /s, os_user: postgrs}}}\n"
-    strange, tokens = config.parent / "strange.yaml", config.parent / "tokens.yaml"
+    strange = config.parent / "strange.yaml"
+    tokens = config.parent / "tokens.yaml"
     strange.write_text(text + "groups:" + group)
     tokens.write_text(text + "api: {tokens_file: /none/tokens.yaml}\n")
     async with running(strange, "--node", "pg1", name="a") as one, running(tokens, "--node", "pg1", name="b") as other:

@@ -139,7 +139,8 @@ def test_a_sentinel_group_takes_no_orders() -> None:
 
 
 async def test_an_order_is_stored_only_as_it_was_confirmed_and_only_once(tmp_path: Path) -> None:
-    store, view = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock()), lost_primary(sync_set=())
+    store = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
+    view = lost_primary(sync_set=())
     try:
         token = seeing(store, view).plan("pg-main", FAILOVER).token
         larger_loss = with_member(view, "pg1", position=Position(2, 0x9000000))
@@ -159,7 +160,8 @@ async def test_an_order_is_stored_only_as_it_was_confirmed_and_only_once(tmp_pat
 
 
 async def test_a_rebuild_is_not_withdrawn(tmp_path: Path) -> None:
-    store, request = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock()), OrderRequest(OrderKind.REINIT, "pg3")
+    store = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
+    request = OrderRequest(OrderKind.REINIT, "pg3")
     try:
         node = seeing(store, diverged())
         order = await node.submit_order("pg-main", request, node.plan("pg-main", request).token, "anna", "", accepts_loss=True)

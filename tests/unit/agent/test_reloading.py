@@ -28,7 +28,8 @@ def file(tmp_path: Path) -> Path:
 
 
 async def test_what_is_taken_from_a_changed_file(file: Path) -> None:
-    running, reader = load(file, {}), FileReader(file, {}, "pg1")
+    running = load(file, {})
+    reader = FileReader(file, {}, "pg1")
     file.write_text(CHECK + BASE.replace("priority: 90", "priority: 80"), encoding="utf-8")
     fresh = await reader.read(running)
     reader.close()
@@ -37,7 +38,8 @@ async def test_what_is_taken_from_a_changed_file(file: Path) -> None:
 
 
 async def test_a_bad_file_and_one_that_needs_a_restart_are_refused(file: Path) -> None:
-    running, reader = load(file, {}), FileReader(file, {}, "pg1")
+    running = load(file, {})
+    reader = FileReader(file, {}, "pg1")
     for text, said in ((BASE + "nonsense: 1\n", "unknown key"), (BASE.replace("8482", "8483"), "requires a restart")):
         file.write_text(text, encoding="utf-8")
         with pytest.raises(ConfigurationError, match=said):
@@ -69,7 +71,8 @@ class Leads:
 )
 async def test_an_agent_begins_anew_where_nobody_notices(file: Path, before: str, after: str, ttl_s: float | None, is_taken: bool) -> None:
     """Not with a lease that would be over first, nor where it would look for the lease in another place than the others."""
-    running, reader = load(file, {}), FileReader(file, {}, "pg1")
+    running = load(file, {})
+    reader = FileReader(file, {}, "pg1")
     assert before in BASE
     file.write_text(BASE.replace(before, after), encoding="utf-8")
     with pytest.raises(RestartNeeded) as raised:
@@ -83,7 +86,9 @@ async def test_an_agent_begins_anew_where_nobody_notices(file: Path, before: str
 
 async def test_a_disk_that_hangs_is_given_up(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reloading, "READ_S", 0.05)
-    running, reader, ended = load(file, {}), FileReader(file, {}, "pg1"), threading.Event()
+    running = load(file, {})
+    reader = FileReader(file, {}, "pg1")
+    ended = threading.Event()
     monkeypatch.setattr(reloading, "load", lambda *_, **__: ended.wait(10))
     with pytest.raises(ConfigurationError, match=f"timed out after 0.05 s reading {os.fspath(file)}"):
         await reader.read(running)

@@ -302,7 +302,8 @@ async def test_such_a_group_has_the_same_face(tmp_path: Path) -> None:
     scheduler = Scheduler(played.clock)
     coordinator = await LocalCoordinator.open(tmp_path / "coordination.sqlite", played.clock)
     face = StatusService("r1", played.clock, coordinator, {}, scheduler, played.audit, sentinel_groups={"cache": played.loop})
-    served, explained = face.serves("cache"), face.explain("cache")
+    served = face.serves("cache")
+    explained = face.explain("cache")
     assert served is not None
     assert explained is not None
     assert (served.leader, explained.situation) == (True, "agreed")

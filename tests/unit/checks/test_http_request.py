@@ -57,7 +57,9 @@ async def serving(response: bytes, requests: list[tuple[bytes, list[bytes]]]) ->
 
 async def both(url: str, method: str = "GET", headers: Mapping[str, str] | None = None) -> list[object]:
     """What a session and an HttpRequest report: the response or the failure, and the steps."""
-    client, limit_bytes, reports = HttpClient("the server", url, Tls()), 500_000, list[object]()
+    client = HttpClient("the server", url, Tls())
+    limit_bytes = 500_000
+    reports = list[object]()
 
     async def in_session(progress: Progress) -> HttpResponse:
         async with client.open(progress, headers) as session:

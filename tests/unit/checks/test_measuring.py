@@ -29,7 +29,8 @@ async def outcome_of(measurements, facts, kind="my-queue", causes=()):
         async def probe(self, timeout_s, log):  # noqa: ARG002
             return Result(Status.DEGRADED, "slow", facts=facts, causes=causes)
 
-    Plugin.kind, Plugin.measurements = kind, measurements
+    Plugin.kind = kind
+    Plugin.measurements = measurements
     return decode_reply(encode_reply(reply_of(1, await Prober(Plugin(Level.DEEP, CheckOptions())).run(5), ""))).outcome
 
 

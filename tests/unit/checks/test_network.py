@@ -126,7 +126,8 @@ async def test_an_invalid_host_name_is_a_local_failure(host: str) -> None:
 
 
 async def test_whoever_answers_where_a_lost_name_led_may_be_a_stranger(monkeypatch: pytest.MonkeyPatch) -> None:
-    names, said = NameService(monkeypatch), []
+    names = NameService(monkeypatch)
+    said = []
     for names.is_away in (False, True):
         look = LastKnownResolver()
         assert await look.resolve("db.example.test") == ["127.0.0.1"]

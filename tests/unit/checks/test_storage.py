@@ -40,7 +40,8 @@ async def test_a_folder_that_takes_writes(tmp_path: Path) -> None:
 
 async def test_nodes_that_check_one_share_do_not_disturb_each_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The share is slow: a write returns only when both nodes have begun theirs."""
-    share, began = tmp_path / "share", tmp_path / "began"
+    share = tmp_path / "share"
+    began = tmp_path / "began"
     share.mkdir()
     began.mkdir()
     slow_fsync = f"""\

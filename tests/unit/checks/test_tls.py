@@ -72,7 +72,8 @@ async def test_its_end_and_its_names(
 
 
 async def test_an_intermediate_ca_that_expires_first_counts(authority: trustme.CA, tmp_path: Path) -> None:
-    child, ends = authority.create_child_ca(), (dt.datetime.now(dt.UTC) + dt.timedelta(days=10)).replace(microsecond=0)
+    child = authority.create_child_ca()
+    ends = (dt.datetime.now(dt.UTC) + dt.timedelta(days=10)).replace(microsecond=0)
     old = x509.load_pem_x509_certificate(child.cert_pem.bytes())
     builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), 1, old.not_valid_before_utc, ends, list(old.extensions))
     child._certificate = builder.sign(authority._private_key, hashes.SHA256())

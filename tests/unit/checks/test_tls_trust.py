@@ -23,8 +23,11 @@ def test_a_file_that_cannot_be_read_is_a_local_failure(tmp_path: Path) -> None:
 
 
 def test_an_expired_certificate_is_the_targets_fault_and_another_is_ours() -> None:
-    expired, unknown = ssl.SSLCertVerificationError("x"), ssl.SSLCertVerificationError("x")
-    expired.verify_code, unknown.verify_code, unknown.verify_message = 10, 20, "unable to get\nlocal issuer"
+    expired = ssl.SSLCertVerificationError("x")
+    unknown = ssl.SSLCertVerificationError("x")
+    expired.verify_code = 10
+    unknown.verify_code = 20
+    unknown.verify_message = "unable to get\nlocal issuer"
     assert explain_certificate(expired, "x").reason is Reason.FAILED
     failure = explain_certificate(unknown, "x")
     assert (failure.reason, failure.sentence) == (Reason.TLS, "the certificate of x failed verification: unable to get local issuer")

@@ -23,7 +23,8 @@ from tests.plugins.left_out import require_part
 from tests.polling import eventually
 from tests.servers.name_servers import answers
 
-FIRST, SECOND = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432), Leader("pg-main", 8, "pg2", "192.0.2.12", 5433)
+FIRST = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432)
+SECOND = Leader("pg-main", 8, "pg2", "192.0.2.12", 5433)
 pytestmark = pytest.mark.slow
 
 

@@ -67,7 +67,8 @@ class Rfc2136Keeper(Keeper):
     """BIND, and a secondary of it."""
 
     def __init__(self, primary: BindServer, secondary: BindServer) -> None:
-        self.primary, self.secondary = primary, secondary
+        self.primary = primary
+        self.secondary = secondary
 
     def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
         key = self.primary.key_file if secret is None else write_key(self.primary.directory, "quorate", secret)

@@ -59,7 +59,8 @@ async def test_of_failover_records_only_the_primary_one_turns(keeper: Route53Kee
 
 @pytest.mark.slow
 async def test_a_name_that_is_of_another_kind_is_said(keeper: Route53Keeper) -> None:
-    seeing, blind = keeper.signpost(), _blind(keeper)
+    seeing = keeper.signpost()
+    blind = _blind(keeper)
     await seeing.update(LEADER, GUARD)
     with pytest.raises(ActionError, match=r"changed after it was read: .*already exists"):
         await blind.update(Leader("pg-main", 8, "pg2", "192.0.2.12"), GUARD)
@@ -85,7 +86,8 @@ class Route53Keeper(Keeper):
     """moto, with the batches that Amazon documents."""
 
     def __init__(self, server: Route53Server) -> None:
-        self._server, self.url = server, server.url
+        self._server = server
+        self.url = server.url
         self.client = boto3.client("route53", endpoint_url=server.url, region_name="us-east-1")
         made = self.client.create_hosted_zone(Name=ZONE, CallerReference=secrets.token_hex(4))
         self.zone_id = made["HostedZone"]["Id"].rpartition("/")[2]

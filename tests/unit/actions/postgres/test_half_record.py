@@ -9,7 +9,8 @@ from actions.postgres.files import segment_place
 PAGE = 8192
 SIZE = 8 * PAGE
 BEGIN = 3 * SIZE
-HEAD, FIRST_HEAD = 24, 40
+HEAD = 24
+FIRST_HEAD = 40
 
 
 @pytest.fixture

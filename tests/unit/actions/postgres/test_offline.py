@@ -6,7 +6,8 @@ from actions.base import ActionError
 from actions.postgres.offline import ControlState, OfflineFacts, parse_controldata, read_offline, record_end
 from tests.unit.actions.examples import instance
 
-PAGE, SEGMENT = 8192, 1 << 24
+PAGE = 8192
+SEGMENT = 1 << 24
 
 TEXT = """\
 pg_control version number:            1300

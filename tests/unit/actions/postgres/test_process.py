@@ -88,7 +88,9 @@ def test_a_lock_that_says_nothing_is_nobodys(data_dir: Path, text: str) -> None:
 
 
 def test_locks_of_the_dead_go_and_those_of_others_stay(data_dir: Path, tmp_path: Path, worker: subprocess.Popen[bytes]) -> None:
-    lock, own, other = data_dir / "postmaster.pid", tmp_path / ".s.PGSQL.5432.lock", tmp_path / ".s.PGSQL.5433.lock"
+    lock = data_dir / "postmaster.pid"
+    own = tmp_path / ".s.PGSQL.5432.lock"
+    other = tmp_path / ".s.PGSQL.5433.lock"
     own.write_text(f"{worker.pid}\n{data_dir}\n")
     other.write_text(f"{worker.pid}\n/somewhere/else\n")
     process.remove_stale_locks(data_dir, tmp_path, 5432)

@@ -59,7 +59,8 @@ def test_without_a_complete_copy_nothing_is_touched(data_dir: Path) -> None:
 @pytest.mark.parametrize("method", ["unlink", "rename", "iterdir"])
 @pytest.mark.parametrize("after", range(9))
 def test_a_swap_that_breaks_off_is_gone_on_with(data_dir: Path, monkeypatch: pytest.MonkeyPatch, method: str, after: int) -> None:
-    true, left = getattr(Path, method), after
+    true = getattr(Path, method)
+    left = after
 
     def counted(self: Path, *arguments: object, **more: object) -> object:
         nonlocal left

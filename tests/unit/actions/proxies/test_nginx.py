@@ -108,7 +108,8 @@ def nginx() -> Iterator[NginxServer]:
 @pytest.mark.slow
 async def test_nginx_loads_the_settings_of_the_example(nginx: NginxServer) -> None:
     example = yaml.safe_load(NginxEndpoint.example)[0]["nginx"]
-    endpoint, leader = of(nginx, block=example["block"], settings=example["settings"]), Leader("pg-main", 1, "pg1", "127.0.0.1", 5432)
+    endpoint = of(nginx, block=example["block"], settings=example["settings"])
+    leader = Leader("pg-main", 1, "pg1", "127.0.0.1", 5432)
     await endpoint.update(leader, GUARD)
     assert (await endpoint.read_state(leader)).here
 

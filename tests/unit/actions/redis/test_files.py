@@ -82,7 +82,8 @@ def test_who_writes_while_an_older_writer_hangs_comes_after_it(tmp_path: Path, m
     """An action that ran out of time leaves its thread behind; the next one's writing fails for it no more, and is the last."""
     file = tmp_path / "redis.conf"
     file.write_text("port 1\n")
-    hangs, disk = threading.Event(), threading.Event()
+    hangs = threading.Event()
+    disk = threading.Event()
 
     def hang(_: int) -> None:
         hangs.set()

@@ -55,7 +55,8 @@ def test_the_server_is_found_by_where_it_works_and_its_forks_are_not_it(tmp_path
 
 
 def test_somebody_elses_shell_is_none_of_its_processes_but_a_server_is_whoever_runs_it(tmp_path: Path) -> None:
-    folder, program = tmp_path if os.geteuid() == 0 else Path("/usr"), tmp_path / "redis-server"
+    folder = tmp_path if os.geteuid() == 0 else Path("/usr")
+    program = tmp_path / "redis-server"
     shutil.copy("/bin/sleep", program)
     if folder == tmp_path:
         give_path(tmp_path, 65534)

@@ -14,7 +14,8 @@ from actions.vip.link import Link
 from tests.guards import GUARD
 from tests.unit.actions.netns import ip, wired
 
-FOUR, SIX = Vip(ip_interface("192.0.2.100/24")), Vip(ip_interface("2001:db8::64/64"), "near")
+FOUR = Vip(ip_interface("192.0.2.100/24"))
+SIX = Vip(ip_interface("2001:db8::64/64"), "near")
 BOTH = pytest.mark.parametrize("vip", [FOUR, SIX], ids=["ipv4", "ipv6"])
 
 

@@ -13,8 +13,10 @@ from actions.vip.link import PROBE_S, Link, announce, rival_of
 from actions.vip.packets import arp_announcements, neighbour_announcement
 from tests.unit.actions.netns import wired
 
-MAC, OTHER = bytes.fromhex("020000000001"), bytes.fromhex("020000000002")
-VIP, VIP6 = IPv4Address("192.0.2.100"), IPv6Address("2001:db8::64")
+MAC = bytes.fromhex("020000000001")
+OTHER = bytes.fromhex("020000000002")
+VIP = IPv4Address("192.0.2.100")
+VIP6 = IPv6Address("2001:db8::64")
 NEAR = Link(2, "near", MAC, frozenset({MAC}))
 NOWHERE = Link(9, "nowhere", MAC, frozenset({MAC}))
 TUNNEL = Link(1, "lo", None, frozenset())

@@ -9,7 +9,8 @@ from actions.base import ActionError
 from actions.vip.netlink import InterfaceAddress, conversation
 from tests.unit.actions.netns import ip, wired
 
-OWN4, OWN6 = ip_interface("192.0.2.1/24"), ip_interface("2001:db8::1/64")
+OWN4 = ip_interface("192.0.2.1/24")
+OWN6 = ip_interface("2001:db8::1/64")
 VIP6 = ip_interface("2001:db8::64/64")
 
 

@@ -5,7 +5,8 @@ from pydantic import TypeAdapter, ValidationError
 
 from actions.vip.options import ExecVipOptions, KeepalivedVipOptions, NetlinkVipOptions, Vip
 
-FOUR, SIX = "192.0.2.100/24", "2001:DB8::64/64"
+FOUR = "192.0.2.100/24"
+SIX = "2001:DB8::64/64"
 RUN = ("/usr/local/bin/vip",)
 
 
@@ -14,7 +15,8 @@ def read(**keys: object) -> Vip:
 
 
 def test_the_mode_says_which_keys_there_are() -> None:
-    plain, file = read(address=FOUR), read(mode="keepalived", address=FOUR, track_file="/run/vip")
+    plain = read(address=FOUR)
+    file = read(mode="keepalived", address=FOUR, track_file="/run/vip")
     assert isinstance(plain, NetlinkVipOptions)
     assert isinstance(file, KeepalivedVipOptions)
     assert (file.leader, file.others, file.patience) == (0, 1, 5.0)

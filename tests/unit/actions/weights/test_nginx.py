@@ -20,7 +20,8 @@ def weights_of(nginx, **options):
 
 
 async def test_weights_are_applied_and_read_back_without_needless_reloads(nginx):
-    proxy, old_workers = weights_of(nginx, settings={"keepalive": "4"}), set(nginx.workers)
+    proxy = weights_of(nginx, settings={"keepalive": "4"})
+    old_workers = set(nginx.workers)
     await proxy.update({"blue": 95, "green": 5})
     await eventually_async(lambda: not old_workers & set(nginx.workers))
     assert await answers(nginx.clients, 200) == {"blue": 190, "green": 10}

@@ -88,7 +88,8 @@ def test_each_host_of_a_connection_string_is_a_server(dsn: str, expected: list[s
 @pytest.mark.parametrize("engine", SERVERS)
 @pytest.mark.parametrize("fault", ["refused", "silent", "lookup hangs"])
 async def test_a_failed_attempt_ends_and_is_repeated(engine: str, fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    lookups, released = [], threading.Event()
+    lookups = []
+    released = threading.Event()
 
     def hang(host: str) -> list[str]:
         lookups.append(host)

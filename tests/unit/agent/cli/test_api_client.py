@@ -75,7 +75,8 @@ def test_an_agent_that_cannot_say_is_passed_over() -> None:
 
 
 def test_a_write_goes_to_one_node_only(closed_port: int) -> None:
-    first, second = Face(), Face()
+    first = Face()
+    second = Face()
     with running(first) as one, running(second) as two:
         assert client(closed_port, one, two).post("/api/v1/intents", WISH).node == "n2"
     assert (len(first.intents), len(second.intents)) == (1, 0)

@@ -22,7 +22,8 @@ watchdog: {mode: required}
 
 
 def test_another_tools_file_becomes_a_configuration(quorate: Run, tmp_path: Path) -> None:
-    source, output = tmp_path / "patroni.yml", tmp_path / "etc" / "quorate.yaml"
+    source = tmp_path / "patroni.yml"
+    output = tmp_path / "etc" / "quorate.yaml"
     source.write_text(PATRONI)
     ran = quorate("init", "--from", source, "--member", "pg2=192.0.2.12", "--output", output, "--yes")
     assert (ran.code, ran.out) == (0, f"wrote {output}\n")
@@ -34,7 +35,8 @@ def test_another_tools_file_becomes_a_configuration(quorate: Run, tmp_path: Path
 
 
 def test_what_stood_there_is_kept_and_a_second_run_changes_nothing(quorate: Run, tmp_path: Path) -> None:
-    source, output = tmp_path / "patroni.yml", tmp_path / "quorate.yaml"
+    source = tmp_path / "patroni.yml"
+    output = tmp_path / "quorate.yaml"
     source.write_text(PATRONI)
     output.write_text("nodes: {}\n")
     words = ("init", "--from", source, "--output", output, "--yes")
@@ -46,7 +48,8 @@ def test_what_stood_there_is_kept_and_a_second_run_changes_nothing(quorate: Run,
 
 
 def test_what_is_left_to_do_is_told_and_is_exit_1(quorate: Run, tmp_path: Path) -> None:
-    source, output = tmp_path / "repmgr.conf", tmp_path / "quorate.yaml"
+    source = tmp_path / "repmgr.conf"
+    output = tmp_path / "quorate.yaml"
     source.write_text("node_name=a\nconninfo='host=192.0.2.11'\n")
     ran = quorate("init", "--from", source, "--output", output, "--yes")
     assert ran.code == 1

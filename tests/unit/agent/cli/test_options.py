@@ -39,7 +39,9 @@ def test_json_is_what_the_api_says(capfd: pytest.CaptureFixture[str]) -> None:
 
 def test_the_token_beside_the_configuration_need_not_be_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("QUORATE_TOKEN", raising=False)
-    file, own, other = tmp_path / "quorate.yaml", tmp_path / "operator.token", tmp_path / "anna"
+    file = tmp_path / "quorate.yaml"
+    own = tmp_path / "operator.token"
+    other = tmp_path / "anna"
     assert Asked(file, None, None).shown_token_file is None
     own.touch()
     assert Asked(file, None, None).shown_token_file == own

@@ -132,7 +132,9 @@ def test_a_signal_during_the_submission_withdraws_all_but_a_rebuild(
         os.kill(os.getpid(), number)
 
     monkeypatch.setattr(override_progress, "WITHDRAW_S", 60.0 if withdrawn_as else 0.1)
-    face.ends_as, face.on_submit, face.withdrawn_as = None, interrupt, withdrawn_as
+    face.ends_as = None
+    face.on_submit = interrupt
+    face.withdrawn_as = withdrawn_as
     found, result = ended(quorate, config, *words, *BOTH)
     assert (found, result["outcome"]) == (code, outcome)
 

@@ -18,7 +18,8 @@ from tests.unit.agent.reporting.samples import NOW, leading_view
 
 @pytest.fixture
 def same() -> DecisionRecord:
-    view, now = leading_view(), NOW.after(1.5)
+    view = leading_view()
+    now = NOW.after(1.5)
     decision = decide(Memory(), view, now)
     return replace(record_of(Memory(), view, now, decision, 1_700_000_000.0), version="0.0.9")
 

@@ -43,7 +43,8 @@ class West(Face):
     """The group whose commits wait for a standby."""
 
     def group(self, name: str) -> GroupStatus | None:
-        sample, leader = self.document.groups[0], self.leaders[name]
+        sample = self.document.groups[0]
+        leader = self.leaders[name]
         members = tuple(replace(m, state=ServiceState.PRIMARY if m.name == leader else ServiceState.STANDBY) for m in sample.members)
         writes = WritesStatus(taken=bool(leader), node=leader, for_s=1.0)
         return replace(sample, name=name, leader=leader, members=members, writes=writes, sync_set=(), is_strict=name == self.strict)
@@ -58,7 +59,8 @@ class West(Face):
     async def submit_order(self, group: str, request: OrderRequest, *_: str, **__: bool) -> OrderStatus:
         if group == self.refuses:
             raise CoordinationRefused("no")
-        self.orders[group], self.leaders[group] = request.assume_down, request.node
+        self.orders[group] = request.assume_down
+        self.leaders[group] = request.node
         return OrderStatus("o1", request.kind, request.node, "", "", "", 3)
 
     async def order(self, _: str, identity: str) -> OrderStatus | None:
@@ -125,7 +127,8 @@ def test_a_loss_in_one_group_is_confirmed_with_the_name_of_the_site(
     options: tuple[str, ...],
     outcome: str,
 ) -> None:
-    west.leaders, west.plans = {"one": None, "two": None}, {"two": LOSSY}
+    west.leaders = {"one": None, "two": None}
+    west.plans = {"two": LOSSY}
     if typed is not None:
         monkeypatch.setattr(sys, "stdin", Terminal(typed))
     assert ended(quorate, configure(), *RECOVER, *options)[:2] == (int(outcome == "refused"), {"one": outcome, "two": outcome})

@@ -6,7 +6,8 @@ from agent.configuration.followers import commands_of, hook_roles, judge_followe
 from agent.configuration.model import Configuration, Group, Hook
 from agent.decision.command import HookRole
 
-UP, DOWN = ("/usr/local/bin/up",), ("/usr/local/bin/down", "now")
+UP = ("/usr/local/bin/up",)
+DOWN = ("/usr/local/bin/down", "now")
 
 
 def group(*followers: dict[str, object]) -> Group:

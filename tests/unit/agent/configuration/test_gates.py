@@ -18,8 +18,11 @@ checks:
   west: {type: tcp, address: "127.0.0.1:2", on: [n2]}
   dns: {type: tcp, address: "127.0.0.1:3", on: [n1]}
 """
-EAST, WEST, DNS = Component("east", ("n1", "n2")), Component("west", ("n2",)), Component("dns", ("n1",))
-POOL, OTHER = Component("east/main", ("n1", "n2")), Component("west/main", ("n2",))
+EAST = Component("east", ("n1", "n2"))
+WEST = Component("west", ("n2",))
+DNS = Component("dns", ("n1",))
+POOL = Component("east/main", ("n1", "n2"))
+OTHER = Component("west/main", ("n2",))
 
 
 def needs_of(needs: str, ha: str = "") -> Needs:

@@ -100,7 +100,8 @@ def test_too_big_a_file_is_one_line(tmp_path: Path) -> None:
 
 def test_some_3300_checks_are_the_most(tmp_path: Path, base: str) -> None:
     def with_checks(count: int) -> Path:
-        file, check = tmp_path / "many.yaml", "type: http, url: 'http://127.0.0.1:8080/some/path/of/{}'"
+        file = tmp_path / "many.yaml"
+        check = "type: http, url: 'http://127.0.0.1:8080/some/path/of/{}'"
         file.write_text(base + "checks:\n" + "".join(f"  check-{n}: {{{check.format(n)}}}\n" for n in range(count)), encoding="utf-8")
         return file
 

@@ -13,7 +13,8 @@ Problems = Callable[[str], tuple[str, ...]]
 def test_a_members_keys_stand_over_the_groups_key_by_key(base: str) -> None:
     text = base.replace("{socket_dir: /run/postgresql}", "{socket_dir: /run/postgresql, port: 5, stop_timeout: 9s, monitor: {user: eye}}")
     group = parse(text.replace("{port: 5433, data_dir: /srv/pg1}", "{data_dir: /srv/pg1}"), "f", {}).groups["pg-main"]
-    first, second = postgres_of(group, "pg1"), postgres_of(group, "pg2")
+    first = postgres_of(group, "pg1")
+    second = postgres_of(group, "pg2")
     assert (first.port, second.port) == (5, 5434)
     assert (str(first.data_dir), str(second.data_dir)) == ("/srv/pg1", "/srv/pg2")
     assert first.stop_timeout == second.stop_timeout == 9.0

@@ -80,7 +80,8 @@ def test_each_site_maintains_its_own_entries_and_those_without_a_site() -> None:
         "dns: {provider: consul, name: db, site: east}",
         "dns: {provider: consul, name: db, site: west}",
     )
-    group, site = configuration.groups["pg"], leader_here(configuration, "pg", "w1").site
+    group = configuration.groups["pg"]
+    site = leader_here(configuration, "pg", "w1").site
     assert [each.name for each in (*build_vips("pg", group, "w1", site), *signposts_of("pg", group, site))] == [
         "vip 198.51.100.100",
         "route default via 198.51.100.1",

@@ -72,7 +72,8 @@ def test_a_key_without_a_value_selects_the_defaults() -> None:
 def test_checks_and_routing_inherit_the_consul_of_the_nodes_site(node: str, url: str, token_file: str | None) -> None:
     text = f"{TWO_SITES}    follows_leader: [{{consul_service: {{name: a}}}}]\nchecks: {{c: {{type: consul}}}}\n"
     tree: Any = shown(seen_from(parse(text, "f", {}), node))
-    check, routing = tree["checks"]["c"], tree["groups"]["pg"]["follows_leader"][0]["consul_service"]
+    check = tree["checks"]["c"]
+    routing = tree["groups"]["pg"]["follows_leader"][0]["consul_service"]
     assert (check["url"], check.get("token_file"), routing["url"], routing.get("token_file")) == (url, token_file, [url], token_file)
 
 

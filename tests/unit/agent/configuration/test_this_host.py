@@ -42,7 +42,8 @@ def test_a_witness_reads_the_monitors_secret_and_no_other(base: str) -> None:
     given = configured(
         base, monitor=", password_file: /none/monitor", more="    remote_fence: {http: {url: 'http://192.0.2.9/', headers_file: /none/h}}\n"
     )
-    witness, member = lacking(given, "eye"), lacking(given, "pg1")
+    witness = lacking(given, "eye")
+    member = lacking(given, "pg1")
     assert witness == tuple(
         f"groups.pg-main.members.{name}.monitor.password_file: cannot read /none/monitor: No such file or directory"
         for name in ("pg1", "pg2")

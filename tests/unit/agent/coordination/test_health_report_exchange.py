@@ -51,7 +51,8 @@ async def two(tmp_path: Path) -> AsyncIterator[tuple[Speaker, Speaker]]:
 async def test_each_hears_the_other_and_what_changes(two: tuple[Speaker, Speaker]) -> None:
     one, other = two
     await eventually_async(lambda: one.hears() == {"n2": Status.HEALTHY} and other.hears() == {"n1": Status.HEALTHY}, 20)
-    other.status, before = Status.UNHEALTHY, one.news
+    other.status = Status.UNHEALTHY
+    before = one.news
     other.exchange.tell_soon()
     await eventually_async(lambda: one.hears() == {"n2": Status.UNHEALTHY})
     assert one.news > before
@@ -83,7 +84,8 @@ async def test_while_the_coordinator_is_away_nothing_fails(two: tuple[Speaker, S
 
 async def test_in_a_large_fleet_one_read_covers_many_reports(tmp_path: Path) -> None:
     coordinator = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
-    others, listener = [f"other{number}" for number in range(50)], Speaker("n1", coordinator)
+    others = [f"other{number}" for number in range(50)]
+    listener = Speaker("n1", coordinator)
 
     async def report(nodes: list[str], beat: int) -> None:
         value = encode(NodeHealthReport(beat, "life"))

@@ -175,7 +175,9 @@ def test_two_agents_that_have_one_name_are_told_with_where_they_are() -> None:
             reading, seen = read(said(life, number), seen, now)
         return reading.members["pg2"].problem
 
-    indexes, seen, now = count(3), Sightings(), NOW
+    indexes = count(3)
+    seen = Sightings()
+    now = NOW
     assert heard(("db7", 90), ("db2", 1), ("db7", 91), ("db2", 2), ("db2", 3)) == MEMBER.problem
     told = "two agents use this node name, on db2 (192.0.2.3) and db7 (192.0.2.3). "
     told += "Stop the wrong one, or give it its own node in the configuration"

@@ -89,7 +89,8 @@ def test_a_held_lease_of_another_node_is_taken_only_after_its_time(seen: Seen) -
 @PATIENT
 @given(scenes(), st.lists(st.integers(0, 10**9), max_size=5))
 def test_nothing_changes_by_time_alone_before_the_wake_up(seen: Seen, extra_ns: list[int]) -> None:
-    (view, now), first = (seen[0].view, seen[0].now), decided(seen)
+    (view, now) = (seen[0].view, seen[0].now)
+    first = decided(seen)
     assert first.wake_up.boot_ns > now.boot_ns
     assert first.wake_up.raw_ns > now.raw_ns
     for offset_ns in moments_between(now, first.wake_up, extra_ns):
@@ -143,7 +144,8 @@ def test_a_look_without_an_answer_ends_no_silence(state: str, is_kept: bool) -> 
     ],
 )
 def test_a_timer_runs_from_its_first_sight_and_ends_with_it(name: str, holds: dict[str, object], ended: dict[str, object]) -> None:
-    seen, over = scene(holds), scene(ended)
+    seen = scene(holds)
+    over = scene(ended)
     first = decide(Memory(), seen.view, seen.now).memory
     assert getattr(first, name) == seen.now
     assert getattr(decide(first, seen.view, seen.now.after(2)).memory, name) == seen.now
@@ -154,7 +156,8 @@ def test_a_holder_that_took_writes_hands_on_even_before_its_promotion_is_recorde
     """It crashed between its promotion and the renewal that tells of it; a record alone would call it one that never led."""
     unrecorded = {"node": "pg1", "lease": {"promotions": [[6, "pg1", 3, 2, 3000], [7, "pg1", 4, 3, 0]]}}
     down = {**unrecorded, "service": {"state": "down", "since": "0.02s ago"}, "outcomes": {"FenceService": {"ended": "0.01s ago"}}}
-    led, crashed = scene(unrecorded), scene(down)
+    led = scene(unrecorded)
+    crashed = scene(down)
     memory = decide(Memory(), led.view, led.now).memory
     assert next(r.name for r in decide(memory, crashed.view, crashed.now).rules) == "give-up"
     assert "give-up" not in [r.name for r in decide(Memory(), crashed.view, crashed.now).rules]

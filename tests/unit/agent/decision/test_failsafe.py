@@ -48,7 +48,8 @@ def sent(record: LeaseRecord, ago_s: float = 0.1) -> Attempt:
 @pytest.mark.parametrize("n", range(1, 8))
 def test_k_votes_and_enough_promises_always_share_a_voter(n: int) -> None:
     """Exhaustively: whoever votes and whoever promises, when each voter does only one of the two."""
-    voters, k = range(n), votes_needed(n)
+    voters = range(n)
+    k = votes_needed(n)
     needed = rules.promises_needed(n, k)
     assert 1 <= needed <= n
     for promised in (set(c) for size in range(needed, n + 1) for c in combinations(voters, size)):
@@ -251,7 +252,8 @@ def test_a_promise_speaks_of_its_epoch_and_of_the_past(epoch: int, speaks: bool)
 
 
 def test_only_a_give_up_of_that_very_epoch_frees_it() -> None:
-    promise, given_up = Promise(7, "pg1", 1.0, NOW), replace(RECORD, state=LeaseState.VACATED)
+    promise = Promise(7, "pg1", 1.0, NOW)
+    given_up = replace(RECORD, state=LeaseState.VACATED)
     assert rules.is_freed_by(promise, given_up, "pg2")
     assert not rules.is_freed_by(promise, RECORD, "pg2")
     assert not rules.is_freed_by(promise, replace(given_up, epoch=8), "pg2")
@@ -259,7 +261,8 @@ def test_only_a_give_up_of_that_very_epoch_frees_it() -> None:
 
 
 def test_a_fenced_receipt_of_that_epoch_frees_it_once_another_epoch_is_read() -> None:
-    promise, later = Promise(7, "pg1", 1.0, NOW), replace(RECORD, epoch=8, holder="pg2")
+    promise = Promise(7, "pg1", 1.0, NOW)
+    later = replace(RECORD, epoch=8, holder="pg2")
     receipt = Receipt(7, "boot-1", ("n1",))
     assert rules.is_freed_by(promise, later, "pg3", {"pg1": receipt})
     assert not rules.is_freed_by(promise, later, "pg3", {"pg2": receipt}), "another's"

@@ -347,7 +347,8 @@ def test_a_lock_that_fell_off_is_no_life_of_the_holder() -> None:
 
 
 def test_the_wait_is_the_longer_of_the_record_and_the_one_before() -> None:
-    short, long = Terms(1.0, 0.5).takeover_wait_s, PLAIN.terms.takeover_wait_s
+    short = Terms(1.0, 0.5).takeover_wait_s
+    long = PLAIN.terms.takeover_wait_s
     shortened = look(FIRST, replace(PLAIN, sequence=8, terms=Terms(1.0, 0.5)), 101, ZERO)
     assert (shortened.record_wait_s, shortened.wait_s) == (short, long)
     confirmed = look(shortened, replace(PLAIN, sequence=9, terms=Terms(1.0, 0.5)), 102, ZERO)

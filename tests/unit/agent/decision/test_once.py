@@ -14,7 +14,8 @@ class Counter:
 
 
 def test_the_first_answer_is_kept() -> None:
-    one, other = Counter(), Counter()
+    one = Counter()
+    other = Counter()
     assert (one.answer, one.answer, one.asked) == (42, 42, 1)
     assert other.asked == 0
     assert Counter.__dict__["answer"].__doc__ == "What it is."

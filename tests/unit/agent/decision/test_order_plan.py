@@ -22,8 +22,10 @@ from tests.scenarios.building import scene
 from tests.scenarios.pieces import START
 
 WALL_S = 1_800_000_000.0
-FAILOVER, RECOVER = OrderRequest(OrderKind.FAILOVER, "pg2"), OrderRequest(OrderKind.RECOVER, "pg2")
-REINIT, WITHOUT_PG1 = OrderRequest(OrderKind.REINIT, "pg2", rewind=True), replace(RECOVER, assume_down=("pg1",))
+FAILOVER = OrderRequest(OrderKind.FAILOVER, "pg2")
+RECOVER = OrderRequest(OrderKind.RECOVER, "pg2")
+REINIT = OrderRequest(OrderKind.REINIT, "pg2", rewind=True)
+WITHOUT_PG1 = replace(RECOVER, assume_down=("pg1",))
 STOPPED = {"upstream": "none", "stopped_for_epoch": 7}
 
 

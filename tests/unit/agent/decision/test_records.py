@@ -83,7 +83,8 @@ def test_a_set_outlives_a_taker_whose_file_says_async_until_that_takes_writes() 
     assert records.taken_record(context({"node": "pg2", "group": {"durability": "async"}}), "").sync_set is None
 
 
-OLD, NEW = "the terms of before", context({}).group.shared
+OLD = "the terms of before"
+NEW = context({}).group.shared
 
 
 @pytest.mark.parametrize(
@@ -332,7 +333,8 @@ def _leading(confirmed: Terms, configured: Terms, *, dated_s: float, armed_s: fl
 
 def test_shorter_terms_carry_the_longer_wait_until_the_watchdog_has_gone_over() -> None:
     """An agent that dies after it sent a shorter ttl leaves a watchdog that is armed by the longer one."""
-    long, short = Terms(6.0, 0.5), Terms(2.0, 0.5)
+    long = Terms(6.0, 0.5)
+    short = Terms(2.0, 0.5)
     ctx = _leading(long, short, dated_s=0.0, armed_s=6.0)
     first = records.wanted_record(ctx)
     assert (first.terms, first.prior_wait_s) == (short, long.takeover_wait_s)

@@ -72,7 +72,9 @@ def test_nobody_counts_the_word_of_one_that_takes_writes_by_now() -> None:
     assert not first_to_form(context(merge(given, {"members": {"pg2": {"state": "primary"}}})))
 
 
-MASTER, STALE, EMPTY = [0, 1], [0, 52], [0, 0]
+MASTER = [0, 1]
+STALE = [0, 52]
+EMPTY = [0, 0]
 """What an append-only file leaves of a master's offset; what a replica has that was cut off long ago; what a new server has."""
 
 

@@ -13,7 +13,8 @@ from agent.engines.rules import decide
 from tests.scenarios.anything import scenes
 from tests.scenarios.building import Scene, context
 
-PRESENT, ABSENT = ["present"], ["absent"]
+PRESENT = ["present"]
+ABSENT = ["absent"]
 
 
 @given(scenes())

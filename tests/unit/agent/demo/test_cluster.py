@@ -122,7 +122,8 @@ async def test_each_member_gets_a_watchdog_and_an_agent(cluster: Cluster) -> Non
     cluster.start()
     programs = cluster.supervisor.programs
     assert list(programs) == [f"{kind} {name}" for name in MEMBERS for kind in ("watchdog", "agent")]
-    watchdog, agent = programs["watchdog pg2"], programs["agent pg2"]
+    watchdog = programs["watchdog pg2"]
+    agent = programs["agent pg2"]
     state = cluster.folder / "state" / "pg2"
     assert list(watchdog.command) == [sys.executable, "-m", "agent", "watchdog", "--state-dir", str(state)]
     assert list(agent.command) == [sys.executable, "-m", "agent", "agent", "--config", str(cluster.config_file), "--node", "pg2"]
@@ -183,7 +184,8 @@ async def test_a_watchdog_that_an_agent_started_is_found_and_no_other(cluster: C
 
 async def test_an_end_in_the_middle_of_the_making_waits_for_what_is_being_made(cluster: Cluster) -> None:
     """A thread cannot be cancelled: what it starts after the end would stay."""
-    going, gone_on = threading.Event(), threading.Event()
+    going = threading.Event()
+    gone_on = threading.Event()
     made: list[str] = []
 
     def make() -> None:

@@ -114,7 +114,8 @@ async def test_all_end_at_once(supervisor: Supervisor, tmp_path: Path) -> None:
     for one in programs:
         supervisor.start(one)
     pids = [await pid_of(one) for one in programs]
-    goes_on, real = asyncio.Event(), supervisor.stop
+    goes_on = asyncio.Event()
+    real = supervisor.stop
 
     async def slow(name: str, number: Signals) -> None:
         await goes_on.wait()

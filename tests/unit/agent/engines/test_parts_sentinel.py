@@ -32,7 +32,8 @@ def states(tmp_path: Path) -> Iterator[StateFolder]:
 
 
 def test_a_witness_only_looks(states: StateFolder) -> None:
-    configuration, clock = parse(FILE, "f", {}), ShiftedClock()
+    configuration = parse(FILE, "f", {})
+    clock = ShiftedClock()
     audit = EventLog(clock, structlog.get_logger())
     member = follow_sentinel(configuration, "cache", "r1", clock, audit, PersistentGroupState(states, "cache"), HOOKS, (StandInFollower(),))
     witness = follow_sentinel(configuration, "cache", "eye", clock, audit, PersistentGroupState(states, "cache"), HOOKS, ())

@@ -37,7 +37,8 @@ def test_every_other_step_is_passed(tmp_path: Path, wanted: str | None) -> None:
 
 
 def test_a_file_names_one_death(tmp_path: Path) -> None:
-    point, wanted = tmp_path / "point", f"@{tmp_path}/point"
+    point = tmp_path / "point"
+    wanted = f"@{tmp_path}/point"
     assert pass_by(tmp_path, wanted, "PromoteService", "seal") == 0
     point.write_text("PromoteService/promote")
     assert pass_by(tmp_path, wanted, "PromoteService", "seal") == 0

@@ -84,7 +84,8 @@ async def test_it_counts_from_the_answer_however_long_the_disk_took(
     stage: Stage, desk: FailsafeVoter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await led(stage)
-    slow, real = asyncio.Event(), stage.folder.save
+    slow = asyncio.Event()
+    real = stage.folder.save
 
     async def save(group: str, state: GroupState, durable: bool) -> bool:
         await slow.wait()

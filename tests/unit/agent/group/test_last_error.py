@@ -14,10 +14,13 @@ from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.instant import Instant
 from tests.unit.agent.stage import SPEC
 
-START, FOLLOW, REJOIN = StartService(1), FollowLeader(1, "pg2"), RejoinService(1, "pg2", RejoinMode.COPY)
+START = StartService(1)
+FOLLOW = FollowLeader(1, "pg2")
+REJOIN = RejoinService(1, "pg2", RejoinMode.COPY)
 FATAL = 'FATAL: directory "/ssd" does not exist'
 EXITED = ServiceView(ServiceState.DOWN, error=FATAL)
-IDLE, STREAMING = ServiceView(ServiceState.STANDBY), ServiceView(ServiceState.STANDBY, receiving=True)
+IDLE = ServiceView(ServiceState.STANDBY)
+STREAMING = ServiceView(ServiceState.STANDBY, receiving=True)
 
 
 class Member:
@@ -72,7 +75,8 @@ def test_a_failed_rejoin_is_not_hidden_by_an_earlier_exit() -> None:
 
 
 def test_a_failure_beside_a_working_service_ends_when_it_is_not_repeated() -> None:
-    member, primary = Member(), ServiceView(ServiceState.PRIMARY)
+    member = Member()
+    primary = ServiceView(ServiceState.PRIMARY)
     member.end(SetSyncNames(1, ()), ActionError("read-only file system"))
     assert [member.poll(primary, KEPT_S - 1), member.poll(primary, 1)] == ["read-only file system", ""]
 

@@ -121,7 +121,8 @@ async def test_stopping_ends_everything_and_leaves_the_service_as_it_is(group: L
     await group.loop.start()
     await eventually_async(lambda: group.decided, 5)
     await group.loop.stop(0.5)
-    turns, beats = len(group.decided), group.stage.knowledge.beat
+    turns = len(group.decided)
+    beats = group.stage.knowledge.beat
     group.stage.clock.shift_s += 2 * SPEC.renew_s
     group.loop.wake()
     await holds_async(lambda: (len(group.decided), group.stage.knowledge.beat) == (turns, beats), 0.3)
@@ -166,7 +167,8 @@ async def test_what_was_seen_is_on_the_disk(group: Looped) -> None:
 async def test_a_reading_that_was_overtaken_is_no_past_restored(group: Looped) -> None:
     """An older answer that arrives after a newer one shows a record below the highest seen."""
     await group.write(first_record(holder="pg2", sequence=1))
-    gate, held = asyncio.Event(), asyncio.Event()
+    gate = asyncio.Event()
+    held = asyncio.Event()
 
     async def hold_first(_: Snapshot) -> None:
         group.stage.wires.after_read = None
@@ -310,7 +312,8 @@ async def test_a_proven_standby_without_the_lease_needs_no_deadline(group: Loope
 
 @pytest.mark.parametrize("why", ["it leads", "it takes writes", "a command runs", "nothing is armed"])
 async def test_a_deadline_that_may_be_needed_stays(group: Looped, why: str) -> None:
-    knowledge, now = group.stage.knowledge, group.stage.clock.now()
+    knowledge = group.stage.knowledge
+    now = group.stage.clock.now()
     await group.loop.refresh_reading()
     armed = None if why == "nothing is armed" else 1
     knowledge.fences = replace(knowledge.fences, armed_epoch=armed, armed_deadline=now.after(9))
@@ -340,7 +343,8 @@ async def test_the_port_of_a_node_without_the_lease(group: Looped, state: Servic
 
 async def test_the_port_of_a_standby_without_data_is_shut(group: Looped) -> None:
     """It has no readers, and who starts it by hand gets no clients with it."""
-    kernel, knowledge = group.stage.with_kernel(), group.stage.knowledge
+    kernel = group.stage.with_kernel()
+    knowledge = group.stage.knowledge
     knowledge.group = replace(knowledge.group, engine="service")
     group.stage.service.seen = replace(group.stage.service.seen, state=ServiceState.STANDBY)
     await group.loop.refresh_service()
@@ -349,7 +353,9 @@ async def test_the_port_of_a_standby_without_data_is_shut(group: Looped) -> None
 
 @pytest.mark.parametrize("why", ["it leads", "a command runs"])
 async def test_a_port_that_may_be_leased_is_left_alone(group: Looped, why: str) -> None:
-    kernel, knowledge, now = group.stage.with_kernel(), group.stage.knowledge, group.stage.clock.now()
+    kernel = group.stage.with_kernel()
+    knowledge = group.stage.knowledge
+    now = group.stage.clock.now()
     if why == "it leads":
         knowledge.tenure = Tenure(first_record(), 1, "s", dated=now)
     else:
@@ -453,7 +459,8 @@ async def test_nobody_looks_at_the_own_lease_or_at_a_vacancy(group: Looped) -> N
 
 async def test_a_service_that_moved_is_guarded_where_it_is_now(group: Looped, tmp_path: Path) -> None:
     """Behind a link, as a container that is made anew."""
-    place, guarded = tmp_path / "current", group.stage.watchdog.calls
+    place = tmp_path / "current"
+    guarded = group.stage.watchdog.calls
     place.symlink_to(tmp_path / "one")
     group.stage.service.data_dir = place
     await group.loop.refresh_service()
@@ -466,7 +473,8 @@ async def test_a_service_that_moved_is_guarded_where_it_is_now(group: Looped, tm
     assert guarded[before:] == ["register pg-main current 0 0.3", "adopt pg-main"]
     place.unlink()
     place.symlink_to(tmp_path / "three")
-    group.stage.watchdog.error, again = "it is busy", len(guarded)
+    group.stage.watchdog.error = "it is busy"
+    again = len(guarded)
     await group.loop.refresh_service()
     group.stage.watchdog.error = ""
     await group.loop.refresh_service()

@@ -27,7 +27,8 @@ async def group() -> AsyncIterator[Looped]:
 
 async def test_the_session_is_asked_about_each_renew_period_and_at_once_when_a_command_failed(group: Looped) -> None:
     """Not with each reading: of those there is one for each heartbeat of each member."""
-    asked, clock = group.stage.wires.session_questions, group.stage.clock
+    asked = group.stage.wires.session_questions
+    clock = group.stage.clock
     spec = group.stage.knowledge.group = replace(SPEC, renew_s=PATIENCE_S)  # only the test lets a period pass
     await group.loop._ensure_session()
     await group.loop._ensure_session()

@@ -290,7 +290,8 @@ def test_a_standby_of_this_primary_is_watched_for_signs_of_life() -> None:
 
 def test_failures_in_a_row_are_counted_by_kind() -> None:
     knowledge = knowing()
-    start, fence = StartService(1), FenceService(1, "x")
+    start = StartService(1)
+    fence = FenceService(1, "x")
     for moment, (command, ok) in enumerate([(start, False), (start, False), (fence, True), (start, False)]):
         knowledge.note_outcome(command, ok, NOW.after(moment), "words")
     outcomes = knowledge.view(NOW).outcomes

@@ -46,7 +46,9 @@ async def test_how_the_kernel_layer_stands_is_shown(group: Looped) -> None:
     fences = standing_now(group.stage.tools)
     assert FenceLayer.KERNEL in fences.standing
     assert (fences.kernel_epoch, fences.kernel_problem) == (4, "")
-    kernel.stands, kernel.epoch, kernel.problem = False, None, "no right"
+    kernel.stands = False
+    kernel.epoch = None
+    kernel.problem = "no right"
     fences = standing_now(group.stage.tools)
     assert FenceLayer.KERNEL not in fences.standing
     assert (fences.kernel_epoch, fences.kernel_problem) == (None, "no right")
@@ -67,7 +69,8 @@ async def test_a_deadline_of_before_does_not_kill_what_starts_or_follows_for_lon
     group: Looped, command: Command, state: ServiceState
 ) -> None:
     """A renewal that was on its way armed the watchdog once more, after the service had been stopped for a switchover."""
-    knowledge, now = group.stage.knowledge, group.stage.clock.now()
+    knowledge = group.stage.knowledge
+    now = group.stage.clock.now()
     await group.loop.refresh_reading()
     knowledge.fences = replace(knowledge.fences, armed_epoch=1, armed_deadline=now.after(9))
     group.stage.service.seen = replace(group.stage.service.seen, state=state)

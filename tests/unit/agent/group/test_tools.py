@@ -29,7 +29,8 @@ def leading(stage: Stage) -> Stage:
 
 
 def test_the_earlier_deadline_counts(leading: Stage) -> None:
-    tenure, armed = leading.knowledge.tenure, leading.knowledge.fences.armed_deadline
+    tenure = leading.knowledge.tenure
+    armed = leading.knowledge.fences.armed_deadline
     assert tenure is not None
     assert leading.tools.owned_deadline == armed
     leading.knowledge.fences = replace(leading.knowledge.fences, armed_deadline=leading.clock.now().after(60))

@@ -8,7 +8,8 @@ from agent.jobs import rules
 from agent.jobs.record import Job, Place, Runner, Step, Summary
 from agent.reporting.job_status import JobOutcome
 
-ME, OTHER = Runner("a", "2"), Runner("b", "1")
+ME = Runner("a", "2")
+OTHER = Runner("b", "1")
 UNDO = Step("undo", "undo", Place.ANY, 10)
 
 
@@ -87,7 +88,8 @@ def test_a_move_to_the_other_site_aborts_a_job_that_can_be_undone(before: Job, s
 def test_a_success_in_one_site_clears_only_the_earlier_failures_of_the_other(
     success_wall_s: float, missed: int, *, has_failed: bool
 ) -> None:
-    failure, success = job(identity="e", ended_wall_s=310.0), job(identity="w", ended_wall_s=success_wall_s)
+    failure = job(identity="e", ended_wall_s=310.0)
+    success = job(identity="w", ended_wall_s=success_wall_s)
     east = Summary(failure, "old", 110.0, has_failed=True, missed=2, slots={"hourly": (100, 200, 300)})
     west = Summary(success, "w", success_wall_s, slots={"hourly": (140,)})
     for summaries in ([east, west], [west, east]):

@@ -24,7 +24,8 @@ def unix(text: str) -> int:
     ],
 )
 def test_every_moment_belongs_to_one_scheduled_time(cron: str, start: str, times: list[str]) -> None:
-    schedule, seen = Schedule("g", "backup", cron, "Europe/Berlin"), []
+    schedule = Schedule("g", "backup", cron, "Europe/Berlin")
+    seen = []
     for wall_s in range(unix(start), unix(start) + 2 * 86400 - 3600, 600):
         latest, following = schedule.around(wall_s)
         assert latest <= wall_s < following

@@ -24,10 +24,12 @@ async def test_the_coordinator_is_asked_about_jobs_only_once_they_are_configured
         (tmp_path / "quorate.yaml").write_text(json.dumps(tree))
         return load(tmp_path / "quorate.yaml", {})
 
-    clock, requests = SystemClock(), []
+    clock = SystemClock()
+    requests = []
     coordinator = MeasuredCoordinator(await LocalCoordinator.open(tmp_path / "db", clock), clock, lambda *asked: requests.append(asked))
     knowledge = SimpleNamespace(reading=None, standby_site=None, group=SimpleNamespace(active_site=None))
-    audit, loops = EventLog(clock, structlog.get_logger()), {"g": SimpleNamespace(view=None, tools=SimpleNamespace(knowledge=knowledge))}
+    audit = EventLog(clock, structlog.get_logger())
+    loops = {"g": SimpleNamespace(view=None, tools=SimpleNamespace(knowledge=knowledge))}
     groups = Groups(clock, coordinator, audit, loops, {})
     jobs = Jobs(Host("a", "1", clock, coordinator, audit, tmp_path, configured(), groups, loops, lambda: None, lambda _: None))
     try:

@@ -29,7 +29,9 @@ class Listening:
 
 
 async def test_a_run_is_counted_and_a_change_is_an_event() -> None:
-    metrics, audit, scheduler = Metrics(), EventLog(StillClock(), structlog.get_logger()), Scheduler(StillClock())
+    metrics = Metrics()
+    audit = EventLog(StillClock(), structlog.get_logger())
+    scheduler = Scheduler(StillClock())
     metrics.keep([CheckKey("east", "scripted", "liveness")], [])
     check = ScriptedCheck()
     check.result = Result(Status.UNHEALTHY, "nobody answers")

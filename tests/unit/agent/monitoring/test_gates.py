@@ -32,7 +32,8 @@ gates:
 ha: {primary: east, secondary: west, gate: ha}
 """
 EAST = Result(Status.HEALTHY, "it is ready", facts=RUNNERS)
-FIRST, OTHER = Pool("first", wanted=0, ready=0), Pool("other", wanted=3, ready=3, min=3, max=25)
+FIRST = Pool("first", wanted=0, ready=0)
+OTHER = Pool("other", wanted=3, ready=3, min=3, max=25)
 
 
 def west(*pools: Pool) -> Result:
@@ -70,7 +71,8 @@ async def keeping(
     node: str, folder: Path, text: str = FILE, clock: ShiftedClock | None = None, **results: Result
 ) -> AsyncIterator[Keeping]:
     clock = clock or ShiftedClock()
-    wires, scheduler = Wires(await LocalCoordinator.open(folder / "store.sqlite", clock)), Scheduler(clock)
+    wires = Wires(await LocalCoordinator.open(folder / "store.sqlite", clock))
+    scheduler = Scheduler(clock)
     audit = EventLog(clock, structlog.get_logger())
     one = Keeping(clock, wires, scheduler, audit, GateKeeper(node, clock, wires, scheduler, audit))
     for name, result in results.items():

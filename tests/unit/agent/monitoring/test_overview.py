@@ -13,7 +13,8 @@ from checks.base import Status, Unit
 from checks.measuring import Description, Sample
 from tests.unit.agent.reporting.samples import WALL_S, check_status
 
-KEY, DETAIL = Description("key", "key", Unit.NONE, "", is_key=True), Description("detail", "detail", Unit.NONE, "")
+KEY = Description("key", "key", Unit.NONE, "", is_key=True)
+DETAIL = Description("detail", "detail", Unit.NONE, "")
 
 
 def test_an_overview_has_the_key_measurements_and_reaches_other_nodes_unchanged() -> None:

@@ -11,7 +11,8 @@ LETTERS = {"h": Status.HEALTHY, "d": Status.DEGRADED, "u": Status.UNHEALTHY, "?"
 
 
 def verdicts(answers: str, rise: int = 2, fall: int = 3) -> str:
-    state, shown = RiseFall(rise, fall), ""
+    state = RiseFall(rise, fall)
+    shown = ""
     names = {status: letter for letter, status in LETTERS.items()}
     for letter in answers:
         state = state.step(Result(LETTERS[letter], ""))
@@ -74,7 +75,8 @@ def test_a_state_is_a_value() -> None:
 
 
 def test_answers_that_do_not_count_yet_say_how_many_it_takes() -> None:
-    state, told = RiseFall(2, 3), []
+    state = RiseFall(2, 3)
+    told = []
     for status in (Status.HEALTHY, Status.UNHEALTHY, Status.UNHEALTHY, Status.UNHEALTHY, Status.HEALTHY, Status.HEALTHY):
         state = state.step(Result(status, ""))
         told.append(state.pending)

@@ -94,7 +94,8 @@ async def test_each_check_runs_again_and_again_and_its_last_run_is_kept() -> Non
 
 
 async def test_a_hung_check_holds_up_nobody_and_is_never_run_twice_at_once() -> None:
-    hung, well = ScriptedCheck(hang), ScriptedCheck()
+    hung = ScriptedCheck(hang)
+    well = ScriptedCheck()
     async with running(clock := ShiftedClock(), scheduled("hung", hung, timeout_s=0.01), scheduled("well", well)) as scheduler:
         await clock.advance_until(lambda: scheduler.states()["hung"].runs >= 2)
         state = scheduler.states()["hung"]
@@ -118,7 +119,8 @@ async def test_a_check_that_ignores_its_cancellation_is_left_alone_and_counted(m
                 continue
         return WELL
 
-    stuck, well = ScriptedCheck(ignore), ScriptedCheck()
+    stuck = ScriptedCheck(ignore)
+    well = ScriptedCheck()
     try:
         async with running(
             clock := ShiftedClock(), scheduled("stuck", stuck, timeout_s=0.01), scheduled("well", well), parallel=1
@@ -178,7 +180,8 @@ async def test_a_check_that_raises_is_unknown_and_goes_on() -> None:
 
 
 async def test_it_takes_fall_answers_to_be_called_down_and_each_change_is_told_once() -> None:
-    check, told = ScriptedCheck(), []
+    check = ScriptedCheck()
+    told = []
     scheduler = Scheduler(ShiftedClock(), on_run=lambda state: told.append(("run", state.status)))
     end = scheduler.subscribe(lambda state: told.append(("change", state.status)))
     await scheduler.reload([scheduled("a", check, every_s=60, fall=2)])
@@ -210,7 +213,8 @@ async def test_a_listener_that_fails_harms_nobody() -> None:
 
 
 async def test_a_check_that_requires_an_unhealthy_one_is_unknown_and_never_down() -> None:
-    gateway, target = ScriptedCheck(), ScriptedCheck()
+    gateway = ScriptedCheck()
+    target = ScriptedCheck()
     gateway.result = target.result = BAD
     scheduler = Scheduler(ShiftedClock())
     await scheduler.reload(
@@ -225,8 +229,12 @@ async def test_a_check_that_requires_an_unhealthy_one_is_unknown_and_never_down(
 
 
 async def test_a_reload_keeps_what_stays_the_same_and_closes_the_rest() -> None:
-    same, changed, removed = ScriptedCheck(), ScriptedCheck(), ScriptedCheck()
-    same_again, changed_now, added = ScriptedCheck(), ScriptedCheck(target="b"), ScriptedCheck()
+    same = ScriptedCheck()
+    changed = ScriptedCheck()
+    removed = ScriptedCheck()
+    same_again = ScriptedCheck()
+    changed_now = ScriptedCheck(target="b")
+    added = ScriptedCheck()
     scheduler = Scheduler(ShiftedClock())
     await scheduler.reload(
         [scheduled(name, check, every_s=60) for name, check in (("same", same), ("changed", changed), ("removed", removed))]
@@ -246,7 +254,8 @@ async def test_a_reload_keeps_what_stays_the_same_and_closes_the_rest() -> None:
 
 async def test_what_a_changed_check_had_said_counts_no_more() -> None:
     """(An operator told a check what it depends on; the service stayed unwell by the verdict of before.)"""
-    scheduler, heard = Scheduler(ShiftedClock()), list[tuple[str, Status]]()
+    scheduler = Scheduler(ShiftedClock())
+    heard = list[tuple[str, Status]]()
     red = {name: ScriptedCheck() for name in ("changed", "removed")}
     await scheduler.reload([scheduled(name, check, every_s=60, fall=1) for name, check in red.items()])
     for name, check in red.items():

@@ -13,7 +13,8 @@ START = Instant(10**15, 10**15)
 
 def ticks(table: Timetable, for_s: float, fraction: float = 0.0, late_s: float = 0.0) -> list[float]:
     """When "a" was due within `for_s`, each tick being taken `late_s` after it came."""
-    now, taken = START, []
+    now = START
+    taken = []
     while (now.boot_ns - START.boot_ns) / NANOSECONDS <= for_s:
         wait_s = table.wait_s(now)
         assert wait_s is not None

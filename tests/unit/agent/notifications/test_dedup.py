@@ -90,7 +90,8 @@ def test_of_too_many_troubles_the_urgent_ones_are_told() -> None:
 
 
 def test_the_last_quarter_is_kept_for_an_outage() -> None:
-    limit, sent = Limit(8, 3600.0), [at(NOW_S - minutes * 60) for minutes in range(6)]
+    limit = Limit(8, 3600.0)
+    sent = [at(NOW_S - minutes * 60) for minutes in range(6)]
     assert limit.opens_in_s(sent[1:], at(NOW_S), is_urgent=False) == 0
     assert limit.opens_in_s(sent, at(NOW_S), is_urgent=False) == 3300, "when the oldest of them is an hour old"
     assert limit.opens_in_s(sent, at(NOW_S), is_urgent=True) == 0
@@ -126,7 +127,9 @@ def test_people_hear_each_trouble_begin_and_end_once_whatever_nodes_see_and_who_
     nodes = [Node(name, random.randrange(16)) for name in ("pg1", "pg2", "pg3")]
     optimist = random.choice(["pg1", "nobody"])
     stored: dict[str, Known] = {}
-    version, heard, is_ill = 0, [], False
+    version = 0
+    heard = []
+    is_ill = False
     world: list[bool] = []
     flips = {random.randrange(600) for _ in range(random.randrange(12))}
     death = random.choice([random.randrange(600), 10_000])
@@ -137,11 +140,13 @@ def test_people_hear_each_trouble_begin_and_end_once_whatever_nodes_see_and_who_
             nodes.pop(random.randrange(3))
         living = frozenset(node.name for node in nodes) if second > death + 15 else frozenset({"pg1", "pg2", "pg3"})
         for node in random.sample(nodes, len(nodes)):
-            now, knows = at(second), random.random() > 0.1
+            now = at(second)
+            knows = random.random() > 0.1
             standing = replace(WRITES, is_ill=world[max(0, second - node.late_s)] and node.name != optimist if knows else None)
             if random.random() < 0.7:  # else it has not read the news yet
                 node.seen = anew(node.seen, node.known, stored, now)
-                node.known, node.version = dict(stored), version
+                node.known = dict(stored)
+                node.version = version
             node.seen = looked(node.seen, (standing,), now)
             node.dated = {each: node.dated.get(each, now) for each in node.known.values()}
             known = {key: (each, node.dated[each]) for key, each in node.known.items()}
@@ -149,8 +154,10 @@ def test_people_hear_each_trouble_begin_and_end_once_whatever_nodes_see_and_who_
             telling = due(Rules(10.0, 10_000.0), sight, ())
             if telling is not None and node.version == version:
                 heard += [notice.stage for notice in telling.notices]
-                stored, version = dict(telling.known), version + 1
-                node.known, node.version = dict(stored), version
+                stored = dict(telling.known)
+                version = version + 1
+                node.known = dict(stored)
+                node.version = version
     assert heard == [Stage.BEGAN, Stage.OVER] * (len(heard) // 2) + [Stage.BEGAN] * (len(heard) % 2)
     assert (heard[-1:] == [Stage.BEGAN]) is is_ill, "the last word is true"
     outages = sum(after and not before for before, after in pairwise([False, *world]))
@@ -158,9 +165,12 @@ def test_people_hear_each_trouble_begin_and_end_once_whatever_nodes_see_and_who_
 
 
 def test_a_degraded_check_is_notified_again_once_when_it_stays_unhealthy() -> None:
-    degraded, critical = replace(WEB, is_down=False), replace(WEB, level=Level.BAD)
+    degraded = replace(WEB, is_down=False)
+    critical = replace(WEB, level=Level.BAD)
     phases = [(100, degraded), (5, critical), (20, degraded), (30, critical), (30, degraded), (30, critical)]
-    seen, known, sent = {}, {}, []
+    seen = {}
+    known = {}
+    sent = []
     for second, condition in enumerate(condition for seconds, condition in phases for _ in range(seconds)):
         seen = looked(seen, (condition,), at(second))
         telling = due(RULES, NotifierInput("pg1", frozenset(), {WEB.key: condition}, seen, known, at(second), WALL_S), ())

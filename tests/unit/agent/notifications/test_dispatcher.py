@@ -81,10 +81,12 @@ class Both:
 
 @pytest.fixture
 async def both(tmp_path: Path) -> AsyncIterator[Both]:
-    clock, nodes = ShiftedClock(), []
+    clock = ShiftedClock()
+    nodes = []
     store = await LocalCoordinator.open(tmp_path / "store.sqlite", clock)
     for name in sorted(ALL):
-        wires, made = Wires(store), cast("list[Put]", [])
+        wires = Wires(store)
+        made = cast("list[Put]", [])
 
         def make(is_others: Callable[[str], bool], settled: Callable[[frozenset[str]], None], made: list[Put] = made) -> Outbox:
             made.append(Put(is_others, settled))

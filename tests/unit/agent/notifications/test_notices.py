@@ -34,7 +34,8 @@ def test_what_comes_late_says_when_it_was() -> None:
 
 
 def test_what_waited_together_is_one_message_with_the_last_word_on_each() -> None:
-    first, second = message_of("m1", "pg2", WALL_S, "", (DOWN, WEB)), message_of("m2", "pg2", WALL_S + 60, "", (AGAIN,), more=3)
+    first = message_of("m1", "pg2", WALL_S, "", (DOWN, WEB))
+    second = message_of("m2", "pg2", WALL_S + 60, "", (AGAIN,), more=3)
     both = joined((first, second))
     assert [(notice.subject, notice.stage) for notice in both.notices] == [("web", Stage.BEGAN), ("main", Stage.OVER)]
     assert (both.identity, both.wall_s, both.more) == ("m2", WALL_S, 3)

@@ -54,13 +54,15 @@ def subjects(people: Receiver) -> list[list[str]]:
 
 
 async def test_what_is_refused_waits_on_disk_and_comes_as_one_after_a_restart(tmp_path: Path, people: Receiver) -> None:
-    clock, people.status = ShiftedClock(), 500
+    clock = ShiftedClock()
+    people.status = 500
     async with sending(tmp_path, clock, people) as outbox:
         for subject in ("one", "two"):
             outbox.put(message(clock, subject))
         await eventually_async(lambda: len(people.bodies) > 1)
         assert outbox.problem == f"webhook at 127.0.0.1:{people.port}: HTTP 500: ok"
-    clock.shift_s, people.status = 600, 200
+    clock.shift_s = 600
+    people.status = 200
     async with sending(tmp_path, clock, people) as outbox:
         await eventually_async(lambda: people.taken)
         assert subjects(people) == [["one", "two"]]
@@ -121,7 +123,9 @@ class TwoPeople:
 
 
 async def test_whoever_has_a_message_does_not_get_it_again(tmp_path: Path) -> None:
-    clock, way, metrics = ShiftedClock(), TwoPeople(), Metrics()
+    clock = ShiftedClock()
+    way = TwoPeople()
+    metrics = Metrics()
     settled: list[frozenset[str]] = []
     outbox = Outbox("ops", way, MANY, clock, metrics, tmp_path, settled=settled.append)
     running = asyncio.create_task(outbox.run())

@@ -69,7 +69,9 @@ async def test_its_address_may_stand_in_a_file(tmp_path: Path) -> None:
 )
 async def test_what_refuses_says_why(status: int, text: str, sentence: str) -> None:
     async with receiving() as people, receiving() as elsewhere:
-        people.status, people.text, people.headers = status, text, {"Location": elsewhere.url}
+        people.status = status
+        people.text = text
+        people.headers = {"Location": elsewhere.url}
         said = await say(hook(people.url))
         assert (said.is_taken, said.sentence) == (False, sentence)
         assert elsewhere.bodies == []

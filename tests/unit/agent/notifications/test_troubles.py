@@ -45,7 +45,8 @@ def test_what_needs_a_look_by_day_says_what_it_is() -> None:
 
 
 def test_a_check_is_one_trouble_however_many_nodes_find_it() -> None:
-    ill, well = check_status(status="unhealthy"), check_status()
+    ill = check_status(status="unhealthy")
+    well = check_status()
     others = (
         OtherNode("pg2", 1.0, checks=(OtherCheck("pg-alive", "unhealthy", 9.0, "nobody answers"),)),
         OtherNode("pg3", 1.0),

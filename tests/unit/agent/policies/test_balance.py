@@ -1,6 +1,8 @@
 from agent.policies.balance import SideState, balanced
 
-UP, DOWN, UNKNOWN = SideState(is_healthy=True, for_s=9999), SideState(is_healthy=False), SideState(None)
+UP = SideState(is_healthy=True, for_s=9999)
+DOWN = SideState(is_healthy=False)
+UNKNOWN = SideState(None)
 
 
 def up(for_s=9999, nodes=1):
@@ -8,7 +10,9 @@ def up(for_s=9999, nodes=1):
 
 
 def east_weights(*moments):
-    weights, recovering, found = {}, frozenset(), []
+    weights = {}
+    recovering = frozenset()
+    found = []
     for east, west in moments:
         weights, recovering = balanced({"east": east, "west": west}, weights, recovering, 60)
         assert sum(weights.values()) == 100

@@ -23,8 +23,12 @@ from agent.toolkit.instant import NANOSECONDS, Instant
 
 NOW = Instant(1000 * NANOSECONDS, 1000 * NANOSECONDS)
 HOLD_S = 60.0
-EAST, WEST, POOL = Component("east", ("n1",)), Component("west", ("n1",)), Component("east/pool", ("n1",))
-WELL, DOWN, DARK = ComponentHealth(is_well=True, for_s=500), ComponentHealth(is_well=False, for_s=7), ComponentHealth(None, 3)
+EAST = Component("east", ("n1",))
+WEST = Component("west", ("n1",))
+POOL = Component("east/pool", ("n1",))
+WELL = ComponentHealth(is_well=True, for_s=500)
+DOWN = ComponentHealth(is_well=False, for_s=7)
+DARK = ComponentHealth(None, 3)
 
 standings = st.builds(ComponentHealth, st.sampled_from([True, False, None]), st.integers(0, 1000).map(float))
 leaves = st.builds(Component, st.sampled_from(["a", "b", "c", "d"]), st.just(("n1", "n2", "n3")))
@@ -55,7 +59,8 @@ def said(**by_check: ComponentHealth) -> dict[str, dict[str, ComponentHealth]]:
 def test_so_many_are_well_or_can_be_or_cannot(of: list[ComponentHealth], data: st.DataObject) -> None:
     """Of whoever cannot tell each may be well or not: the answer is certain only if it is the same in every such world."""
     at_least = data.draw(st.integers(1, len(of)))
-    sure, hidden = sum(each.is_well is True for each in of), sum(each.is_well is None for each in of)
+    sure = sum(each.is_well is True for each in of)
+    hidden = sum(each.is_well is None for each in of)
     worlds = {sure + more >= at_least for more in range(hidden + 1)}
     assert combine(at_least, of).is_well is (worlds.pop() if len(worlds) == 1 else None)
 
@@ -132,7 +137,8 @@ def test_what_blocks_is_named(
 
 
 def test_it_opens_after_the_hold_and_closes_at_once() -> None:
-    spec, decision = gate(EAST), None
+    spec = gate(EAST)
+    decision = None
     seen = []
     for second, standing in [(0, DOWN), (10, well_for(0)), (69, well_for(59)), (70, well_for(60)), (71, DOWN)]:
         decision = decide_gate(spec, said(east=standing), decision, NOW.after(second))

@@ -94,7 +94,8 @@ def test_simulated_small_samples_of_a_good_version_are_rarely_rolled_back(percen
     assert sum(is_rolled_back() for _ in range(1000)) <= 3
 
 
-TICK_S, RUNS = 2, 200
+TICK_S = 2
+RUNS = 200
 
 
 def simulated_step(random, rules, rate, errors, outage, began_s):
@@ -122,7 +123,8 @@ def simulated_step(random, rules, rate, errors, outage, began_s):
 
 
 def passes(random, rate, errors, has_outage):
-    outage_s, began_s = random.uniform(0, 890), 0
+    outage_s = random.uniform(0, 890)
+    began_s = 0
     for percent in (5, 25, 50):
         rules = replace(RULES, percent=percent, needs_proof=percent == 50)
         outcome, took_s = simulated_step(random, rules, rate, errors, (outage_s, outage_s + 10 * has_outage), began_s)

@@ -55,7 +55,8 @@ async def runs(wires: Wires) -> dict[tuple[str, str], KeptRun]:
 
 
 async def test_an_alert_twice_and_by_two_agents_is_one_run(wires: Wires) -> None:
-    one, other = Ear(wires), Ear(wires)
+    one = Ear(wires)
+    other = Ear(wires)
     await asyncio.gather(*(ear.intake.hear(message(SHOP, SHOP | {"replica": "b"})) for ear in (one, other, one, other)))
     before = await runs(wires)
     assert list(before) == [("shop-hangs", "edge1")]

@@ -74,11 +74,9 @@ class Acting:
 @asynccontextmanager
 async def acting(folder: Path, step: str, mode: str = "act", firing: str = "Down") -> AsyncIterator[Acting]:
     clock = ShiftedClock()
-    store, scheduler, audit = (
-        await LocalCoordinator.open(folder / "s.sqlite", clock),
-        Scheduler(clock),
-        EventLog(clock, structlog.get_logger()),
-    )
+    store = await LocalCoordinator.open(folder / "s.sqlite", clock)
+    scheduler = Scheduler(clock)
+    audit = EventLog(clock, structlog.get_logger())
     gates = GateKeeper("n1", clock, store, scheduler, audit)
     one = Acting(folder, clock, store, audit, Remediator("n1", clock, store, gates, audit, Groups(clock, store, audit, {}, {})))
     check = ScriptedCheck()

@@ -160,7 +160,8 @@ def ha() -> HaStatus:
 
 def group_status() -> GroupStatus:
     """The group with what looking on has told."""
-    watch, view = GroupWatch(), leading_view()
+    watch = GroupWatch()
+    view = leading_view()
     watch.look(view, None, NOW, WALL_S)
     return watch.judge(build_group_status(view, "leading", "Renew when it is due.", "renew", (), NOW), view, ("pg2",), NOW)
 

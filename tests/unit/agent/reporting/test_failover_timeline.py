@@ -18,7 +18,8 @@ def lost() -> FailoverTimeline:
 
 
 def test_it_is_told_once_when_the_next_one_leads() -> None:
-    passage, held = lost(), lease(replace(record(), epoch=4, holder="pg2"))
+    passage = lost()
+    held = lease(replace(record(), epoch=4, holder="pg2"))
     assert passage.handed_over(lease(replace(record(), state=LeaseState.VACATED))) is None
     found = passage.handed_over(held)
     assert found is not None

@@ -31,7 +31,8 @@ def test_no_warning(standby: dict[str, object]) -> None:
 
 
 def test_rules_that_only_the_standby_has_and_a_different_order_count() -> None:
-    extra, swapped = ((1, "x"), (2, "y"), (3, "a"), (4, "b")), ((1, "b"), (2, "a"))
+    extra = ((1, "x"), (2, "y"), (3, "a"), (4, "b"))
+    swapped = ((1, "b"), (2, "a"))
     assert warnings(inventory=replace(PRIMARY, access_rules=extra)) == ["pg_hba.conf differs between pg1 and pg2 (only on pg2: lines 1, 2)"]
     assert "different order" in warnings(inventory=replace(PRIMARY, access_rules=swapped))[0]
 

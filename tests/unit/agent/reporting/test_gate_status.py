@@ -11,7 +11,8 @@ from tests.unit.agent.reporting.samples import NOW, WALL_S
 
 NODES = ("n1", "n2", "n3")
 GATE = GateSpec("ha", Needs(2, (Component("east", ("n1",)), Component("west/main", NODES))), 60.0)
-WELL, DOWN = ReportedCheck(Status.HEALTHY, 90, "it is ready"), ReportedCheck(Status.UNHEALTHY, 30, "nobody answers")
+WELL = ReportedCheck(Status.HEALTHY, 90, "it is ready")
+DOWN = ReportedCheck(Status.UNHEALTHY, 30, "nobody answers")
 JUDGED = {Status.HEALTHY: True, Status.UNHEALTHY: False}
 
 

@@ -503,11 +503,13 @@ async def test_the_time_without_writes_counts_from_the_last_one(told: Told) -> N
 async def test_the_steps_of_a_takeover_are_told(told: Told) -> None:
     told.turn(situation=Situation.FOLLOWING)
     began = told.clock.now()
-    told.clock.instant, told.is_writable = began.after(4.0), False
+    told.clock.instant = began.after(4.0)
+    told.is_writable = False
     told.turn(VACATED, takes(VACATED))
     told.clock.instant = began.after(4.1)
     told.end(takes(VACATED))
-    told.clock.instant, told.is_writable = began.after(4.3), True
+    told.clock.instant = began.after(4.3)
+    told.is_writable = True
     told.leads(promotes())
     (entry,) = await told.history()
     assert {step.name for step in entry.steps} == {"detected", "vacated", "elected", "promoted"}
@@ -517,7 +519,8 @@ async def test_the_steps_of_a_takeover_are_told(told: Told) -> None:
 
 async def test_who_gave_up_tells_its_half_once_somebody_else_leads(told: Told) -> None:
     """Here pg2 led epoch 3."""
-    own, told.is_writable = replace(OVER, holder="pg2"), False
+    own = replace(OVER, holder="pg2")
+    told.is_writable = False
     told.turn(own, situation=Situation.CRASHED)
     told.end(FenceService(3, "its first process is gone"))
     told.end(VacateLease(3, own))
@@ -530,7 +533,8 @@ async def test_who_gave_up_tells_its_half_once_somebody_else_leads(told: Told) -
 
 
 async def test_a_switchover_is_history_with_who_and_why(told: Told) -> None:
-    order, over = takes(replace(VACATED, heir="pg2")), replace(VACATED, heir="pg2")
+    order = takes(replace(VACATED, heir="pg2"))
+    over = replace(VACATED, heir="pg2")
     wish = Intent("i1", 1, IntentKind.SWITCHOVER, None, 3, "anna", "kernel update", told.clock.now())
     view = replace(told.view(over), intents=(wish,))
     told.chronicle.decided(view, replace(decide(Memory(), view, told.clock.now()), commands=(order,)), told.clock.now())

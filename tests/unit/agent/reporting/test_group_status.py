@@ -51,7 +51,8 @@ def test_a_deadline_that_does_not_bind_is_not_shown(change: str) -> None:
 
 def test_in_a_pause_the_leader_goes_on_leading() -> None:
     """The watchdog's last deadline means nothing then. Load balancers dropped a healthy primary, and an alert said that nobody leads."""
-    view, long_ago = leading_view(), NOW.after(-600.0)
+    view = leading_view()
+    long_ago = NOW.after(-600.0)
     assert view.tenure is not None
     paused = replace(view.tenure, record=replace(record(), paused=True), dated=long_ago)
     fences = replace(view.fences, armed_deadline=long_ago.after(5.0))
@@ -121,7 +122,8 @@ def test_a_member_with_other_terms_than_the_leader_is_named() -> None:
 
 
 def test_an_address_is_well_where_the_leader_is_and_nowhere_else() -> None:
-    one, two = member("pg1", ServiceState.PRIMARY, 1), member("pg2", ServiceState.STANDBY, 1, "pg1")
+    one = member("pg1", ServiceState.PRIMARY, 1)
+    two = member("pg2", ServiceState.STANDBY, 1, "pg1")
     seen = {"pg1": with_vip(one, present=True), "pg2": with_vip(two, present=False)}
     members = build(replace(leading_view(), members=seen)).members[:2]
     assert [m.problem for m in members] == ["", ""]

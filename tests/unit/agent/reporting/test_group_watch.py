@@ -61,7 +61,8 @@ def test_an_agent_that_was_away_counts_from_the_last_renewal_that_it_saw_if_ther
 
 
 def test_the_status_has_its_verdict_and_how_late_each_standby_is() -> None:
-    watch, view = GroupWatch(), leading_view()
+    watch = GroupWatch()
+    view = leading_view()
     watch.lag.note(view.members["pg2"].position, NOW.after(-9.0))
     watch.look(view, None, NOW, WALL_S)
     group = watch.judge(document().groups[0], view, ("pg2",), NOW)
@@ -74,7 +75,8 @@ def test_the_status_has_its_verdict_and_how_late_each_standby_is() -> None:
 
 def test_a_heartbeat_of_unknown_age_does_not_date_the_lag() -> None:
     """A new agent treats the heartbeats that it finds as an hour old, and showed standbys as that far behind."""
-    watch, view = GroupWatch(), leading_view()
+    watch = GroupWatch()
+    view = leading_view()
     found = replace(view.members["pg1"], moved=NOW.after(-LONG_AGO_S))
     for second in range(KEPT):  # enough samples for the oldest to count as a lower bound
         moved = replace(found, moved=found.moved.after(second), position=Position(2, 0x3000148 + second))
@@ -86,7 +88,8 @@ def test_a_heartbeat_of_unknown_age_does_not_date_the_lag() -> None:
 def test_a_primary_that_refuses_writes_is_critical_on_every_node(published: str, cause: str) -> None:
     view = leading_view()
     full = replace(view.members["pg1"], refuses_writes="OOM", refusal_cause=published)
-    view, watch = replace(view, node="pg2", service=ServiceView(ServiceState.STANDBY), members={**view.members, "pg1": full}), GroupWatch()
+    view = replace(view, node="pg2", service=ServiceView(ServiceState.STANDBY), members={**view.members, "pg1": full})
+    watch = GroupWatch()
     watch.look(view, None, NOW, WALL_S)
     group = watch.judge(document().groups[0], view, ("pg2",), NOW)
     assert group.verdict is not None

@@ -14,7 +14,8 @@ def read(name: str, shown: StatusDocument) -> list[tuple[tuple[str, ...], float]
 
 
 def test_what_is_not_known_has_no_series() -> None:
-    group, gate = document().groups[0], document().gates[0]
+    group = document().groups[0]
+    gate = document().gates[0]
     assert read("quorate_group_writable", document()) == [(("pg-main",), 1.0)]
     for taken, series in ((False, [(("pg-main",), 0.0)]), (None, [])):
         told = replace(group, writes=WritesStatus(taken=taken, node="pg1", for_s=1.0))

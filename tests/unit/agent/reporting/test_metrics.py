@@ -32,7 +32,8 @@ from tests.plugins.left_out import require_part
 from tests.unit.agent.reporting.samples import WALL_S, check_status, document
 
 ROOT = Path(__file__).parents[4]
-ALERTS, GRAFANA = ROOT / "alerts", ROOT / "grafana"
+ALERTS = ROOT / "alerts"
+GRAFANA = ROOT / "grafana"
 
 ALIVE = CheckKey("pg-alive", "postgres", "liveness")
 GATEWAY = CheckKey("gateway", "tcp", "liveness")

@@ -9,7 +9,8 @@ from tests.unit.agent.reporting.samples import NOW
 
 def test_a_report_counts_only_if_it_arrived_while_this_agent_ran() -> None:
     full = ReportedCheck(Status.UNHEALTHY, 90.0, "it is full", "warning", ("disk_full",))
-    report, node = NodeHealthReport(7, "life", ill={"disk": full}, healthy_checks=11, version="0.2.0"), OtherNode("pg2", page="http://pg2/")
+    report = NodeHealthReport(7, "life", ill={"disk": full}, healthy_checks=11, version="0.2.0")
+    node = OtherNode("pg2", page="http://pg2/")
     assert with_report(node, ReceivedHealthReport(report, NOW.after(-3.0)), NOW) == OtherNode(
         "pg2", 3.0, "0.2.0", 11, (OtherCheck("disk", "unhealthy", 90.0, "it is full", "warning", ("disk_full",)),), "http://pg2/"
     )

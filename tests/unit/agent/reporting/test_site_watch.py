@@ -19,7 +19,8 @@ COMMAND = "quorate recover --site west --assume-down east"
 
 def west_after(watch: GroupWatch, seconds: float, written: int, received: int | None, *, streams: bool = True) -> SiteStatus:
     """As the primary sees it. Without `received`, the agent in west has been silent since the start."""
-    now, view = NOW.after(seconds), replace(in_two_sites(), node="pg1")
+    now = NOW.after(seconds)
+    view = replace(in_two_sites(), node="pg1")
     view = with_member(view, "pg1", moved=now, position=Position(2, written))
     if received is not None:
         view = with_member(view, "pg3", moved=now, position=Position(2, received), receiving=streams)

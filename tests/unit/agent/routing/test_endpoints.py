@@ -108,7 +108,8 @@ def test_a_server_that_hears_of_it_late_is_waited_for() -> None:
 
 
 def test_one_that_hangs_holds_up_nobody() -> None:
-    hung, well = StandIn("dns hung", hangs=True), StandIn("dns well")
+    hung = StandIn("dns hung", hangs=True)
+    well = StandIn("dns well")
     world = World(hung, well)
     world.point()
     assert [view.here for view in world.views] == [None, True]
@@ -220,7 +221,8 @@ def test_left_alone_it_is_not_looked_at_and_a_new_epoch_begins_anew() -> None:
 
 
 def test_at_the_end_connections_are_freed() -> None:
-    one, stuck = StandIn(), StandIn("dns stuck", hangs=True)
+    one = StandIn()
+    stuck = StandIn("dns stuck", hangs=True)
     world = World(stuck, one)
     world.point()
     ended = world.loop.create_task(world.signposts.close())

@@ -65,7 +65,9 @@ async def test_a_missing_package_is_told_and_ends_nothing(
 
 async def test_a_group_that_sentinel_fails_over_turns_them_too() -> None:
     route = "follows_leader: [{traefik_file: {service: cache, protocol: tcp, port: 6379, path: /etc/traefik/cache.yaml}}]"
-    sentinel, clock, said = parse(f"{SENTINELS}    {route}\n", "f", {}), ShiftedClock(), list[object]()
+    sentinel = parse(f"{SENTINELS}    {route}\n", "f", {})
+    clock = ShiftedClock()
+    said = list[object]()
     audit = EventLog(clock, structlog.get_logger())
     made = await signposts_here(sentinel, "r1", clock, partial(tell_signpost, audit), "cache", said.append)
     assert made is not None

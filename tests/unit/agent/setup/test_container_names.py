@@ -25,7 +25,8 @@ REDIS = "REDIS_SENTINEL_HOSTS=192.0.2.1\n"
 def test_a_complete_file(tmp_path: Path) -> None:
     result = imported(tmp_path, STACK)
     assert result.addresses == {"node-1": "192.0.2.1", "node-2": "192.0.2.2", "node-3": "192.0.2.3", "node-192-0-2-4": "192.0.2.4"}
-    postgres, redis = result.keys["groups"]["postgres"], result.keys["groups"]["redis"]
+    postgres = result.keys["groups"]["postgres"]
+    redis = result.keys["groups"]["redis"]
     assert postgres["members"] == {"node-1": {"port": 5433}, "node-2": {"port": 5432}}
     assert postgres["witnesses"] == ["node-3"]
     assert postgres["lease"] == {"ttl": "5s", "renew": "1s"}

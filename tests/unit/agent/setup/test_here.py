@@ -12,7 +12,8 @@ from agent.setup.here import NotHere, RunningPostgres, own_address_towards, runn
 
 
 def test_a_postgres_is_known_by_the_folder_that_its_first_process_stands_in(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    data, proc = tmp_path / "data", tmp_path / "proc"
+    data = tmp_path / "data"
+    proc = tmp_path / "proc"
     data.mkdir()
     (data / "postmaster.pid").write_text(f"41\n{data}\n1700000000\n5433\n/run/postgresql\nlocalhost\n")
     for pid in ("41", "42", "self"):  # 42 is one of its children

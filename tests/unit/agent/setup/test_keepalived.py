@@ -45,7 +45,8 @@ def instance(*lines: str) -> str:
 
 def test_a_complete_file(tmp_path: Path) -> None:
     result = imported(tmp_path, FILE)
-    one, two = result.keys["groups"]["vi_1"], result.keys["groups"]["vi_2"]
+    one = result.keys["groups"]["vi_1"]
+    two = result.keys["groups"]["vi_2"]
     assert one["members"] == {"here": {"priority": 150}, "node-192-0-2-12": {}}
     assert one["lease"] == {"ttl": "6s", "renew": "2s"}
     assert one["service"] == {"runs": "everywhere", "preempt": True, "preempt_after": "1s", "health": ["chk"]}

@@ -45,7 +45,8 @@ def test_a_complete_file(tmp_path: Path) -> None:
     result = imported(tmp_path, FILE)
     assert result.keys["nodes"] == {"pg-a": {"address": "192.0.2.11", "api": "192.0.2.11:8008", "watchdog": {"device": "/dev/watchdog"}}}
     assert result.keys["coordination"] == {"consul": {"url": "https://192.0.2.9:8500", "token_file": f"{tmp_path}/consul.token"}}
-    group, section = result.group, result.group["postgres"]
+    group = result.group
+    section = result.group["postgres"]
     assert group["members"] == {"pg-a": {"priority": 300, "nosync": True}}
     assert section["port"] == 5433, "of two equal keys the last one counts, as for Patroni"
     assert (section["data_dir"], section["bin_dir"], section["socket_dir"]) == ("/srv/pg", "/usr/lib/postgresql/15/bin", "/srv/pg")
@@ -119,7 +120,8 @@ def test_strict_mode_and_the_tags_of_standbys_are_carried_over(tmp_path: Path, m
     dcs = f"{{synchronous_mode: {mode}, synchronous_mode_strict: on}}"
     tags = ("noloadbalance: true", "noloadbalance: true", "noloadbalance: true, nosync: true", "noloadbalance: true, sync_priority: 0")
     result = imported(tmp_path, *(member(number, f"tags: {{{each}}}", dcs) for number, each in enumerate(tags, start=1)))
-    plain, nosync = {"noloadbalance": True}, {"noloadbalance": True, "nosync": True}
+    plain = {"noloadbalance": True}
+    nosync = {"noloadbalance": True, "nosync": True}
     assert result.group["members"] == {"pg1": plain, "pg2": plain, "pg3": nosync, "pg4": nosync}
     assert (result.group.get("sync_timeout"), result.problems, result.warnings) == (sync_timeout, (), {"bootstrap.dcs"})
 

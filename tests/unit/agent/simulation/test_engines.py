@@ -20,7 +20,8 @@ def test_postgres_is_what_a_seed_always_was() -> None:
 @pytest.mark.parametrize("engine", [EngineName.REDIS, EngineName.SERVICE])
 def test_another_engine_meets_the_same_faults(engine: EngineName) -> None:
     for seed in SEEDS:
-        plan, other = run.draw(seed), run.draw(seed, engine=engine)
+        plan = run.draw(seed)
+        other = run.draw(seed, engine=engine)
         assert (other.faults, other.rates, other.weather) == (plan.faults, plan.rates, plan.weather)
         assert other.spec.engine == engine.value
         assert other == run.draw(seed, engine=engine)

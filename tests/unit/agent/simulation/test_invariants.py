@@ -52,7 +52,8 @@ def test_two_that_serve_clients_are_seen() -> None:
 
 def test_a_promotion_without_an_acknowledged_write_is_seen() -> None:
     world = led_world()
-    leader, other = world.primary(), world.hosts[other_than_the_leader(world)]
+    leader = world.primary()
+    other = world.hosts[other_than_the_leader(world)]
     assert leader is not None
     world.invariants.acknowledged(leader.database, [10**6])
     breaks("no-acknowledged-loss", lambda: world.invariants.final_check(other))
@@ -77,7 +78,8 @@ def test_voters_have_to_live_when_a_takeover_is_sent_and_not_when_it_is_committe
     def take(silent_s: float) -> None:
         """Over the leader's head, with every vote there can be, sent so long after the last heartbeat and committed at once."""
         world = led_world()
-        leader, thief = world.primary(), other_than_the_leader(world)
+        leader = world.primary()
+        thief = other_than_the_leader(world)
         before, after = with_record(world, lambda record: replace(record, holder=thief, epoch=record.epoch + 1, sequence=1))
         vote = Entry(encode(VoteValue(decode_record(before.entries[KEY].value).epoch, down=True)), before.index, None)
         votes = {f"{GROUP}/votes/{voter.name}": vote for voter in world.voters if voter is not leader}
@@ -106,7 +108,8 @@ def test_a_promotion_beside_a_holder_who_believes_is_seen() -> None:
 
 def test_who_was_elected_over_the_head_of_a_host_that_is_promoted_late_believes_nothing() -> None:
     world = led_world()
-    leader, other = world.primary(), world.hosts[other_than_the_leader(world)]
+    leader = world.primary()
+    other = world.hosts[other_than_the_leader(world)]
     assert leader is not None
     assert leader.life is not None
     assert other.life is not None

@@ -17,13 +17,15 @@ def a_life() -> AgentProcess:
 
 
 def test_what_is_delivered_runs_at_once() -> None:
-    life, told = a_life(), []
+    life = a_life()
+    told = []
     life.deliver(told.append, 1)
     assert told == [1]
 
 
 def test_a_frozen_life_gets_to_it_when_it_thaws() -> None:
-    life, told = a_life(), []
+    life = a_life()
+    told = []
     life.is_frozen = True
     life.deliver(told.append, 1)
     assert not told
@@ -33,7 +35,8 @@ def test_a_frozen_life_gets_to_it_when_it_thaws() -> None:
 
 
 def test_a_life_that_has_ended_runs_nothing() -> None:
-    life, told = a_life(), []
+    life = a_life()
+    told = []
     life.after(1.0, lambda: told.append(1))
     life.end()
     life.deliver(told.append, 2)
@@ -43,7 +46,8 @@ def test_a_life_that_has_ended_runs_nothing() -> None:
 
 
 def test_its_timers_run_by_its_hosts_clock() -> None:
-    life, told = a_life(), []
+    life = a_life()
+    told = []
     life.host.clocks.raw_rate = 0.5
     life.after(1.0, lambda: told.append(life.world.now_s))
     life.world.run_until(5.0)

@@ -21,7 +21,8 @@ class Turned:
 
 
 def test_tasks_sleep_in_virtual_time() -> None:
-    turned, woke = Turned(), []
+    turned = Turned()
+    woke = []
 
     async def sleeper(seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -37,7 +38,8 @@ def test_tasks_sleep_in_virtual_time() -> None:
 
 
 def test_a_deadline_ends_what_waits() -> None:
-    turned, told = Turned(), []
+    turned = Turned()
+    told = []
 
     async def waits() -> None:
         try:
@@ -53,7 +55,8 @@ def test_a_deadline_ends_what_waits() -> None:
 
 
 def test_callbacks_of_one_moment_run_in_the_order_in_which_they_were_asked_for() -> None:
-    turned, order = Turned(), []
+    turned = Turned()
+    order = []
     for number in range(5):
         turned.loop.call_later(1.0, order.append, number)
     turned.at(1.0)

@@ -35,7 +35,8 @@ def test_clocks_are_wrong_by_no_more_than_is_promised_unless_it_is_asked_for() -
 
 
 def test_more_clock_error_changes_nothing_else() -> None:
-    first, other = plan.draw(7, faults.KINDS), plan.draw(7, faults.KINDS, 0.1)
+    first = plan.draw(7, faults.KINDS)
+    other = plan.draw(7, faults.KINDS, 0.1)
     assert (first.faults, first.spec, first.weather) == (other.faults, other.spec, other.weather)
 
 

@@ -32,7 +32,8 @@ def test_a_promotion_begins_a_timeline_where_the_old_one_ends() -> None:
 
 
 def test_a_standby_past_the_branch_is_not_let_in() -> None:
-    primary, standby = a_database("h1"), a_database("h2")
+    primary = a_database("h1")
+    standby = a_database("h2")
     primary.log = [0, 1, 2]
     primary.become_primary(2)
     standby.log = [0, 1]

@@ -48,7 +48,8 @@ def test_a_restart_loses_what_was_not_saved_and_with_nothing_saved_the_id() -> N
         world = redis_world(saves_every_s)
         world.run_until(world.now_s + 2.5)
         server = server_of(world.primary())
-        before, replication_id = server.lsn, server.replication_id
+        before = server.lsn
+        replication_id = server.replication_id
         server.kill()
         server.start()
         assert server.state is ServiceState.STANDBY, "its file says replica, whatever it was"
@@ -61,7 +62,8 @@ def test_an_append_only_file_keeps_the_writes_and_not_the_id() -> None:
     world = redis_world(appends=True)
     world.run_until(world.now_s + 3.5)
     server = server_of(world.primary())
-    before, noted = server.position, server.dates[-1]
+    before = server.position
+    noted = server.dates[-1]
     server.kill()
     server.start()
     assert (server.timeline, server.lsn, server.date) == (0, before.lsn, noted)
@@ -85,7 +87,8 @@ def test_a_stop_in_order_saves_where_anything_is_saved() -> None:
 
 def test_the_stream_is_taken_up_only_where_it_is_the_same() -> None:
     world = redis_world()
-    leader, replica = server_of(world.primary()), server_of(a_replica(world))
+    leader = server_of(world.primary())
+    replica = server_of(a_replica(world))
     replica.take(leader)
     assert leader.lets_in(replica)
     replica.end_promotion(9, is_seen=True)

@@ -22,7 +22,8 @@ def test_everything_is_counted() -> None:
 
 def test_the_order_in_which_runs_end_changes_nothing() -> None:
     runs = [ended(seed, broken="one-history" if seed % 3 == 0 else None, healed_s=seed / 10) for seed in range(600)]
-    first, other = Tally(), Tally()
+    first = Tally()
+    other = Tally()
     for timed in runs:
         first.add(timed)
     for timed in sorted(runs, key=lambda each: each.ending.seed * 7919 % 600):

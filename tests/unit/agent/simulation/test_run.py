@@ -13,7 +13,9 @@ from tests.unit.agent.simulation.worlds import plan_of
 
 
 def test_what_stands_around_runs_is_put_back() -> None:
-    log, hook, collects = structlog.get_config(), sys.unraisablehook, gc.isenabled()
+    log = structlog.get_config()
+    hook = sys.unraisablehook
+    collects = gc.isenabled()
     with run.quiet():
         assert not gc.isenabled()
         assert sys.unraisablehook is not None

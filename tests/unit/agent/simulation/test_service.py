@@ -59,7 +59,8 @@ def test_a_fence_leaves_nothing(world: World) -> None:
 
 
 def test_a_standby_stops_receiving_and_follows_again(world: World) -> None:
-    host, leader = a_standby(world), world.primary()
+    host = a_standby(world)
+    leader = world.primary()
     assert leader is not None
     life, service = hands_of(host)
     done(life, service.stop_receiving(GUARD))
@@ -69,7 +70,8 @@ def test_a_standby_stops_receiving_and_follows_again(world: World) -> None:
 
 
 def test_a_copy_takes_all_of_the_leaders_data(world: World) -> None:
-    host, leader = a_standby(world), world.primary()
+    host = a_standby(world)
+    leader = world.primary()
     assert leader is not None
     life, service = hands_of(host)
     host.database.log = [0, 77, 78]

@@ -26,7 +26,8 @@ def test_a_crash_is_mended_and_the_ending_says_how() -> None:
 
 
 def test_events_happen_in_the_order_of_their_times_and_then_as_they_were_asked_for() -> None:
-    world, order = world_of(), []
+    world = world_of()
+    order = []
     for name, at_s in (("b", 2.0), ("a", 1.0), ("c", 2.0)):
         world.at(at_s, lambda name=name: order.append(name))
     world.run_until(1.5)

@@ -6,7 +6,9 @@ from tests.unit.agent.reporting.samples import StillClock
 
 
 async def test_it_asks_once_in_a_while_and_nobody_waits() -> None:
-    clock, said, asked = StillClock(), ["", "it is late"], []
+    clock = StillClock()
+    said = ["", "it is late"]
+    asked = []
 
     async def question() -> str:
         asked.append(1)
@@ -19,7 +21,8 @@ async def test_it_asks_once_in_a_while_and_nobody_waits() -> None:
     assert survey.finding() == ""
     await eventually_async(lambda: survey.finding() == "it is late")
     assert len(asked) == 1
-    said[0], clock.instant = "it fails", clock.instant.after(SURVEY_S)
+    said[0] = "it fails"
+    clock.instant = clock.instant.after(SURVEY_S)
     assert survey.finding() == "it is late", "the old answer stands until there is a new one"
     await eventually_async(lambda: survey.finding() == "it fails")
     assert len(asked) == 2
@@ -27,7 +30,9 @@ async def test_it_asks_once_in_a_while_and_nobody_waits() -> None:
 
 
 async def test_a_question_that_takes_long_is_asked_once() -> None:
-    clock, asked, ended = StillClock(), [], asyncio.Event()
+    clock = StillClock()
+    asked = []
+    ended = asyncio.Event()
 
     async def question() -> str:
         asked.append(1)

@@ -17,7 +17,8 @@ pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[4]
 NAMESPACE = ("unshare", "--user", "--map-user=1000", "--map-group=1000", "--keep-caps")
-NET_ADMIN, NET_RAW = 1 << CAP_NET_ADMIN, 1 << 13
+NET_ADMIN = 1 << CAP_NET_ADMIN
+NET_RAW = 1 << 13
 PROGRAM = """
 import json, subprocess, sys, threading
 from agent.toolkit import capabilities

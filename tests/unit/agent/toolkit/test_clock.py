@@ -10,7 +10,8 @@ from agent.toolkit.instant import observer_elapsed_s
 def test_now_reads_both_lease_clocks_and_only_goes_on() -> None:
     clock = SystemClock()
     before = time.clock_gettime_ns(time.CLOCK_BOOTTIME), time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW)
-    first, second = clock.now(), clock.now()
+    first = clock.now()
+    second = clock.now()
     after = time.clock_gettime_ns(time.CLOCK_BOOTTIME), time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW)
     assert before[0] <= first.boot_ns <= second.boot_ns <= after[0]
     assert before[1] <= first.raw_ns <= second.raw_ns <= after[1]

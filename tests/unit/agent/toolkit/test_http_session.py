@@ -27,7 +27,8 @@ from tests.servers.misbehaving import answering
 async def test_a_name_service_that_hangs_leaves_the_loops_threads_to_looks_and_fences(
     monkeypatch: pytest.MonkeyPatch, ask: Callable[[], Awaitable[object]]
 ) -> None:
-    let_go, asked = threading.Event(), threading.Semaphore(0)
+    let_go = threading.Event()
+    asked = threading.Semaphore(0)
 
     def hang(*_: object, **__: object) -> None:
         asked.release()

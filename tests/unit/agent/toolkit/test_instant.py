@@ -19,7 +19,8 @@ def test_earlier_is_chosen_by_each_clock_on_its_own() -> None:
 
 
 def test_a_holder_counts_the_faster_clock_and_an_observer_the_slower() -> None:
-    since, now = Instant(0, 0), Instant(3 * 10**9, 2 * 10**9)
+    since = Instant(0, 0)
+    now = Instant(3 * 10**9, 2 * 10**9)
     assert holder_elapsed_s(since, now) == 3
     assert observer_elapsed_s(since, now) == 2
 

@@ -23,7 +23,8 @@ async def test_names_and_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_hung_name_service_is_asked_once_a_name_and_never_blocks_the_loop() -> None:
-    gate, asked = threading.Event(), []
+    gate = threading.Event()
+    asked = []
 
     def lookup(host: str) -> list[str]:
         asked.append(host)
@@ -97,7 +98,8 @@ async def test_whose_name_is_gone_or_looked_up_for_too_long_is_asked_where_it_wa
 
 async def test_a_slow_lookup_does_not_bring_a_lost_name_back() -> None:
     """A name service that is away fails after seconds, again and again: meanwhile its last word counts."""
-    gate, asked = threading.Event(), []
+    gate = threading.Event()
+    asked = []
 
     def lookup(host: str) -> list[str]:
         asked.append(host)

@@ -66,7 +66,9 @@ async def test_a_pid_that_was_given_anew_counts_as_dead(child: subprocess.Popen[
 
 
 async def test_no_descriptor_is_left(child: subprocess.Popen[bytes]) -> None:
-    before, watch, deaths = open_descriptors(), ProcessWatch(), []
+    before = open_descriptors()
+    watch = ProcessWatch()
+    deaths = []
     given_up = watch.watch(child.pid, lambda: deaths.append("given up"))
     given_up()
     given_up()
@@ -81,7 +83,8 @@ async def test_no_descriptor_is_left(child: subprocess.Popen[bytes]) -> None:
 
 
 async def test_giving_up_late_does_not_end_another_watch(child: subprocess.Popen[bytes]) -> None:
-    watch, deaths = ProcessWatch(), []
+    watch = ProcessWatch()
+    deaths = []
     first = watch.watch(child.pid, lambda: deaths.append("first"))
     first()
     watch.watch(child.pid, lambda: deaths.append("second"))  # takes the same descriptor number
@@ -94,7 +97,8 @@ def test_a_start_time_is_read_whatever_the_name_holds(tmp_path: Path) -> None:
     program = tmp_path / "a) b 1"
     program.symlink_to("/bin/sleep")
     with subprocess.Popen([program, "60"]) as process:
-        started, own = process_start_time(process.pid), process_start_time(os.getpid())
+        started = process_start_time(process.pid)
+        own = process_start_time(os.getpid())
         process.kill()
     assert started is not None
     assert own is not None

@@ -21,7 +21,8 @@ def number_in(file: Path) -> int:
 
 
 def test_a_changed_file_counts_and_an_unchanged_one_is_not_read_again(tmp_path: Path) -> None:
-    file, reads = tmp_path / "number", []
+    file = tmp_path / "number"
+    reads = []
     write(file, "1")
 
     def make() -> int:

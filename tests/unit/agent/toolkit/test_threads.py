@@ -38,13 +38,16 @@ async def test_jobs_are_done_one_after_the_other(worker: Worker) -> None:
 
 def waiting_for_its_thread(worker: Worker) -> threading.Event:
     """The caller's time begins to matter only once the job has set this."""
-    entered, post = threading.Event(), worker.post
+    entered = threading.Event()
+    post = worker.post
     worker.post = lambda job: post(job) and entered.wait(PATIENCE_S)
     return entered
 
 
 async def test_a_late_job_that_has_not_claimed_is_stopped_and_the_next_is_never_begun(worker: Worker) -> None:
-    go, begun, entered = threading.Event(), [], waiting_for_its_thread(worker)
+    go = threading.Event()
+    begun = []
+    entered = waiting_for_its_thread(worker)
 
     def hang(ticket: Ticket) -> None:
         entered.set()
@@ -65,7 +68,8 @@ async def test_a_late_job_that_has_not_claimed_is_stopped_and_the_next_is_never_
 
 
 async def test_a_late_job_that_has_claimed_is_unknown(worker: Worker) -> None:
-    go, entered = threading.Event(), waiting_for_its_thread(worker)
+    go = threading.Event()
+    entered = waiting_for_its_thread(worker)
 
     def hang(ticket: Ticket) -> None:
         ticket.claim()
@@ -79,7 +83,8 @@ async def test_a_late_job_that_has_claimed_is_unknown(worker: Worker) -> None:
 
 
 async def test_a_cancelled_caller_withdraws_its_job(worker: Worker) -> None:
-    go, begun = threading.Event(), threading.Event()
+    go = threading.Event()
+    begun = threading.Event()
     refused: list[bool] = []
 
     def hang(ticket: Ticket) -> None:
@@ -122,7 +127,9 @@ async def test_a_stopped_worker_takes_nothing_and_its_thread_ends(worker: Worker
 
 
 def test_an_answer_for_a_closed_loop_is_dropped() -> None:
-    worker, go, done = Worker("test"), threading.Event(), threading.Event()
+    worker = Worker("test")
+    go = threading.Event()
+    done = threading.Event()
 
     def hang(_: Ticket) -> None:
         go.wait(10)

@@ -69,23 +69,28 @@ async def test_verification(tmp_path: Path, settings: dict[str, object], is_acce
 async def test_a_ca_without_key_usage_is_accepted_from_inline_data(tmp_path: Path) -> None:
     """`openssl req -x509` makes such a CA. The default context of Python 3.13 rejects it."""
     ca = trustme.CA()
-    full, key = x509.load_pem_x509_certificate(ca.cert_pem.bytes()), serialization.load_pem_private_key(ca.private_key_pem.bytes(), None)
+    full = x509.load_pem_x509_certificate(ca.cert_pem.bytes())
+    key = serialization.load_pem_private_key(ca.private_key_pem.bytes(), None)
     kept = [each for each in full.extensions if not isinstance(each.value, x509.KeyUsage)]
     plain = x509.CertificateBuilder(
         full.issuer, full.subject, full.public_key(), full.serial_number, full.not_valid_before_utc, full.not_valid_after_utc, kept
     ).sign(key, hashes.SHA256())
     (tmp_path / "ca.pem").write_bytes(pem := plain.public_bytes(serialization.Encoding.PEM))
-    own, client = issue(ca, tmp_path / "server.pem", "127.0.0.1"), ca.issue_cert("client")
+    own = issue(ca, tmp_path / "server.pem", "127.0.0.1")
+    client = ca.issue_cert("client")
     tls = Tls(pem, cert=client.cert_chain_pems[0].bytes(), key=client.private_key_pem.bytes())
     assert await handshake(server_context(own, own, tmp_path / "ca.pem"), tls)
     assert "PRIVATE" not in repr(tls)
 
 
 async def test_both_sides_reload_their_files_and_survive_a_half_written_one(tmp_path: Path) -> None:
-    old, new, ca_file = trustme.CA(), trustme.CA(), tmp_path / "ca.pem"
+    old = trustme.CA()
+    new = trustme.CA()
+    ca_file = tmp_path / "ca.pem"
     old.cert_pem.write_to_path(ca_file)
     own = issue(old, tmp_path / "server.pem", "127.0.0.1")
-    server, tls = server_context(own, own, None), Tls(ca_file)
+    server = server_context(own, own, None)
+    tls = Tls(ca_file)
     first = await handshake(server, tls)
     issue(new, own, "127.0.0.1")
     assert await handshake(server, tls) is None

@@ -80,7 +80,8 @@ def test_a_request_is_answered(house: House) -> None:
 
 
 def test_an_answer_may_come_later_and_only_to_who_asked(house: House) -> None:
-    first, second = house.client(), house.client()
+    first = house.client()
+    second = house.client()
     first.send(encode(FenceNow("g")))
     house.serve()
     with pytest.raises(BlockingIOError):
@@ -189,7 +190,8 @@ def _comes_as_nobody(house: House) -> None:
         finally:
             os._exit(3)
     end = time.monotonic() + 10
-    done, status = 0, 0
+    done = 0
+    status = 0
     while not done and time.monotonic() < end:
         house.serve(1)
         done, status = os.waitpid(child, os.WNOHANG)

@@ -256,12 +256,14 @@ def test_what_cannot_be_killed_is_told_and_struck_on(watch: Guard, data: Path, r
 
 
 def test_a_group_that_will_not_die_does_not_delay_another(watch: Guard, tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    stuck, other = tmp_path / "stuck", tmp_path / "other"
+    stuck = tmp_path / "stuck"
+    other = tmp_path / "other"
     stuck.mkdir()
     other.mkdir()
     watch.register(registration(stuck, "a", 5))
     watch.register(registration(other, "b"))
-    undying, pid = run(stuck), run(other)
+    undying = run(stuck)
+    pid = run(other)
     really = process._kill
     monkeypatch.setattr(process, "_kill", lambda victim, place: None if victim == undying else really(victim, place))
     watch.fence_now("a")
@@ -467,11 +469,13 @@ def test_a_pause_of_an_earlier_life_goes_on_and_ends_as_one_of_this(watch: Guard
     turn_until(watch, lambda: not members_of(str(data), UID))
 
 
-TWO_S, TEN_S = 2 * NANOSECONDS, 10 * NANOSECONDS
+TWO_S = 2 * NANOSECONDS
+TEN_S = 10 * NANOSECONDS
 
 
 def hungry(watch: Guard, timeout_ns: int, later_s: float) -> str:
-    now, later_ns = host.moment(), int(later_s * NANOSECONDS)
+    now = host.moment()
+    later_ns = int(later_s * NANOSECONDS)
     return watch.why_not_feed(host.Moment(now.boot_ns + later_ns, now.raw_ns + later_ns), timeout_ns)
 
 

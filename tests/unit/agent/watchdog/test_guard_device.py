@@ -11,7 +11,8 @@ from tests.unit.agent.watchdog.test_guard import TEN_S, TWO_S, Kept, hand_over, 
 
 
 def test_a_device_is_fed_only_while_it_would_still_reset_before_the_lease_is_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    now, kept = host.moment(), Kept()
+    now = host.moment()
+    kept = Kept()
     for reader in (host, guard):
         monkeypatch.setattr(reader, "moment", lambda: now)
     watch = Guard(kept.lines.append, kept)

@@ -59,7 +59,8 @@ def test_a_service_of_a_folder_may_run_under_a_deadline_only(watch: Guard, tmp_p
 
 
 def test_what_runs_already_lives_until_its_first_deadline(watch: Guard, kept: Kept, tmp_path: Path, run: Run) -> None:
-    pid, now = run(), host.moment()
+    pid = run()
+    now = host.moment()
     later = Moment(now.boot_ns + NANOSECONDS, now.raw_ns + NANOSECONDS)
     first = registration(tmp_path)._replace(kind=Kind.FOLDER.value, epoch=1, boot_ns=later.boot_ns, raw_ns=later.raw_ns, nonce="n")
     assert watch.register(first) == Done()
@@ -75,7 +76,8 @@ def test_what_runs_already_lives_until_its_first_deadline(watch: Guard, kept: Ke
 
 
 def test_what_ran_already_and_got_no_lease_is_left_as_it_ran(watch: Guard, kept: Kept, tmp_path: Path, run: Run) -> None:
-    pid, now = run(), host.moment()
+    pid = run()
+    now = host.moment()
     later = Moment(now.boot_ns + NANOSECONDS, now.raw_ns + NANOSECONDS)
     first = registration(tmp_path)._replace(kind=Kind.FOLDER.value, epoch=1, boot_ns=later.boot_ns, raw_ns=later.raw_ns, nonce="n")
     assert watch.register(first) == Done()
@@ -88,7 +90,8 @@ def test_what_ran_already_and_got_no_lease_is_left_as_it_ran(watch: Guard, kept:
 
 def test_a_trial_ends_when_the_service_is_registered_for_good(watch: Guard, kept: Kept, tmp_path: Path) -> None:
     """It stopped before it got a lease. Its agent counts on the registration, and does not send it again."""
-    now, for_good = host.moment(), registration(tmp_path)._replace(kind=Kind.FOLDER.value)
+    now = host.moment()
+    for_good = registration(tmp_path)._replace(kind=Kind.FOLDER.value)
     first = for_good._replace(epoch=1, boot_ns=now.boot_ns + 600 * NANOSECONDS, raw_ns=now.raw_ns + 600 * NANOSECONDS, nonce="n")
     assert (watch.register(first), watch.register(for_good), watch.release(Release("g"))) == (Done(), Done(), Done())
     assert list(kept.groups) == ["g"]
@@ -118,7 +121,8 @@ def test_what_is_armed_goes_along_with_a_service_that_moved(watch: Guard, tmp_pa
 
 
 def test_of_addresses_alone_the_host_loses_them(watch: Guard, kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
-    here, taken = {"192.0.2.100/24"}, []
+    here = {"192.0.2.100/24"}
+    taken = []
 
     def remove(address: str) -> str:
         taken.append(address)

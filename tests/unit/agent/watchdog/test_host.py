@@ -26,7 +26,9 @@ def stderr() -> Iterator[int]:
 
 
 def test_both_sides_read_the_same_clocks() -> None:
-    before, now, after = SystemClock().now(), host.moment(), SystemClock().now()
+    before = SystemClock().now()
+    now = host.moment()
+    after = SystemClock().now()
     assert before.boot_ns <= now.boot_ns <= after.boot_ns
     assert before.raw_ns <= now.raw_ns <= after.raw_ns
     assert host.boot_id() == agents_boot_id()

@@ -55,7 +55,8 @@ def test_a_folder_is_active_while_somebody_works_there(tmp_path: Path, sleeper: 
 def test_of_a_service_that_runs_everywhere_the_agents_note_speaks_of_one_very_process(
     tmp_path: Path, sleeper: subprocess.Popen[bytes]
 ) -> None:
-    target, note = Target(str(tmp_path), UID, 0.5, kind=Kind.NOTED.value), tmp_path / ROLE_FILE
+    target = Target(str(tmp_path), UID, 0.5, kind=Kind.NOTED.value)
+    note = tmp_path / ROLE_FILE
     eventually(lambda: pids_of(target) == (sleeper.pid,))
     assert is_active(target) is None, "nobody told it anything: it is neither armed nor fenced"
     ticks = start_ticks(sleeper.pid)

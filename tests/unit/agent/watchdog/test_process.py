@@ -56,7 +56,8 @@ def start(tmp_path: Path) -> Iterator[Start]:
 def test_only_processes_that_work_in_the_folder_belong_to_it(start: Start, tmp_path: Path) -> None:
     inner = tmp_path / "inner"
     inner.mkdir()
-    member, other = start(), start(cwd=inner)
+    member = start()
+    other = start(cwd=inner)
     assert members_of(str(tmp_path), UID) == (member.pid,)
     assert members_of(str(inner), UID) == (other.pid,)
     assert is_member(member.pid, str(tmp_path), UID)
@@ -209,7 +210,8 @@ def test_no_other_file_system_is_asked(start: Start, tmp_path: Path, monkeypatch
     """A shell on a network file system that hung kept the whole fence waiting."""
     inner = tmp_path / "inner"
     inner.mkdir()
-    member, other = start(), start(cwd=inner)
+    member = start()
+    other = start(cwd=inner)
     plain = os.stat
 
     def stat(path: object, **more: bool) -> os.stat_result:
@@ -224,7 +226,8 @@ def test_on_a_broken_disk_the_service_is_still_seen(start: Start, tmp_path: Path
     """XFS answers everything with EIO once it has shut down, and a Postgres there may go on from memory: nobody seen is no proof."""
     inner = tmp_path / "inner"
     inner.mkdir()
-    member, _ = start(), start(cwd=inner)
+    member = start()
+    _ = start(cwd=inner)
     plain = os.stat
 
     def stat(path: object, **more: bool) -> os.stat_result:
@@ -244,7 +247,8 @@ def test_a_neighbour_with_the_same_inode_on_another_disk_is_spared(
     other = tmp_path / "other"
     other.mkdir()
     neighbour = start(cwd=other)
-    plain, inode = os.stat, tmp_path.stat().st_ino
+    plain = os.stat
+    inode = tmp_path.stat().st_ino
 
     def stat(path: object, **more: bool) -> os.stat_result:
         if str(path) == (str(tmp_path) if broken == "its own disk" else f"/proc/{neighbour.pid}/cwd"):

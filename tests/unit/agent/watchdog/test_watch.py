@@ -7,7 +7,8 @@ import pytest
 from agent.watchdog.deadline import NANOSECONDS, Moment, Target
 from agent.watchdog.watch import Fence, Watch, longest_ns, why_not_feed
 
-UNRENEWED, UNFENCED = "the lease of g has not been renewed", "fencing of g has exceeded fence_budget"
+UNRENEWED = "the lease of g has not been renewed"
+UNFENCED = "fencing of g has exceeded fence_budget"
 
 
 def at(seconds: float) -> Moment:

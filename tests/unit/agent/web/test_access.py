@@ -11,7 +11,9 @@ from agent.web.access import Access
 from agent.web.tokens import Bearer, Role, Tokens
 from tests.unit.agent.web.face import Face, Said, ask, serving
 
-READER, OPERATOR, SENDER = "reader-token-0123456789", "operator-token-0123456789", "sender-token-0123456789"
+READER = "reader-token-0123456789"
+OPERATOR = "operator-token-0123456789"
+SENDER = "sender-token-0123456789"
 WISH = {"kind": "pause", "group": "pg-main"}
 PROXIED = {"X-Forwarded-For": "192.0.2.9"}
 REBOUND = {"Host": "evil.example"}
@@ -41,7 +43,9 @@ async def write(rules: Access, headers: Mapping[str, str]) -> tuple[Said, Face]:
         return await ask(port, "/api/v1/intents", "POST", headers=headers, json=WISH), face
 
 
-OPEN, WITH_TOKENS, PRIVATE = Access(), Access(tokens()), Access(tokens(), private=True)
+OPEN = Access()
+WITH_TOKENS = Access(tokens())
+PRIVATE = Access(tokens(), private=True)
 
 
 @pytest.mark.parametrize(

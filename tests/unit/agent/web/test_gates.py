@@ -13,7 +13,8 @@ from tests.unit.agent.web.face import Face, ask, serving
 async def test_a_gate_is_a_status_and_says_why(state: str, status: int) -> None:
     face = Face(document=replace(document(), gates=(replace(gate_closed(), state=state),)))
     async with serving(face) as port:
-        said, head = await ask(port, "/gates/ha"), await ask(port, "/gates/ha", "HEAD")
+        said = await ask(port, "/gates/ha")
+        head = await ask(port, "/gates/ha", "HEAD")
     assert (said.status, head.status, head.body) == (status, status, b"")
     told = json.loads(said.body)
     assert (told["state"], told["needs"][0]["name"], told["needs"][0]["blocks"]) == (state, "west", True)

@@ -57,7 +57,8 @@ def test_no_failover_possible_is_degraded_and_says_why() -> None:
 
 
 def test_parts_hold_their_own_checks_only() -> None:
-    database, leadership = health_of(document(), "database"), health_of(document(), LEADS)
+    database = health_of(document(), "database")
+    leadership = health_of(document(), LEADS)
     assert database is not None
     assert leadership is not None
     assert [item.name for item in database.checks] == ["pg-alive"]

@@ -28,7 +28,8 @@ async def test_the_kernel_says_whose_the_other_end_is(family: socket.AddressFami
 def test_a_coat_of_ipv6_is_taken_off() -> None:
     client, server = connected(socket.AF_INET, "127.0.0.1")
     with client, server:
-        peer, own = server.getpeername(), server.getsockname()
+        peer = server.getpeername()
+        own = server.getsockname()
         assert find_uid((f"::ffff:{peer[0]}", peer[1]), (f"::ffff:{own[0]}", own[1])) == os.getuid()
 
 
@@ -36,7 +37,8 @@ def test_a_connection_that_its_owner_closed_is_nobodys() -> None:
     """The kernel shows it as user 0: whoever closes at once must not become root."""
     client, server = connected(socket.AF_INET, "127.0.0.1")
     with server:
-        peer, own = server.getpeername(), server.getsockname()
+        peer = server.getpeername()
+        own = server.getsockname()
         client.close()
         assert find_uid(peer, own) is None
 

@@ -76,7 +76,8 @@ async def test_the_first_question_gets_a_stamp_and_the_second_an_answer(peer: Pe
 async def test_a_question_that_is_sent_twice_is_answered_once(peer: Peer) -> None:
     await peer.ask(dumps(QUESTION))
     asked = Asked("POST", PATH, "pg1", "pg2", peer.stamp, "same", dumps(QUESTION))
-    url, statuses = f"http://127.0.0.1:{peer.serving.port}{PATH}", []
+    url = f"http://127.0.0.1:{peer.serving.port}{PATH}"
+    statuses = []
     async with aiohttp.ClientSession() as session:
         for _ in range(2):
             async with session.post(url, data=asked.body, headers=asked.headers(KEYS)) as response:

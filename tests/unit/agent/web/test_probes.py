@@ -78,7 +78,8 @@ async def test_wrong_questions(path: str, status: int, sentence: str) -> None:
 async def test_health(worst: str, status: int) -> None:
     face = Face(document=replace(document(), checks=(check_status(), check_status("b", status=worst))))
     async with serving(face) as port:
-        whole, database = await ask(port, "/health"), await ask(port, "/health/database")
+        whole = await ask(port, "/health")
+        database = await ask(port, "/health/database")
         leadership = await ask(port, "/health/leadership")
     assert (whole.status, database.status, leadership.status) == (status, status, 200)
     told = json.loads(whole.body)

@@ -66,7 +66,8 @@ async def test_a_long_answer_is_packed_for_those_who_understand_it_and_whole_for
     async with serving(long_face()) as port, aiohttp.ClientSession(auto_decompress=False, trust_env=False) as session:
         url = f"http://127.0.0.1:{port}/api/v1/checks"
         async with session.get(url, headers={"Accept-Encoding": "gzip"}) as answer:
-            packed, encoding = await answer.read(), answer.headers["Content-Encoding"]
+            packed = await answer.read()
+            encoding = answer.headers["Content-Encoding"]
         async with session.get(url, headers={"Accept-Encoding": "identity"}) as answer:
             plain = await answer.read()
             assert "Content-Encoding" not in answer.headers

@@ -11,7 +11,8 @@ from agent.web.streams import Send, Streams
 
 async def fetched(send: Send, stays_s: float | None = None) -> bytes | None:
     """All that a listener got; None: it was cut off."""
-    app, streams = web.Application(), Streams()
+    app = web.Application()
+    streams = Streams()
 
     async def handle(request: web.Request) -> web.StreamResponse:
         return await streams.answer(request, send, stays_s)

@@ -34,7 +34,8 @@ def test_a_token_is_known_by_its_hash_or_plain(tmp_path: Path) -> None:
             "  - {name: anna, roles: [operator], token: 0123456789012345}\n",
         )
     )
-    grafana, anna = tokens.bearer_of(TOKEN), tokens.bearer_of("0123456789012345")
+    grafana = tokens.bearer_of(TOKEN)
+    anna = tokens.bearer_of("0123456789012345")
     assert grafana is not None
     assert anna is not None
     assert (grafana.name, grafana.may(Role.READ), grafana.may(Role.OPERATOR)) == ("grafana", True, False)

@@ -16,13 +16,15 @@ from checks.cloudspace.facts import CloudspaceFacts
 Reply = tuple[int, str] | None
 """The status, and the body or (with 429) the Retry-After header. None is no response at all."""
 READY = {"metadata": {"name": "ready", "labels": {"pool": "a"}}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-NODES, NO_PODS = (200, json.dumps({"items": [READY]})), (200, '{"items": []}')
+NODES = (200, json.dumps({"items": [READY]}))
+NO_PODS = (200, '{"items": []}')
 FIRST_PAGE = (200, '{"items": [], "metadata": {"continue": "next"}}')
 
 
 async def probe(replies: list[Reply], timeout_s: float = 30.0) -> tuple[Result, CloudspaceFacts]:
     """Runs the check against a server that gives these replies in turn. The check must use all of them."""
-    remaining, finished = list(replies), asyncio.Event()
+    remaining = list(replies)
+    finished = asyncio.Event()
 
     async def respond(_: web.BaseRequest) -> web.Response:
         reply = remaining.pop(0)

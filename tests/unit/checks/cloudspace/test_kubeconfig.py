@@ -27,7 +27,8 @@ from checks.network import ProbeFailed
 from tests.servers.kubernetes import kubeconfig
 
 PATH = Path("/etc/quorate/east.kubeconfig")
-SERVER, TOKEN = "https://192.0.2.1:6443", SecretStr("hunter2")
+SERVER = "https://192.0.2.1:6443"
+TOKEN = SecretStr("hunter2")
 SEEDED = settings(derandomize=True, database=None)
 PLAIN: dict[str, Any] = kubeconfig(SERVER, {"token": "hunter2"})
 TEXT = yaml.safe_dump(PLAIN)
@@ -120,7 +121,8 @@ def test_a_plugin_gets_its_environment_and_the_clusters_extension() -> None:
 
 @pytest.mark.parametrize(("name", "status"), [("127.0.0.3", Status.HEALTHY), ("k.example.test", Status.HEALTHY), ("", Status.UNHEALTHY)])
 async def test_tls_server_name_is_verified_but_not_connected_to(name: str, status: Status, tmp_path: Path) -> None:
-    authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority = trustme.CA()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("127.0.0.3", "k.example.test").configure_cert(context)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
 

@@ -5,7 +5,8 @@ from checks.cloudspace.facts import ProviderFacts
 from checks.cloudspace.provider import Known, LastKnown, Provider
 from checks.network import ProbeFailed, Progress, Reason
 
-READY, FAILED = ProviderFacts(phase="Ready"), ProviderFacts(phase="Error")
+READY = ProviderFacts(phase="Ready")
+FAILED = ProviderFacts(phase="Error")
 
 
 class Scripted(Provider):

@@ -148,7 +148,8 @@ async def test_a_primary_where_a_lost_name_led_may_be_a_stranger(
     monkeypatch: pytest.MonkeyPatch, in_recovery: bool, seen: list[bool | None]
 ) -> None:
     """Its address may be another's by now. Taken for the old leader it would keep everybody from promoting, and be fenced."""
-    names, target = NameService(monkeypatch), parse_target("host=db.example.test user=u")
+    names = NameService(monkeypatch)
+    target = parse_target("host=db.example.test user=u")
     monkeypatch.setattr("checks.postgres.client._connect_once", AsyncMock())
     monkeypatch.setattr("checks.postgres.client.ask", AsyncMock(return_value=in_recovery))
     before = await is_writable(target, 5.0)

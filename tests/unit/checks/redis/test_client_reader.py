@@ -10,7 +10,8 @@ from checks.redis.client import AnswerTooLong, bounded
 
 async def test_each_answer_has_its_own_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(redis_client, "MOST_BYTES", 1 << 20)
-    reader, answer = bounded(asyncio.StreamReader()), b"x" * 1_000_000
+    reader = bounded(asyncio.StreamReader())
+    answer = b"x" * 1_000_000
     for _ in range(3):
         reader.begin()
         reader.feed_data(answer)

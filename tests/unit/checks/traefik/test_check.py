@@ -48,7 +48,8 @@ def test_deep_looks_at_every_service_and_does_not_say_a_named_one_twice() -> Non
 
 
 def test_routers_by_their_state() -> None:
-    broken, doubtful = Router("a@file", State.DISABLED, ("no\nsuch",)), Router("b@file", State.WARNING, ("hm",))
+    broken = Router("a@file", State.DISABLED, ("no\nsuch",))
+    doubtful = Router("b@file", State.WARNING, ("hm",))
     facts = TraefikFacts(CALM, (broken, doubtful))
     assert said(Level.READINESS, facts, routers=["a"]) == (Status.UNHEALTHY, "it: router a@file is disabled: no such")
     assert said(Level.READINESS, facts, routers=["b"]) == (Status.DEGRADED, "it: router b@file has a warning: hm")

@@ -10,7 +10,8 @@ from checks.traefik.clients import all_served, expiring, server_name
 from checks.traefik.facts import Certificate
 from tests.servers.misbehaving import GARBAGE, answering, refused
 
-NOW_S, HOUR_S = 1_000_000.0, 3600.0
+NOW_S = 1_000_000.0
+HOUR_S = 3600.0
 
 
 @pytest.mark.parametrize(("written", "kept"), [("a.test", ("a.test", 443)), ("a.test:5432", ("a.test", 5432))])

@@ -18,7 +18,9 @@ def not_after(cn: str, sans: str, serial: int, end_s: int) -> str:
 
 
 def test_of_the_certificates_for_the_same_names_the_newest_counts() -> None:
-    old, new, other = not_after("a", "a,b", 1, 50), not_after("", "a,b", 2, 90), not_after("c", "", 3, 10)
+    old = not_after("a", "a,b", 1, 50)
+    new = not_after("", "a,b", 2, 90)
+    other = not_after("c", "", 3, 10)
     for text in (RELOADED + old + new + other, RELOADED + new + old + other):
         metrics = parse(text, "it")
         assert metrics.reloaded_wall_s == 1797545262

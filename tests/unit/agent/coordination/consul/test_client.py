@@ -165,7 +165,8 @@ async def test_writes_need_no_new_connection_each(client_of: MakeClient) -> None
 
 @pytest.mark.parametrize("hangs", [False, True])
 async def test_a_dns_outage_does_not_cut_off_consul(client_of: MakeClient, monkeypatch: pytest.MonkeyPatch, hangs: bool) -> None:
-    released, lookups = threading.Event(), []
+    released = threading.Event()
+    lookups = []
 
     def getaddrinfo(host: str, *_: object, **__: object) -> list[tuple[object, ...]]:
         lookups.append(host)
@@ -229,7 +230,8 @@ async def test_checks_alone_are_a_question_and_may_be_asked_again(client_of: Mak
 
 
 async def test_when_all_fail_the_last_reason_is_told(client_of: MakeClient) -> None:
-    first, last = nobody(), nobody()
+    first = nobody()
+    last = nobody()
     with pytest.raises(CoordinationError, match=rf"^Consul at {last}: cannot connect \(Connect"):
         await client_of(first, last).ask(READ, 1.0)
 

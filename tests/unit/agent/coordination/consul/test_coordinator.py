@@ -66,7 +66,9 @@ def full(cluster: ConsulCluster) -> dict[str, str]:
 
 
 async def test_the_identity_lies_beside_the_data(cluster: ConsulCluster, connect: Connect, full: dict[str, str]) -> None:
-    one, two, other = connect(*cluster.urls, **full), connect(*cluster.urls, **full), connect(*cluster.urls, prefix="other", **full)
+    one = connect(*cluster.urls, **full)
+    two = connect(*cluster.urls, **full)
+    other = connect(*cluster.urls, prefix="other", **full)
     first, same = await asyncio.gather(one.identity(), two.identity())
     assert first == same
     assert first.startswith("consul-")
@@ -251,7 +253,8 @@ def certificates_of_consul(binary: Path, folder: Path) -> Tls:
 
 async def test_certificates_that_consul_makes_itself_name_no_address(connect: Connect, tmp_path: Path) -> None:
     binary = require_part("Consul")
-    tls, (address,) = certificates_of_consul(binary, tmp_path), free_loopback_addresses(1)
+    tls = certificates_of_consul(binary, tmp_path)
+    (address,) = free_loopback_addresses(1)
     with loopback_cluster(binary, servers=1, tls=tls, addresses=(address,)):
         url = f"https://{address}:{tls.port}"
         with pytest.raises(CoordinationError, match="set tls_server_name"):

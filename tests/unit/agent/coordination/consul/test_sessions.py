@@ -116,9 +116,11 @@ async def test_sessions_of_another_prefix_are_somebody_elses(cluster: ConsulClus
 
     with monkeypatch.context() as elsewhere:
         elsewhere.setattr(consul_session, "own_life", lambda: replace(own_life(), boot="another boot"))
-        theirs, before = coordinator("staging"), coordinator("quorate")
+        theirs = coordinator("staging")
+        before = coordinator("quorate")
     ours = coordinator("quorate")
-    session, orphan = await theirs.open_session(NAME), await before.open_session(NAME)
+    session = await theirs.open_session(NAME)
+    orphan = await before.open_session(NAME)
     await ours.open_session(NAME)
     assert await theirs.session_is_alive(session)
     assert not await ours.session_is_alive(orphan)

@@ -126,7 +126,8 @@ async def test_a_wait_on_a_cancelled_task_leaves_no_bell(coordinator: LocalCoord
 async def test_a_change_right_after_a_look_is_not_missed(
     coordinator: LocalCoordinator, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    writer, read = await LocalCoordinator.open(path, SystemClock()), coordinator.read
+    writer = await LocalCoordinator.open(path, SystemClock())
+    read = coordinator.read
     index = (await coordinator.read("pg/", 5)).index
 
     async def read_then_change(folder: str, timeout_s: float) -> Snapshot:
@@ -203,7 +204,8 @@ async def test_a_wait_wakes_when_another_process_writes(coordinator: LocalCoordi
 
 async def test_an_idle_wait_is_no_busy_loop(coordinator: LocalCoordinator) -> None:
     index = (await coordinator.read("pg/", 5)).index
-    before, started = time.process_time(), time.monotonic()
+    before = time.process_time()
+    started = time.monotonic()
     await coordinator.wait("pg/", index, 1.0)
     assert (time.process_time() - before) / (time.monotonic() - started) < 0.05
 

@@ -33,7 +33,9 @@ def test_a_store_is_made_once_for_this_user_only_and_leaves_no_draft(path: Path)
 
 
 def test_of_many_who_make_it_at_once_all_find_one_store(tmp_path: Path) -> None:
-    path, seen, start = tmp_path / "store.db", [], threading.Barrier(8)
+    path = tmp_path / "store.db"
+    seen = []
+    start = threading.Barrier(8)
 
     def make(number: int) -> None:
         start.wait()

@@ -182,7 +182,8 @@ def test_a_refused_transaction_still_releases_the_locks_of_the_dead(store: Store
 def test_a_refused_transaction_leaves_nothing_behind_when_a_dead_session_is_released_with_it(store: Store) -> None:
     store.open_session("dead", "name", 5, claim)
     kill(store, "dead")
-    write, fail = Operation(Verb.SET, "pg/key", value=b"1"), Operation(Verb.CHECK_INDEX, "pg/absent", index=1)
+    write = Operation(Verb.SET, "pg/key", value=b"1")
+    fail = Operation(Verb.CHECK_INDEX, "pg/absent", index=1)
     assert isinstance(store.transact((write, fail), 5, claim), Refused)
     assert not store.has_dead_sessions()
     assert store.read("").entries == {}

@@ -165,7 +165,8 @@ async def test_who_only_repeats_a_signed_answer_is_not_believed() -> None:
 
         async def repeat(request: web.Request) -> web.Response:
             if not kept:
-                url, body = f"http://{address}{request.path}", await request.read()
+                url = f"http://{address}{request.path}"
+                body = await request.read()
                 async with session.post(url, data=body, headers=_signed(request.headers)) as real:
                     kept.append((real.status, await real.read(), _signed(real.headers)))
             status, answer, headers = kept[0]

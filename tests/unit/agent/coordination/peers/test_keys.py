@@ -8,7 +8,8 @@ from agent.coordination.peers.keys import FORMER_S, PeerKeyFile, load_peer_keys
 from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.stage import ShiftedClock
 
-A, B = "a" * 64, "b" * 32
+A = "a" * 64
+B = "b" * 32
 
 
 @pytest.fixture

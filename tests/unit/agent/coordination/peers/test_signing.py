@@ -10,7 +10,8 @@ from agent.coordination.peers.signing import MAX_NONCES, STAMP_S, Answered, Aske
 from agent.watchdog.protocol import MOST_GROUPS
 from tests.unit.agent.stage import ShiftedClock
 
-NEW, OLD = b"n" * 32, b"o" * 32
+NEW = b"n" * 32
+OLD = b"o" * 32
 KEYS = PeerKeys((NEW, OLD))
 ASKED = Asked("POST", "/api/v1/peers/pg/promise", "pg1", "pg2", "stamp", "n1", b"{}")
 ANSWERED = Answered(200, "pg1", "pg2", "stamp", "n1", b"{}")

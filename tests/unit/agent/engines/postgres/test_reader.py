@@ -345,7 +345,8 @@ async def test_a_member_whose_agent_is_of_an_older_version_streams_as_its_node(s
 async def test_a_standby_whose_settings_are_too_low_has_to_be_started_anew(server: Server) -> None:
     """It looked healthy, and died when it was promoted."""
     server.run()
-    server.answer, server.settings["max_connections"] = replace(FACTS, is_replay_paused=True), 50
+    server.answer = replace(FACTS, is_replay_paused=True)
+    server.settings["max_connections"] = 50
     seen = await server.reader.read(1.0)
     assert seen.must_restart == seen.unwell == "max_connections is 50, lower than the primary's 100"
     server.settings["max_connections"] = 100
@@ -424,7 +425,8 @@ async def stalls(server: Server, *looks: tuple[float, PostgresFacts]) -> list[bo
     """Whether each look finds it unwell; before each so many seconds go by."""
     seen = []
     for seconds, answer in looks:
-        server.clock.instant, server.answer = server.clock.instant.after(seconds), answer
+        server.clock.instant = server.clock.instant.after(seconds)
+        server.answer = answer
         seen.append(bool((await server.reader.read(1.0)).unwell))
     return seen
 
@@ -507,5 +509,6 @@ async def test_commits_are_blocked_only_when_the_same_one_keeps_waiting(server: 
 @pytest.mark.parametrize(("age", "cause"), [(2_144_483_646, ""), (2_144_483_647, "wraparound")])
 async def test_writes_are_refused_from_the_age_at_which_postgres_stops_assigning_ids(server: Server, age: int, cause: str) -> None:
     server.run()
-    server.answer, server.reader.refusals.transaction_age = replace(FACTS, in_recovery=False), age
+    server.answer = replace(FACTS, in_recovery=False)
+    server.reader.refusals.transaction_age = age
     assert (await server.reader.read(1.0)).refusal_cause == cause

@@ -14,12 +14,14 @@ from checks.redis.facts import LinkFacts
 
 NOW = Instant(0, 0)
 DOWN = LinkFacts("192.0.2.1", 6379, is_up=False, down_s=None, is_syncing=False, silent_s=None, unapplied_bytes=0)
-COPYING, UP = replace(DOWN, is_syncing=True), replace(DOWN, is_up=True)
+COPYING = replace(DOWN, is_syncing=True)
+UP = replace(DOWN, is_up=True)
 
 
 def after(*links: LinkFacts | None) -> str:
     """What is said after these, one a second."""
-    copies, said = FullSyncTracker(), ""
+    copies = FullSyncTracker()
+    said = ""
     for at_s, link in enumerate(links):
         said = copies.hear(link, NOW.after(at_s))
     return said

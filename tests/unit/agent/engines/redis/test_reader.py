@@ -112,7 +112,8 @@ async def test_a_master_that_dies_while_its_timeline_is_asked_is_none() -> None:
         server.answer = ProbeFailed(Reason.REFUSED, "it refuses connections")
         return None
 
-    server.reader._learn, server.reader._known = die, None
+    server.reader._learn = die
+    server.reader._known = None
     assert (await server.reader.read(1.0)).state is ServiceState.STARTING
 
 
@@ -156,13 +157,17 @@ async def test_what_it_loads_from_its_append_only_file_is_as_old_as_the_note_say
     seen = await server.reader.read(1.0)
     assert (seen.position, seen.is_reloaded) == (Position(3, 500), False)
     await eventually_async(lambda: server.noted == [(3, 500, 0)], 5, "it is noted")
-    server.answer, server.life, server.date = appends.replace("replid:aa", "replid:zz"), (8, 80), AofPosition(1, 100, 3, 490)
+    server.answer = appends.replace("replid:aa", "replid:zz")
+    server.life = (8, 80)
+    server.date = AofPosition(1, 100, 3, 490)
     seen = await server.reader.read(1.0)
     assert (seen.position, seen.is_reloaded, seen.is_position_final) == (Position(3, 490), True, False)
-    server.life, server.date = (8, 85), AofPosition(1, 100, 3, 495, is_final=True)
+    server.life = (8, 85)
+    server.date = AofPosition(1, 100, 3, 495, is_final=True)
     seen = await server.reader.read(1.0)
     assert (seen.position, seen.is_reloaded, seen.is_position_final) == (Position(3, 495), True, True)
-    server.life, server.date = (9, 90), None
+    server.life = (9, 90)
+    server.date = None
     seen = await server.reader.read(1.0)
     assert (seen.position, seen.is_reloaded) == (Position(0, 500), True)
 
@@ -226,7 +231,8 @@ async def test_what_silence_means(error: Callable[[], Any], before: ServiceState
 
 
 async def test_a_silent_server_is_busy_if_it_says_so_or_uses_the_cpu() -> None:
-    running, gone = (os.getpid(), 1), (2**22 + 1, 1)
+    running = (os.getpid(), 1)
+    gone = (2**22 + 1, 1)
     says_busy = Refused(Failure(Reason.FAILED, "busy with a script"), "BUSY")
     for life, answer, is_busy in (
         (gone, says_busy, True),

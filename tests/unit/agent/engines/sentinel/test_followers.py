@@ -63,7 +63,8 @@ class Following:
             self.arrived.append,
             lambda _, done, problem: self.ended.append(problem or done),
         )
-        self.route, self.posts = StandInFollower(), Posts()
+        self.route = StandInFollower()
+        self.posts = Posts()
         self.it.vips, self.it.signposts = Vips((self.route,), self.clock, lambda _: None), self.posts
 
     async def hears(self, leader: str | None, epoch: int = 1) -> float:

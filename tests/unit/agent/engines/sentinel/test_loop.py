@@ -34,7 +34,8 @@ groups:
     witnesses: [eye]
     sentinel: {sentinels: ["192.0.2.1:26379", "192.0.2.2:26379", "192.0.2.3:26379"]}
 """
-R1, R2 = "192.0.2.1:6379", "redis2.example.test:6380"
+R1 = "192.0.2.1:6379"
+R2 = "redis2.example.test:6380"
 
 
 class Played:

@@ -21,7 +21,9 @@ from tests.unit.agent.stage import ShiftedClock
 
 class Listening:
     def __init__(self, clock: ShiftedClock, coordinator: LocalCoordinator) -> None:
-        self.clock, self.coordinator, self.metrics = clock, coordinator, Metrics()
+        self.clock = clock
+        self.coordinator = coordinator
+        self.metrics = Metrics()
         self.metrics.keep([], ["cache"])
         self.it = SentinelReporter("cache", "r2", clock, EventLog(clock, structlog.get_logger()), self.metrics, coordinator)
 

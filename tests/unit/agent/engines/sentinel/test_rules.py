@@ -23,7 +23,10 @@ from agent.engines.sentinel.rules import (
 from agent.toolkit.instant import NANOSECONDS, Instant
 
 NOW = Instant(1000 * NANOSECONDS, 1000 * NANOSECONDS)
-A, B, C, ELSEWHERE = "192.0.2.1:6379", "192.0.2.2:6379", "192.0.2.3:6379", "192.0.2.9:6379"
+A = "192.0.2.1:6379"
+B = "192.0.2.2:6379"
+C = "192.0.2.3:6379"
+ELSEWHERE = "192.0.2.9:6379"
 MEMBERS = {A: "redis1", B: "redis2", C: "redis3"}
 REPLICAS = tuple(
     RedisView(address, is_down=False, is_linked=True, priority=priority, offset_bytes=offset_bytes, heard_s=0.1)
@@ -185,6 +188,7 @@ def test_nobody_could_take_over() -> None:
 
 
 def test_whose_sight_counts() -> None:
-    old, new = names(A, asked=NOW.after(-2)), names(A)
+    old = names(A, asked=NOW.after(-2))
+    new = names(A)
     assert newest_of((names(B), old, new, mute()), BEFORE) is new
     assert newest_of((mute(),), None) is None

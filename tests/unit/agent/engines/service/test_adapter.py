@@ -89,7 +89,8 @@ async def test_an_agent_that_restarts_finds_it(tmp_path: Path, made: list[Servic
 
 
 async def test_it_does_not_outlive_a_permission_that_ended_meanwhile(tmp_path: Path, made: list[ServiceAdapter]) -> None:
-    service, asked = service_of(tmp_path, made, "leader"), []
+    service = service_of(tmp_path, made, "leader")
+    asked = []
 
     def permit() -> None:
         asked.append(1)

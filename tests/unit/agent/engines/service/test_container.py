@@ -12,7 +12,8 @@ from actions.docker_engine import Container, ContainerState, DockerEngine
 from agent.engines.service.container import ServiceContainer, group_of_process, usual_group
 from agent.engines.service.place import MOUNTS, cgroup_root
 
-CREATED, RUNNING = ContainerState.CREATED, ContainerState.RUNNING
+CREATED = ContainerState.CREATED
+RUNNING = ContainerState.RUNNING
 HERE = cgroup_root(MOUNTS)
 
 

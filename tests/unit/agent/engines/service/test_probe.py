@@ -56,7 +56,8 @@ async def agent_saying(status: int, asked: list[str] | None = None) -> AsyncIter
 
     app = web.Application()
     app.router.add_route("*", "/groups/g/leader", answer)
-    runner, api = web.AppRunner(app), free_port()
+    runner = web.AppRunner(app)
+    api = free_port()
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", api).start()
     try:
@@ -92,7 +93,8 @@ async def test_an_agent_whose_certificate_is_not_trusted_may_lead(monkeypatch: p
 @pytest.mark.parametrize("runs", ["leader", "everywhere"])
 async def test_whose_name_went_with_its_host_leads_nothing(monkeypatch: pytest.MonkeyPatch, runs: str) -> None:
     """With Docker's own DNS the name goes with the container."""
-    names, port = NameService(monkeypatch), free_port()
+    names = NameService(monkeypatch)
+    port = free_port()
     asker = probe(runs, host="a.example.test", api=port, port=port)
     seen = [await asker.ask("a", 5.0)]
     names.is_away = True

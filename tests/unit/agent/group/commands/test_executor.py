@@ -70,7 +70,8 @@ def test_every_command_has_an_executor() -> None:
 
 
 async def test_one_command_at_a_time_for_each_resource(ran: Ran) -> None:
-    start, seal = ran.hold("start"), ran.hold("seal")
+    start = ran.hold("start")
+    seal = ran.hold("seal")
     form = FormGroup(0, first_record(), (CountedVote("pg2", 1),))
     assert ran.begin(StartService(0), SealService(0), FollowLeader(0, "pg2"), form) == [True, False, False, True]
     assert ran.running() == ["StartService", "FormGroup"]
@@ -115,7 +116,8 @@ async def test_failures_are_outcomes_with_their_sentence_and_count(ran: Ran) -> 
     for ends in (1, 2):
         ran.begin(StartService(0))
         await ran.until(ends)
-    last, outcome = ran.finished[-1], ran.stage.knowledge.outcomes["StartService"]
+    last = ran.finished[-1]
+    outcome = ran.stage.knowledge.outcomes["StartService"]
     assert (last.ok, last.sentence, type(last.error)) == (False, "the lease ran out", ActionTooLate)
     assert (outcome.ok, outcome.sentence, outcome.failures) == (False, "the lease ran out", 2)
     del ran.stage.service.errors["start"]
@@ -150,7 +152,8 @@ async def test_a_fence_cancels_what_runs_and_waits_until_it_is_over(ran: Ran) ->
 
 async def test_what_is_cancelled_is_over_before_the_fence_begins(ran: Ran) -> None:
     """It may still have a hand on the service while it cleans up."""
-    cleaned, cleaning = asyncio.Event(), asyncio.Event()
+    cleaned = asyncio.Event()
+    cleaning = asyncio.Event()
 
     async def follow(_leader: str, _guard: Guard) -> None:
         try:
@@ -194,7 +197,8 @@ async def test_a_fence_goes_before_what_waits_for_an_earlier_fence(ran: Ran) -> 
 
 async def test_whoever_waits_for_a_leader_that_is_no_more_gives_way(ran: Ran) -> None:
     """It finishes what it changes, leaves off waiting, and is no failure that would hold up following the next one."""
-    changed, steps = asyncio.Event(), list[str]()
+    changed = asyncio.Event()
+    steps = list[str]()
 
     async def follow(leader: str, guard: Guard) -> None:
         steps.append(f"change {leader}")
@@ -250,7 +254,8 @@ async def test_a_fence_is_never_stale_and_a_vote_is_judged_by_the_coordinator(ra
 @pytest.fixture
 def vip(ran: Ran) -> StandInFollower:
     """One address follows the leader, which this node is in epoch 4."""
-    now, knowledge = ran.stage.clock.now(), ran.stage.knowledge
+    now = ran.stage.clock.now()
+    knowledge = ran.stage.knowledge
     knowledge.high = max(knowledge.high, HighWaterMark(4, 1))
     knowledge.tenure = Tenure(replace(first_record(), epoch=4), 3, "s1", dated=now)
     knowledge.fences = replace(knowledge.fences, armed_epoch=4, armed_deadline=now.after(60))

@@ -149,7 +149,9 @@ async def test_elected_it_is_asked_about_then_raised_and_dropped_before_the_give
 
 async def test_elected_its_signposts_are_turned_and_told_and_left_alone_when_it_leads_no_more() -> None:
     async with looped(ALONE) as one:
-        name, news, knowledge = StandInEndpoint(), [], one.stage.knowledge
+        name = StandInEndpoint()
+        news = []
+        knowledge = one.stage.knowledge
         one.stage.tools.signposts = LeaderEndpoints((name,), LEADER, one.stage.clock, knowledge.take_signposts, news.append)
         await one.loop.start()
         await one.until("PointSignposts")

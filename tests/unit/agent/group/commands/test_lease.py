@@ -94,7 +94,8 @@ def on_send(stage: Stage, look: Callable[[], None]) -> list[Transaction]:
 
 async def test_the_first_record_makes_this_node_the_holder(stage: Stage) -> None:
     record = await form(stage)
-    tenure, entry = stage.knowledge.tenure, await lease_entry(stage)
+    tenure = stage.knowledge.tenure
+    entry = await lease_entry(stage)
     assert tenure is not None
     assert (decode_record(entry.value), entry.session, entry.index) == (record, stage.knowledge.session, tenure.index)
     assert tenure.began is not None
@@ -423,7 +424,8 @@ async def test_without_an_acknowledgement_the_deadline_of_before_stays_in_force(
 
 
 async def test_a_dead_watchdog_is_seen_in_its_refusal(stage: Stage) -> None:
-    stage.watchdog.error, stage.watchdog.alive = "there is no connection", False
+    stage.watchdog.error = "there is no connection"
+    stage.watchdog.alive = False
     await form(stage)
     assert not stage.knowledge.fences.watchdog_alive
     assert stage.tools.owned_deadline is None
@@ -483,7 +485,8 @@ async def test_a_full_disk_keeps_changes_back_and_not_the_lease(stage: Stage, mo
     monkeypatch.setattr(stage.tools.remembered, "note_record", full)
     with pytest.raises(StorageError):
         await lease_writer.renew_lease(stage.tools, renewal(stage, paused=True, sync_set=("pg2",)))
-    tenure, written = stage.knowledge.tenure, decode_record((await lease_entry(stage)).value)
+    tenure = stage.knowledge.tenure
+    written = decode_record((await lease_entry(stage)).value)
     assert tenure is not None
     assert (written, tenure.attempts) == (tenure.record, ())
     assert (written.sequence, written.paused, written.sync_set) == (before.sequence + 1, False, ("pg2",))

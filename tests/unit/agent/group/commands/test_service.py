@@ -130,7 +130,8 @@ async def test_a_fence_that_failed_is_none(leading: Stage) -> None:
 
 @pytest.mark.parametrize("fails", [False, True])
 async def test_a_fence_closes_the_port_after_the_kill_whether_it_killed_or_not(leading: Stage, fails: bool) -> None:
-    kernel, seen = leading.with_kernel(), list[list[str]]()
+    kernel = leading.with_kernel()
+    seen = list[list[str]]()
     real = leading.service.fence
 
     async def fence(guard: Guard) -> None:

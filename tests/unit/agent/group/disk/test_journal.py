@@ -68,7 +68,8 @@ async def test_what_a_crash_left_is_told_with_its_steps_oldest_first(reopen: Reo
 
 
 async def test_each_line_is_on_the_disk_before_the_call_returns(reopen: Reopen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    journal, synced = await reopen(), []
+    journal = await reopen()
+    synced = []
     real = os.fsync
 
     def fsync(fd: int) -> None:
@@ -143,7 +144,8 @@ async def test_a_crash_between_the_renames_of_a_rotation_loses_nothing(reopen: R
 async def test_a_full_disk_is_one_sentence_and_changes_nothing(reopen: Reopen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     journal = await reopen()
     entry = await journal.begin("StartService", 3, "pg")
-    real, calls = os.write, list[int]()
+    real = os.write
+    calls = list[int]()
 
     def write(fd: int, content: memoryview) -> int:
         calls.append(fd)
@@ -179,7 +181,8 @@ async def test_a_full_disk_while_rotating_leaves_the_journal_as_it_was(
 async def test_a_hung_disk_raises_and_the_late_line_is_never_written(
     reopen: Reopen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    journal, go = await reopen(), threading.Event()
+    journal = await reopen()
+    go = threading.Event()
     entry = await journal.begin("StartService", 3, "pg")
     monkeypatch.setattr(journal_module, "WRITE_TIMEOUT_S", 0.05)
     journal._worker.post(lambda: go.wait(10))

@@ -200,7 +200,8 @@ async def test_after_a_write_that_may_have_landed_the_next_one_is_made(
     remembered: PersistentGroupState, stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The vote took the promise off the disk. In memory it stood still, so the next promise was never written."""
-    promise, save = KeptPromise(3, "pg2", 1.0), stage.folder.save
+    promise = KeptPromise(3, "pg2", 1.0)
+    save = stage.folder.save
     await remembered.note_promise(promise)
 
     async def late(group: str, state: GroupState, durable: bool) -> bool:

@@ -226,7 +226,8 @@ async def test_a_hung_disk_raises_and_the_late_write_never_happens(
     path: Path, open_folder: OpenFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node_state, "SAVE_TIMEOUT_S", 0.05)
-    folder, go = open_folder(), threading.Event()
+    folder = open_folder()
+    go = threading.Event()
     folder._worker.post(lambda: go.wait(10))
     with pytest.raises(StorageError, match=r"timed out after 0\.05 s"):
         await folder.save("pg", FULL, durable=True)
@@ -239,7 +240,8 @@ async def test_a_hung_disk_raises_and_the_late_write_never_happens(
 
 async def test_a_hung_disk_holds_up_no_renewal(open_folder: OpenFolder) -> None:
     """Each renewal notes its height before its deadline goes to the watchdog: a healthy primary would be killed for a folder of ours."""
-    folder, mended = open_folder(), threading.Event()
+    folder = open_folder()
+    mended = threading.Event()
     folder._worker.post(lambda: mended.wait(10))
     try:
         async with asyncio.timeout(1.0):

@@ -54,7 +54,9 @@ class Stand:
 
 async def standing(*, required: bool) -> AsyncIterator[Stand]:
     with own_network():
-        clock, port, cuts = ShiftedClock(), Port("main", "h1", PORT, (ip_address("192.0.2.2"),)), list[int]()
+        clock = ShiftedClock()
+        port = Port("main", "h1", PORT, (ip_address("192.0.2.2"),))
+        cuts = list[int]()
         lease = KernelLease("main", port, clock, required=required, on_cut=lambda: cuts.append(1))
         yield Stand(clock, Port("main", "h1", PORT, (ip_address("192.0.2.2"),)), lease, cuts)
         await lease.hang_up()
@@ -189,7 +191,8 @@ async def test_a_freeze_between_clock_and_door_leaves_nothing_open(stand: Stand,
 
 
 async def test_a_short_stall_is_armed_again(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
-    real, stalls = Port.renew, [2.0]
+    real = Port.renew
+    stalls = [2.0]
 
     def stalled(port: Port, left_ms: int) -> None:
         stand.clock.shift_s += stalls.pop()
@@ -323,7 +326,8 @@ def hold(stage: Stage, **changes: object) -> Tenure:
 
 
 async def test_the_kernel_gets_what_the_watchdog_acknowledged(stage: Stage) -> None:
-    kernel, stage.watchdog.shorter_s = stage.with_kernel(), 0.5
+    kernel = stage.with_kernel()
+    stage.watchdog.shorter_s = 0.5
     tenure = hold(stage)
     assert tenure.deadline is not None
     await hand_over(stage.tools)
@@ -335,7 +339,8 @@ async def test_the_kernel_gets_what_the_watchdog_acknowledged(stage: Stage) -> N
 
 
 async def test_the_kernel_gets_nothing_that_the_watchdog_refused(stage: Stage) -> None:
-    kernel, stage.watchdog.error = stage.with_kernel(), "its deadline passed"
+    kernel = stage.with_kernel()
+    stage.watchdog.error = "its deadline passed"
     hold(stage)
     await hand_over(stage.tools)
     assert kernel.calls == []
@@ -343,7 +348,8 @@ async def test_the_kernel_gets_nothing_that_the_watchdog_refused(stage: Stage) -
 
 async def test_the_kernel_alone_gets_the_own_deadline() -> None:
     async with staged(replace(SPEC, required_fences=frozenset({FenceLayer.KERNEL}))) as stage:
-        kernel, tenure = stage.with_kernel(), hold(stage)
+        kernel = stage.with_kernel()
+        tenure = hold(stage)
         await hand_over(stage.tools)
         assert kernel.armed == [(1, tenure.deadline)]
         assert stage.watchdog.calls == []

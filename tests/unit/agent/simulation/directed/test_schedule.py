@@ -15,7 +15,8 @@ def test_a_world_of_a_schedule_is_calm_and_has_consul_apart() -> None:
 
 
 def test_a_seed_draws_its_clocks_within_what_is_allowed() -> None:
-    first, second = schedule.usual()(1), schedule.usual()(2)
+    first = schedule.usual()(1)
+    second = schedule.usual()(2)
     assert first.rates != second.rates
     assert all(0.99 <= rate <= 1.01 for rates in first.rates.values() for rate in rates)
 

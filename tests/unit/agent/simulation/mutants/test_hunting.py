@@ -14,7 +14,8 @@ SECOND = next(mutant for mutant in MUTANTS if mutant.schedule not in {None, FIRS
 
 
 def caught_first(mutant: object, seeds: range) -> Hunted:
-    name, invariant = getattr(mutant, "name", ""), getattr(mutant, "invariant", "")
+    name = getattr(mutant, "name", "")
+    invariant = getattr(mutant, "invariant", "")
     is_caught = name == FIRST.name
     return Hunted(name, invariant, 3 if is_caught else len(seeds), seeds[2] if is_caught else None)
 

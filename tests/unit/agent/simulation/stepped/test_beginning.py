@@ -7,7 +7,8 @@ from agent.simulation.stepped.beginning import BY_NAME, CONFIGURATIONS, TERMS, T
 
 
 def test_margins_fall_between_two_ticks() -> None:
-    slow, fast = 3 * TICK_S * (1 - RATE_ERROR), 3 * TICK_S * (1 + RATE_ERROR)
+    slow = 3 * TICK_S * (1 - RATE_ERROR)
+    fast = 3 * TICK_S * (1 + RATE_ERROR)
     assert TERMS.ttl_s < slow
     assert TERMS.ttl_s + TERMS.fence_budget_s <= fast < TERMS.takeover_wait_s
 

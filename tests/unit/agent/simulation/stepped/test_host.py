@@ -9,7 +9,9 @@ from agent.simulation.stepped.group import SteppedGroup
 
 def test_a_due_deadline_may_be_struck_and_must_before_its_budget_is_over() -> None:
     with run.quiet():
-        hosts, number, seen = SteppedGroup(BY_NAME["vote against promise"]).hosts[0], 0, []
+        hosts = SteppedGroup(BY_NAME["vote against promise"]).hosts[0]
+        number = 0
+        seen = []
         for _ in range(4):
             facts = hosts.all[number].facts
             seen.append((facts.may_strike, facts.must_strike))

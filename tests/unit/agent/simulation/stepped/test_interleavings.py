@@ -10,7 +10,8 @@ from agent.simulation.stepped.interleavings import explore
 
 def test_a_small_one_is_complete_and_a_limit_is_owned_up_to() -> None:
     calm = replace(BY_NAME["a calm pair, one fault"], faults=0, ticks=2)
-    whole, part = explore(calm, 5000), explore(calm, 20)
+    whole = explore(calm, 5000)
+    part = explore(calm, 20)
     assert whole.is_complete
     assert not part.is_complete
     assert part.depth < whole.depth

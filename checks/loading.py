@@ -17,7 +17,7 @@ from pathlib import Path
 from checks.base import AnyCheck, Check
 
 ENTRY_POINTS = "quorate.checks"
-_EXTRAS = {"redis": ("redis", "redis"), "async_timeout": ("async-timeout", "redis"), "dns": ("dnspython", "dns")}
+_EXTRAS = {"dns": ("dnspython", "dns")}
 """For each optional module, its package and the extra that installs it."""
 _NAMES_ITSELF = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILINE)
 

@@ -170,7 +170,7 @@ checks:                                # health checks by name; each has a type,
     slow_after: 5s                     # deep: degraded if a query runs for longer
     requires: [gateway]
   cache:
-    type: redis                        # needs the Python package redis: pip install 'quorate[redis]'
+    type: redis
     level: deep
     #url: redis://127.0.0.1:6379/0     # or rediss:// for TLS, or unix:///run/redis/redis.sock; instead of host, port, db and tls
     host: 127.0.0.1
@@ -543,7 +543,7 @@ groups:                                # failover groups, each with one lease an
       start_timeout: 1m                # maximum time for Postgres to start
       stop_timeout: 5s                 # maximum time for a clean shutdown, after which Postgres is stopped by force
       rejoin_timeout: 1h               # a rewind or base backup that makes no progress for this long is restarted
-    #redis:                            # settings for engine redis (Redis 7.0 or later, or Valkey; pip install 'quorate[redis]')
+    #redis:                            # settings for engine redis (Redis 7.0 or later, or Valkey)
       #data_dir: /var/lib/redis        # Redis' `dir`; no other program may use it as its working directory
       #config_file: /etc/redis/redis.conf   # quorate keeps a `replicaof` line in it, so Redis always starts as a replica
       #bin_dir: /usr/bin               # directory of the server executable; default: search PATH
@@ -608,7 +608,7 @@ groups:                                # failover groups, each with one lease an
       #edge1:
         #port: 6380                    # overrides `sentinel.port` for this member
         #address: cache1.example.test  # address that the Sentinels report, if it differs from the node's
-    #sentinel:                         # requires the Python package redis: pip install 'quorate[redis]'
+    #sentinel:                         # settings for engine sentinel
       #sentinels: [192.0.2.21:26379, 192.0.2.22:26379, 192.0.2.23:26379]   # all Sentinels of this master; an odd number
       #master: mymaster                # master name in sentinel.conf
       #port: 6379                      # port of the members' Redis

@@ -42,7 +42,7 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "integration/test_service_container.py",
         "integration/test_service_unit.py",
     ),
-    "nginx, PgBouncer, Traefik, keepalived, PowerDNS, Route 53, Valkey and the oldest redis-py": (
+    "nginx, PgBouncer, Traefik, keepalived, PowerDNS, Route 53 and Valkey": (
         "contract/test_follower.py::*[keepalived",
         "contract/test_signpost.py::*[powerdns",
         "contract/test_signpost.py::*[rfc2136 on PowerDNS",
@@ -51,7 +51,6 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "contract/test_signpost_of_proxies.py::*[PgBouncer",
         "contract/test_signpost_of_proxies.py::*[Traefik",
         "integration/*Valkey]",
-        "integration/test_check_redis.py::test_the_oldest_client",
         "integration/test_check_traefik.py",
         "integration/test_redis_group.py::test_the_master_is_killed_and_comes_back_as_a_replica",
         "integration/test_signpost_pgbouncer.py",

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.engines.contract import Findings, LeaderProbe, Service
-from agent.toolkit.errors import ConfigurationError
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
@@ -45,11 +44,9 @@ def _postgres() -> EngineParts:
 
 
 def _redis() -> EngineParts:
-    try:
-        from agent.engines.redis.adapter import redis_service  # noqa: PLC0415 - redis only where there is such a group
-        from agent.engines.redis.probe import RedisProbe  # noqa: PLC0415 - the same
-    except ModuleNotFoundError as error:
-        raise ConfigurationError((f"engine redis requires the Python package {error.name}. Run: pip install 'quorate[redis]'",)) from None
+    from agent.engines.redis.adapter import redis_service  # noqa: PLC0415 - the same
+    from agent.engines.redis.probe import RedisProbe  # noqa: PLC0415 - the same
+
     return EngineParts(redis_service, RedisProbe)
 
 
@@ -79,15 +76,9 @@ def follow_sentinel(
     hooks: tuple[HookSpec, ...],
     routes: tuple[VipDriver, ...],
 ) -> SentinelLoop:
-    """The loop of a group that Sentinel fails over, not started; on a witness it only looks.
+    """Construct the loop of a Sentinel group, without starting it. On a witness it only observes."""
+    from agent.engines.sentinel.loop import SentinelLoop  # noqa: PLC0415 - see above
 
-    Raises ConfigurationError where the client's package is missing.
-    """
-    try:
-        from agent.engines.sentinel.loop import SentinelLoop  # noqa: PLC0415 - see above
-    except ImportError as error:
-        missing = f"groups.{group}: engine sentinel requires the Python package {error.name or 'redis'}. Run pip install 'quorate[redis]'"
-        raise ConfigurationError((missing,)) from None
     is_member = node in configuration.groups[group].members
     loop = SentinelLoop(configuration, group, node, clock, audit, remembered, hooks if is_member else ())
     if routes:

@@ -56,7 +56,7 @@ def _of_redis(draft: Draft, server: redis_here.RunningRedis) -> Keys:
         draft.secrets["redis.password"] = password
         keys["password_file"] = f"{SECRETS_FOLDER}/redis.password"
     if server.is_sentinel:
-        return keys | {"severity": "warning", "master": facts.get("master0", {}).get("name", "mymaster")}
+        return keys | {"severity": "warning", "master": redis_here.first_master(facts).get("name", "mymaster")}
     return keys | {"severity": "critical" if facts["role"] == "master" else "warning", "data_dir": facts["dir"]}
 
 

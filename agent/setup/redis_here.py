@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import re
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
+from actions.base import ActionError
+from actions.instance import Login
 from actions.instance_process import all_pids
+from actions.redis.instance import Address
+from actions.redis.session import RedisRefused, connected
 from agent.configuration.loader import read_text
 from agent.setup import sentinel
 from agent.setup.here import ANSWER_S, NotHere, own_address_towards
 from agent.setup.reading import Keys, Reading, ThisHost
+from agent.toolkit.resp import info_subfields
 from agent.watchdog.process import title_of
 
 GROUP = "redis-main"
@@ -53,15 +58,15 @@ def read_redis(server: RunningRedis, node: str, address: str | None) -> Reading:
     if not facts["config_file"]:
         raise NotHere(f"Redis on port {server.port} was started without a configuration file, which quorate needs in order to start it")
     if server.is_sentinel:  # it writes down what it has learnt
-        own = address or own_address_towards(_first_master(facts))
+        own = address or own_address_towards(first_master(facts).get("address", "").rpartition(":")[0] or None)
         return sentinel.read(read_text(Path(facts["config_file"])), ThisHost(node, own))
     if facts["role"] != "master":
         raise NotHere(f"the local Redis is a replica of {facts['master_host']}; run `quorate init` on the primary's host")
-    replicas = [facts[f"slave{number}"] for number in range(facts["connected_slaves"])]
+    replicas = [info_subfields(facts[f"slave{number}"]) for number in range(int(facts["connected_slaves"]))]
     own = address or own_address_towards(replicas[0]["ip"] if replicas else None)
     reading = Reading()
     reading.put(("groups", GROUP, "engine"), "redis")
-    reading.add_members(GROUP, [(own, server.port), *((str(each["ip"]), each["port"]) for each in replicas)], {own: node}, "redis")
+    reading.add_members(GROUP, [(own, server.port), *((each["ip"], int(each["port"])) for each in replicas)], {own: node}, "redis")
     section: Keys = {"data_dir": facts["dir"], "config_file": facts["config_file"]}
     if Path(facts["executable"]).is_file():  # one that was found on PATH says a path that is not there
         section["bin_dir"] = str(Path(facts["executable"]).parent)
@@ -77,27 +82,26 @@ def read_redis(server: RunningRedis, node: str, address: str | None) -> Reading:
     return reading
 
 
-def _first_master(facts: dict[str, Any]) -> str | None:
-    return facts["master0"]["address"].rpartition(":")[0] if "master0" in facts else None
+def first_master(facts: dict[str, str]) -> dict[str, str]:
+    """Return the name, address and state of the first master in a Sentinel's INFO, or nothing if it monitors none."""
+    return info_subfields(facts["master0"]) if "master0" in facts else {}
 
 
-def ask(server: RunningRedis, password: str | None) -> dict[str, Any]:
-    """Its INFO, and of a server the settings that say where it is."""
-    try:
-        import redis  # noqa: PLC0415 - an extra
-    except ImportError:
-        raise NotHere("found a running Redis, but the Python package redis is not installed. Run: pip install 'quorate[redis]'") from None
+def ask(server: RunningRedis, password: str | None) -> dict[str, str]:
+    """Return the fields of INFO and, unless this is a Sentinel, the settings dir, unixsocket and bind. Raises NotHere."""
     where = f"{'Sentinel' if server.is_sentinel else 'Redis'} on port {server.port}"
-    pool = redis.ConnectionPool(host=server.host, port=server.port, password=password, socket_timeout=ANSWER_S, decode_responses=True)
     try:
-        client: Any = redis.Redis(connection_pool=pool)
-        facts: dict[str, Any] = client.info()
+        return asyncio.run(asyncio.wait_for(_query(server, password), ANSWER_S))
+    except (ActionError, TimeoutError) as error:
+        if isinstance(error, RedisRefused) and error.code in ("NOAUTH", "WRONGPASS"):
+            raise NotHere(f"authentication to {where} failed; set {PASSWORD_VARIABLE} to the password of its default user") from None
+        raise NotHere(f"cannot query {where} ({str(error) or 'timed out'}); describe the setup with --from or --answers") from None
+
+
+async def _query(server: RunningRedis, password: str | None) -> dict[str, str]:
+    async with connected(Address(server.host, server.port, Login("default", password))) as session:
+        facts = await session.info()
         for name in () if server.is_sentinel else ("dir", "unixsocket", "bind"):
-            facts[name] = client.config_get(name).get(name) or ""
-    except redis.AuthenticationError:
-        raise NotHere(f"authentication to {where} failed; set {PASSWORD_VARIABLE} to the password of its default user") from None
-    except redis.RedisError as error:
-        raise NotHere(f"cannot query {where} ({error}); describe the setup with --from or --answers") from None
-    finally:
-        pool.disconnect()
+            reply = await session.do("CONFIG", "GET", name)
+            facts[name] = str(reply[1] or "") if isinstance(reply, list) and reply else ""
     return facts

@@ -71,7 +71,7 @@ class RedisCheck(AccessCheck[RedisOptions]):
     asks: ClassVar[str] = "a Redis or Valkey server: availability, role, replication, memory and persistence"
     example: ClassVar[str] = """\
 cache:
-  type: redis                        # needs the Python package redis: pip install 'quorate[redis]'
+  type: redis
   level: deep
   #url: redis://127.0.0.1:6379/0     # or rediss:// for TLS, or unix:///run/redis/redis.sock; instead of host, port, db and tls
   host: 127.0.0.1

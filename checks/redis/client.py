@@ -1,7 +1,6 @@
-"""The Redis client of the checks. quorate opens the connection (with the usual name resolution, TLS and deadlines) and classifies failures.
+"""The Redis client of the checks. It connects with the usual name resolution and TLS, logs in, and classifies each failure.
 
-redis-py would resolve names in the loop's thread pool and retry by its own rules, so it is used only to authenticate and to speak the
-protocol over a connection that is handed to it. Messages never contain a password.
+Messages never contain a password.
 """
 
 from __future__ import annotations
@@ -12,27 +11,11 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
-from typing import Any
 from urllib.parse import urlsplit
 
 from pydantic import SecretStr
-from redis.asyncio.connection import AbstractConnection
-from redis.asyncio.retry import Retry
-from redis.backoff import NoBackoff
-from redis.exceptions import (
-    AskError,
-    BusyLoadingError,
-    ClusterCrossSlotError,
-    InvalidResponse,
-    MasterDownError,
-    NoPermissionError,
-    OutOfMemoryError,
-    ReadOnlyError,
-    RedisError,
-    ResponseError,
-)
-from redis.exceptions import ConnectionError as RedisConnectionError
 
+from agent.toolkit.resp import MAX_REPLY_BYTES, ErrorReply, InvalidReply, Reply, ReplyTooLarge, RespConnection
 from agent.toolkit.words import clean
 from checks.findings import Cause
 from checks.network import RESOLVER, Failure, ProbeFailed, Progress, Reason, Resolver, abort, explain_os_error
@@ -59,7 +42,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """The credentials. Without a password, AUTH is not sent."""
+    """The credentials. Without a user and a password, AUTH is not sent."""
 
     user: str | None = None
     password: SecretStr | None = None
@@ -102,7 +85,7 @@ _CAUSES = {
 
 
 class Refused(ProbeFailed):
-    """The server replied with an error. `code` is its first word, such as MISCONF, or ERR if it has none; `words` is the full text."""
+    """The server replied with an error. `code` is its first word, such as MISCONF or ERR; `words` is its text."""
 
     def __init__(self, failure: Failure, code: str, words: str = "") -> None:
         super().__init__(failure.reason, failure.sentence, _CAUSES.get(code))
@@ -111,80 +94,82 @@ class Refused(ProbeFailed):
 
 
 class Session:
-    """One connection of one run."""
+    """An open connection. Its methods raise ProbeFailed, and the caller enforces the deadline."""
 
-    def __init__(self, link: AbstractConnection, reader: BoundedReader, name: str, hint: str = "") -> None:
-        self._link = link
-        self._reader = reader
+    def __init__(self, connection: RespConnection, name: str, progress: Progress, hint: str = "") -> None:
+        self._connection = connection
+        self._progress = progress
         self._hint = hint
         self.name = name
 
     async def ask(self, *command: str | int) -> str:
-        """The answer to one command, a text or a number, as text. Raises ProbeFailed; the caller keeps the deadline."""
-        self._reader.begin()
-        try:
-            await self._link.send_command(*command, check_health=False)
-            answer = await self._link.read_response(disable_decoding=True)
-        except (RedisError, *_NONSENSE) as error:
-            raise explain(error, self.name, self._hint) from None
-        if isinstance(answer, int):
-            return str(answer)
-        if not isinstance(answer, bytes):
+        """Execute a command whose reply is a string or a number, and return the reply as text."""
+        self._connection.send(command)
+        reply = await self.hear()
+        if not isinstance(reply, str | int):
             raise ProbeFailed(Reason.GARBAGE, f"{self.name} {_GARBAGE}")
-        return answer.decode("utf-8", "replace")
+        return str(reply)
 
     async def ask_together(self, *commands: tuple[str, ...]) -> list[object]:
-        """The answers to commands that are sent at once, in their order: text, numbers, lists; an error answer is a Refused among them."""
-        self._reader.begin()
-        try:
-            await self._link.send_packed_command(self._link.pack_commands(commands), check_health=False)
-            return [await self._answer() for _ in commands]
-        except (RedisError, *_NONSENSE) as error:
-            raise explain(error, self.name, self._hint) from None
+        """Pipeline the commands and return their replies in order. An error reply that concerns only its command becomes a Refused."""
+        self._connection.send(*commands)
+        return [await self._reply_or_refusal() for _ in commands]
 
-    async def _answer(self) -> object:
+    async def _reply_or_refusal(self) -> Reply | Refused:
         try:
-            return _as_text(await self._link.read_response(disable_decoding=True))
-        except ResponseError as error:
-            refused = explain(error, self.name, self._hint)
-            if not isinstance(refused, Refused):
+            return await self.hear()
+        except Refused as refused:
+            if refused.code in ("NOAUTH", "WRONGPASS") or refused.failure.reason in (Reason.STARTING, Reason.FULL):
                 raise
             return refused
 
-    async def hear(self) -> object:
-        """The next message on a connection that has subscribed; waits for it without an end. Raises ProbeFailed."""
-        self._reader.begin()
+    async def hear(self) -> Reply:
+        """Wait for the next reply, or for the next message after SUBSCRIBE."""
         try:
-            return _as_text(await self._link.read_response(disable_decoding=True))
-        except (RedisError, *_NONSENSE) as error:
+            reply = await self._connection.read()
+        except (ErrorReply, InvalidReply, OSError, EOFError) as error:
             raise explain(error, self.name, self._hint) from None
+        self._progress.awaits = ""
+        return reply
 
+    async def log_in(self, login: Login) -> None:
+        """Send AUTH. A user without a password is sent with an empty one, which a `nopass` user accepts."""
+        password = "" if login.password is None else login.password.get_secret_value()
+        if not login.user:
+            if password:
+                await self._expect_ok("AUTH", password)
+            return
+        try:
+            await self._expect_ok("AUTH", login.user, password)
+        except Refused as refused:
+            if "wrong number of arguments" not in refused.words:
+                raise
+            await self._expect_ok("AUTH", password)  # Redis 5 has no users
 
-def _as_text(answer: object) -> object:
-    if isinstance(answer, list):
-        return [_as_text(each) for each in answer]
-    return answer.decode("utf-8", "replace") if isinstance(answer, bytes) else answer
+    async def select(self, db: int) -> None:
+        await self._expect_ok("SELECT", db)
+
+    async def _expect_ok(self, *command: str | int) -> None:
+        if await self.ask(*command) != "OK":
+            raise ProbeFailed(Reason.GARBAGE, f"{self.name} {_GARBAGE}")
 
 
 @asynccontextmanager
 async def connected(
     target: Target, login: Login, context: ssl.SSLContext | None, progress: Progress, resolver: Resolver = RESOLVER
 ) -> AsyncIterator[Session]:
-    """A connection, logged in, closed at the end whatever happens. Raises ProbeFailed or OSError; the caller keeps the deadline."""
+    """Connect and log in, and abort the connection on exit. Raises ProbeFailed or OSError; the caller enforces the deadline."""
     reader, writer = await _open(target, context, progress, resolver)
     progress.awaits = "Redis" if context is None else ""
-    answers = bounded(reader)
-    link = _Link(reader, writer, target, login, progress)
     hint = " (it may require a client certificate)" if context is not None else ""
+    session = Session(RespConnection(reader, writer), target.name, progress, hint)
     try:
         progress.enter("logging in" if login.password is not None else "selecting the database" if target.db else "connected")
-        try:
-            await link.connect()  # type: ignore[no-untyped-call]  # redis-py gives it no types
-        except (RedisError, *_NONSENSE) as error:
-            raise explain(error, target.name, hint) from None
-        yield Session(link, answers, target.name, hint)
+        await session.log_in(login)
+        if target.db:
+            await session.select(target.db)
+        yield session
     finally:
-        await link.disconnect(nowait=True)
         abort(writer.transport)
 
 
@@ -215,45 +200,8 @@ async def _open_at(address: str, target: Target, context: ssl.SSLContext | None,
         raise explain_handshake(error.reason, target.name).error from None
 
 
-class _Link(AbstractConnection):
-    """redis-py's connection over streams that are open already. It never connects anew: who lost it opens another."""
-
-    def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, target: Target, login: Login, progress: Progress
-    ) -> None:
-        self._streams = (reader, writer)
-        self._progress = progress
-        self._name = target.name
-        super().__init__(
-            db=target.db,
-            username=login.user,
-            password=None if login.password is None else login.password.get_secret_value(),
-            socket_timeout=None,
-            socket_connect_timeout=None,
-            retry=Retry(NoBackoff(), 0),
-            protocol=2,
-        )
-        self.driver_info = self.lib_name = self.lib_version = None  # what it would tell of itself; redis-py before 7.2 knows the last two
-
-    async def _connect(self) -> None:
-        self._reader, self._writer = self._streams
-
-    async def read_response(self, *words: Any, **options: Any) -> Any:
-        answer = await super().read_response(*words, **options)
-        self._progress.awaits = ""
-        return answer
-
-    def _host_error(self) -> str:
-        return self._name
-
-    def repr_pieces(self) -> list[tuple[str, str | int]]:
-        return [("name", self._name)]
-
-
 # ------------------------------------------------------------------ what failures mean
 
-_NONSENSE = (ValueError, TypeError, AttributeError, RecursionError, EOFError, asyncio.LimitOverrunError)
-"""What the protocol's parser raises on bytes that are none of it."""
 _GARBAGE = "did not send a valid Redis response"
 _TEXTS: tuple[tuple[str, Reason, str], ...] = (
     (r"^LOADING", Reason.STARTING, "is loading its dataset and cannot serve requests yet"),
@@ -277,85 +225,32 @@ _TEXTS: tuple[tuple[str, Reason, str], ...] = (
     (r"DB index", Reason.NO_DATABASE, "has no database with this number"),
 )
 """The server's own words, first match wins. `{words}`: what was said."""
-_CODES: dict[type[RedisError], str] = {
-    AskError: "MOVED",
-    BusyLoadingError: "LOADING",
-    ClusterCrossSlotError: "CROSSSLOT",
-    MasterDownError: "MASTERDOWN",
-    NoPermissionError: "NOPERM",
-    OutOfMemoryError: "OOM",
-    ReadOnlyError: "READONLY",
-}
 
 
 def explain(error: Exception, name: str, hint: str = "") -> ProbeFailed:
-    """What an error of the client means; `hint`: why it may have hung up. An error answer of the server becomes Refused."""
-    if isinstance(error, AnswerTooLong):
-        return ProbeFailed(Reason.GARBAGE, f"{name} {error}")
-    if not isinstance(error, RedisError) or isinstance(error, InvalidResponse):
+    """Classify an error of RespConnection. `hint` is a possible reason why the server closed the connection."""
+    if isinstance(error, ErrorReply):
+        return _explain_error_reply(error, name)
+    if isinstance(error, ReplyTooLarge):
+        return ProbeFailed(Reason.GARBAGE, f"{name} sent a reply larger than the limit of {MAX_REPLY_BYTES >> 20} MiB")
+    if isinstance(error, InvalidReply):
         return ProbeFailed(Reason.GARBAGE, f"{name} {_GARBAGE}")
-    said = " ".join(filter(None, (_code_of(error), clean(str(error)))))
+    return _explain_disconnect(error, name, hint).error
+
+
+def _explain_error_reply(error: ErrorReply, name: str) -> Refused:
+    reply = clean(str(error))
+    text = str(error).removeprefix("ERR ").removeprefix("NOPERM ")
     for pattern, reason, sentence in _TEXTS:
-        if re.search(pattern, said, re.IGNORECASE):
-            return Refused(Failure(reason, f"{name} {sentence.format(words=clean(str(error)))}"), said.partition(" ")[0], str(error))
-    if isinstance(error, RedisConnectionError):
-        return _explain_break(error, name, hint).error
-    return Refused(Failure(Reason.FAILED, f"{name} returned an error: {said}"), said.partition(" ")[0], str(error))
+        if re.search(pattern, reply, re.IGNORECASE):
+            return Refused(Failure(reason, f"{name} {sentence.format(words=clean(text))}"), error.code, text)
+    return Refused(Failure(Reason.FAILED, f"{name} returned an error: {reply}"), error.code, text)
 
 
-def _code_of(error: RedisError) -> str | None:
-    """The answer's first word, where redis-py takes it off the text; before 7.2 only the kind of error still tells it."""
-    said: str | None = getattr(error, "status_code", None)
-    return said or next((code for kind, code in _CODES.items() if isinstance(error, kind)), None)
-
-
-def _explain_break(error: RedisConnectionError, name: str, hint: str) -> Failure:
-    cause = error.__cause__ or error.__context__
-    if isinstance(cause, ssl.SSLError):  # its errno is none
-        return explain_handshake(cause.reason, name)
-    if isinstance(cause, OSError) and cause.errno is not None:
-        failure = explain_os_error(cause, name)
+def _explain_disconnect(error: Exception, name: str, hint: str) -> Failure:
+    if isinstance(error, ssl.SSLError):  # its errno is not one of the operating system
+        return explain_handshake(error.reason, name)
+    if isinstance(error, OSError) and error.errno is not None:
+        failure = explain_os_error(error, name)
         return replace(failure, sentence=failure.sentence + hint) if failure.reason is Reason.CLOSED else failure
     return Failure(Reason.CLOSED, f"{name} closed the connection unexpectedly{hint}")
-
-
-MOST_BYTES = 8 << 20
-"""Of one answer. The longest that is asked for, what a Sentinel says of hundreds of replicas, has less than one MiB."""
-
-
-class AnswerTooLong(ValueError):
-    """A reply exceeded the size limit. The text completes a message that begins with the server's name."""
-
-
-class BoundedReader(asyncio.StreamReader):
-    """A stream reader that fails at a size limit, even while a parser waits for an announced length. Call `begin` before each command.
-
-    This keeps a server from exhausting the agent's memory by announcing and sending a reply of a gigabyte.
-    """
-
-    _left = MOST_BYTES
-
-    def begin(self) -> None:
-        """Another answer is to come."""
-        self._left = MOST_BYTES
-
-    async def readline(self) -> bytes:
-        """A line; raises ValueError for one that ends as no Redis ends it: its client would say that the connection was closed."""
-        line = await super().readline()
-        if line.endswith(b"\n") and not line.endswith(b"\r\n"):
-            raise ValueError("expected a line of the protocol")
-        return line
-
-    def feed_data(self, data: bytes) -> None:  # type: ignore[override]  # it is never given anything else
-        self._left -= len(data)
-        if self._left >= 0:
-            super().feed_data(data)
-        elif self.exception() is None:
-            self.set_exception(AnswerTooLong(f"sent a reply larger than the limit of {MOST_BYTES >> 20} MiB"))
-
-
-def bounded(reader: asyncio.StreamReader) -> BoundedReader:
-    """The same reader with a limit: asyncio makes those of its connections itself."""
-    reader.__class__ = BoundedReader
-    assert isinstance(reader, BoundedReader)
-    return reader

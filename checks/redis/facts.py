@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from agent.toolkit.resp import info_fields, info_subfields
 from checks.base import Facts
 
 ONLINE = "online"
@@ -103,7 +104,7 @@ class RedisFacts(Facts):
 
 def parse_info(text: str) -> RedisFacts:
     """The facts of an answer to INFO. ValueError or KeyError when it is none."""
-    info = dict(line.split(":", 1) for line in text.splitlines() if ":" in line and not line.startswith("#"))
+    info = info_fields(text)
     role = Role(_ROLES[info["role"]])
     offset_bytes = int(info["slave_repl_offset"] if role is Role.REPLICA else info["master_repl_offset"])
     return RedisFacts(
@@ -142,7 +143,7 @@ def _link(info: Mapping[str, str]) -> LinkFacts:
 
 def _replica(text: str, offset_bytes: int) -> ReplicaFacts:
     """`ip=…,port=…,state=online,offset=…,lag=0`."""
-    said = dict(part.split("=", 1) for part in text.split(","))
+    said = info_subfields(text)
     host = f"[{said['ip']}]" if ":" in said["ip"] else said["ip"]
     acknowledged = int(said["offset"])
     return ReplicaFacts(f"{host}:{said['port']}", said["state"], acknowledged, max(0, offset_bytes - acknowledged), float(said["lag"]))

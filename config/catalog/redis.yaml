@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../schema.json
-# Example checks for a Redis primary and its replica, at each level. Requires pip install 'quorate[redis]'.
+# Example checks for a Redis primary and its replica, at each level.
 # Minimal ACL: ACL SETUSER quorate on >PASSWORD +ping +info +select (and, for write_key: +set ~quorate:*).
 nodes:
   redis1: {address: 192.0.2.21, api: 192.0.2.21:8480}

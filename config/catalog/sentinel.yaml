@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../schema.json
-# Example checks for one Redis Sentinel, at each level. Requires pip install 'quorate[redis]'.
+# Example checks for one Redis Sentinel, at each level.
 # Minimal ACL for sentinel.conf (before Redis 7, use +sentinel):
 #   user quorate on >PASSWORD +ping +info +sentinel|get-master-addr-by-name +sentinel|master +sentinel|replicas +sentinel|ckquorum
 nodes:

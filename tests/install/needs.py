@@ -43,7 +43,6 @@ DEBIAN_PYTHONS = ("3.11", "3.13")
 HOST_PACKAGES = "systemd systemd-sysv dbus python3 postgresql redis-server iproute2 procps logrotate"
 OTHERS_TREE = cache_bin().parent / "debian-12-host-with-others"
 OTHERS = "patroni python3-consul postgresql-15-repmgr redis-sentinel keepalived haproxy nginx libnginx-mod-stream pgbouncer"
-OLDEST_CLIENT = cache_bin().parent / "redis-py-6.0.0"
 ROOT = Path(__file__).resolve().parents[2]
 NEWEST_PYTHON = "3.14"
 NEWEST_VENV = environment.VENV / f"python{NEWEST_PYTHON}"
@@ -150,15 +149,6 @@ def _find_kubernetes() -> Path | None:
     program = find_program("kube-apiserver")
     beside = program.resolve().parent if program is not None else Path()
     return program if (beside / "etcd").exists() and (beside / "kube-scheduler").exists() else None
-
-
-def _find_oldest_client() -> Path | None:
-    return OLDEST_CLIENT if (OLDEST_CLIENT / "redis").exists() else None
-
-
-def _obtain_oldest_client(_: Say) -> None:
-    client = ("--no-deps", "--target", str(OLDEST_CLIENT), "redis==6.0.0")
-    run(sys.executable, "-m", "pip", "install", "--quiet", *client, error_mark="ERROR:")
 
 
 def _find_patroni() -> Path | None:
@@ -367,14 +357,6 @@ PARTS: Mapping[str, Part] = {
             find=_find_kubernetes,
             obtain=lambda _: install_program("kube-apiserver", "kubernetes-server=1.34", "etcd"),
             cost="micromamba create kubernetes-server etcd (600 MB into the cache, about half a minute)",
-        ),
-        Part(
-            name="redis-py 6",
-            purpose="ask a Redis with the oldest client that quorate allows",
-            how="let make test-all fetch redis 6.0.0 from PyPI",
-            find=_find_oldest_client,
-            obtain=_obtain_oldest_client,
-            cost="pip install redis==6.0.0 (1 MB into the cache, a second)",
         ),
         Part(
             name=f"Python {NEWEST_PYTHON}",

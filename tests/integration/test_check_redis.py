@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import socket
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
@@ -103,30 +100,6 @@ async def test_a_url_a_local_socket_and_another_database_are_ways_in(alone: Redi
     local = await probe(alone, Level.DEEP, url=f"unix://{alone.socket}", host=None, port=None)
     assert (local.status, local.sentence.startswith(f"Redis at {alone.socket}")) == (Status.HEALTHY, True)
     assert (await probe(alone, host="localhost")).status is Status.HEALTHY
-
-
-OLDEST = """
-import asyncio, sys
-from checks.redis.asking import Server, ask
-from checks.redis.client import Login, Refused, parse_url
-from pydantic import SecretStr
-
-async def main(url, password):
-    server = Server(parse_url(url), Login(None, SecretStr(password)))
-    try:
-        print(await ask(server, 5, "PING"), await ask(server, 5, "SET", "a", "b"))
-    except Refused as refused:
-        print(refused.code, refused.failure.sentence)
-
-asyncio.run(main(*sys.argv[1:]))
-"""
-
-
-def test_the_oldest_client_that_is_allowed_does_the_same(pair: tuple[RedisServer, RedisServer]) -> None:
-    environment = os.environ | {"PYTHONPATH": os.pathsep.join((str(require_part("redis-py 6")), str(Path(__file__).parents[2])))}
-    command = [sys.executable, "-c", OLDEST, f"redis://127.0.0.1:{pair[1].port}", PASSWORD]
-    done = subprocess.run(command, env=environment, check=False, capture_output=True, text=True, timeout=240)
-    assert done.stdout == f"READONLY Redis at 127.0.0.1:{pair[1].port} is a replica and does not accept writes\n", done.stderr
 
 
 async def test_no_connection_is_left_behind(alone: RedisServer) -> None:

@@ -97,7 +97,7 @@ def test_three_hosts_are_installed_upgraded_and_rebooted(tree: Path, package: Pa
     with debian_hosts({"pg1": 11, "pg2": 12, "edge1": 13}, tree, {"pg2": "PG2.example.test"}) as hosts:
         hosts.on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
         assert "(primary: pg2" in hosts.shell(script, package.parent)
-        hosts.on("pg1", "/opt/quorate/bin/python3 -c 'import redis.asyncio, dns.asyncquery, boto3, apprise'")  # each extra is complete
+        hosts.on("pg1", "/opt/quorate/bin/python3 -c 'import dns.asyncquery, boto3, apprise'")  # each extra is complete
         hosts.on("pg1", "quorate config check --node pg1 && logrotate --force /etc/logrotate.d/quorate")
         an_upgrade_disturbs_nothing(hosts, "pg2")
         with write_load(hosts, tmp_path) as load:

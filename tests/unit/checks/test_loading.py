@@ -72,7 +72,7 @@ def test_a_broken_plugin_is_one_sentence(monkeypatch: pytest.MonkeyPatch, value:
         load_kind("plugged")
 
 
-@pytest.mark.parametrize(("kind", "extra"), [("redis", "redis"), ("sentinel", "redis"), ("dns", "dns")])
+@pytest.mark.parametrize(("kind", "extra"), [("dns", "dns")])
 def test_a_missing_optional_package_names_its_extra(kind: str, extra: str) -> None:
     script = f"import sys; sys.modules[{extra!r}] = None; from checks.loading import load_kind; load_kind({kind!r})"
     said = subprocess.run([sys.executable, "-c", script], check=False, capture_output=True, text=True, timeout=240).stderr

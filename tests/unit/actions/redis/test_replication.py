@@ -10,7 +10,8 @@ from actions.base import ActionError
 from actions.redis.files import Line
 from actions.redis.instance import Address
 from actions.redis.replication import ask_timeline, publish, published
-from actions.redis.session import RedisReply, RedisSession
+from actions.redis.session import RedisSession
+from agent.toolkit.resp import Reply
 
 
 class Title:
@@ -19,7 +20,7 @@ class Title:
     said = "{title} {listen-addr} {server-mode}"
     role = "master"
 
-    async def do(self, *words: str) -> RedisReply:
+    async def do(self, *words: str) -> Reply:
         if words[1] == "SET":
             self.said = words[3]
             return "OK"

@@ -14,7 +14,6 @@ from agent.engines.redis.adapter import RedisAdapter
 from agent.engines.redis.probe import RedisProbe
 from agent.engines.service.adapter import ServiceAdapter
 from agent.engines.service.probe import ServiceProbe
-from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.configuration.conftest import BASE
 
 REDIS = BASE.replace("engine: postgres", "engine: redis").replace("postgres: {socket_dir: /run/postgresql}", "redis: {config_file: /c}")
@@ -40,14 +39,8 @@ def test_each_engine_has_parts() -> None:
     assert all(brings() for brings in ENGINES.values())
 
 
-def test_a_client_library_that_is_not_there_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "agent.engines.redis.probe", None)
-    with pytest.raises(ConfigurationError, match=r"^engine redis requires the Python package .*: pip install 'quorate\[redis\]'$"):
-        ENGINES["redis"]()
-
-
 def test_whoever_has_no_such_group_does_not_pay_for_its_client() -> None:
-    ask = "import sys, agent.engines.parts; print([n for n in ('psycopg', 'checks.postgres.client', 'redis') if n in sys.modules])"
+    ask = "import sys, agent.engines.parts; print([n for n in ('psycopg', 'checks.postgres', 'checks.redis') if n in sys.modules])"
     said = subprocess.run(
         [sys.executable, "-c", ask], capture_output=True, text=True, check=True, timeout=240, cwd=Path(__file__).parents[4]
     )

@@ -15,8 +15,6 @@ from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import StateFolder
 from agent.reporting.events import EventLog
 from agent.routing.hooks import HookSpec
-from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.lean import without
 from tests.unit.agent.engines.sentinel.test_loop import FILE
 from tests.unit.agent.group.standing import StandInFollower
 from tests.unit.agent.stage import WRITER, ShiftedClock
@@ -47,11 +45,3 @@ def test_whoever_has_no_such_group_does_not_pay_for_its_client() -> None:
         [sys.executable, "-c", ask], capture_output=True, text=True, check=True, timeout=240, cwd=Path(__file__).parents[4]
     )
     assert said.stdout == "[]\n"
-
-
-def test_a_missing_package_is_named(states: StateFolder, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delitem(sys.modules, "agent.engines.sentinel.loop", raising=False)
-    clock = ShiftedClock()
-    audit = EventLog(clock, structlog.get_logger())
-    with without("agent.engines.sentinel.loop"), pytest.raises(ConfigurationError, match=r"pip install 'quorate\[redis\]'"):
-        follow_sentinel(parse(FILE, "f", {}), "cache", "r1", clock, audit, PersistentGroupState(states, "cache"), (), ())

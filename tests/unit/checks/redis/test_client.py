@@ -1,9 +1,8 @@
 from __future__ import annotations
 
 import pytest
-from redis.exceptions import AuthenticationError, BusyLoadingError, InvalidResponse, RedisError, ResponseError
-from redis.exceptions import ConnectionError as RedisConnectionError
 
+from agent.toolkit.resp import ErrorReply, InvalidReply
 from checks.network import Reason
 from checks.redis.client import Refused, Target, explain, parse_url
 
@@ -42,19 +41,19 @@ def test_a_login_in_an_address_is_refused_without_repeating_it(url: str) -> None
 @pytest.mark.parametrize(
     ("error", "reason", "words"),
     [
-        (BusyLoadingError("Redis is loading the dataset in memory", status_code="LOADING"), Reason.STARTING, "is loading its data"),
-        (AuthenticationError("Authentication required.", status_code="NOAUTH"), Reason.LOGIN, "requires a password"),
-        (AuthenticationError("invalid username-password pair", status_code="WRONGPASS"), Reason.LOGIN, "wrong user or password"),
-        (ResponseError("READONLY You can't write against a read only replica."), Reason.READ_ONLY, "does not accept writes"),
-        (ResponseError("MISCONF Redis is configured to save RDB snapshots"), Reason.FAILED, "cannot save its data"),
-        (ResponseError("MOVED 3999 127.0.0.1:6381"), Reason.LOCAL, "another node"),
-        (ResponseError("DENIED Redis is running in protected mode"), Reason.LOGIN, "protected mode"),
-        (RedisConnectionError("max number of clients reached"), Reason.FULL, "has no free connection slots"),
-        (ResponseError("ERR DB index is out of range"), Reason.NO_DATABASE, "has no database with this number"),
-        (ResponseError("ERR what\nnow"), Reason.FAILED, "returned an error: ERR what now"),
+        (ErrorReply("LOADING Redis is loading the dataset in memory"), Reason.STARTING, "is loading its data"),
+        (ErrorReply("NOAUTH Authentication required."), Reason.LOGIN, "requires a password"),
+        (ErrorReply("WRONGPASS invalid username-password pair"), Reason.LOGIN, "wrong user or password"),
+        (ErrorReply("READONLY You can't write against a read only replica."), Reason.READ_ONLY, "does not accept writes"),
+        (ErrorReply("MISCONF Redis is configured to save RDB snapshots"), Reason.FAILED, "cannot save its data"),
+        (ErrorReply("MOVED 3999 127.0.0.1:6381"), Reason.LOCAL, "another node"),
+        (ErrorReply("DENIED Redis is running in protected mode"), Reason.LOGIN, "protected mode"),
+        (ErrorReply("ERR max number of clients reached"), Reason.FULL, "has no free connection slots"),
+        (ErrorReply("ERR DB index is out of range"), Reason.NO_DATABASE, "has no database with this number"),
+        (ErrorReply("ERR what\nnow"), Reason.FAILED, "returned an error: ERR what now"),
     ],
 )
-def test_the_servers_own_words_have_their_meaning(error: RedisError, reason: Reason, words: str) -> None:
+def test_the_servers_own_words_have_their_meaning(error: ErrorReply, reason: Reason, words: str) -> None:
     failed = explain(error, "x")
     assert isinstance(failed, Refused)
     assert failed.failure.reason is reason
@@ -62,15 +61,10 @@ def test_the_servers_own_words_have_their_meaning(error: RedisError, reason: Rea
     assert words in failed.failure.sentence
 
 
-@pytest.mark.parametrize("error", [InvalidResponse("Protocol Error: b'x'"), ValueError("x"), RecursionError()])
-def test_what_is_no_redis_is_garbage(error: Exception) -> None:
-    assert explain(error, "x").failure.sentence == "x did not send a valid Redis response"
+def test_invalid_reply_is_reported_as_garbage() -> None:
+    assert explain(InvalidReply(), "x").failure.reason is Reason.GARBAGE
 
 
-def test_a_broken_connection_says_why_if_it_is_known() -> None:
-    assert explain(RedisConnectionError("Connection closed by server."), "x", " (why?)").failure.sentence == (
-        "x closed the connection unexpectedly (why?)"
-    )
-    error = RedisConnectionError("x")
-    error.__cause__ = ConnectionRefusedError(111, "refused")
-    assert explain(error, "x").failure.reason is Reason.REFUSED
+def test_lost_connection_is_reported_with_its_cause() -> None:
+    assert explain(EOFError(), "x", " (why?)").failure.sentence == "x closed the connection unexpectedly (why?)"
+    assert explain(ConnectionRefusedError(111, "refused"), "x").failure.reason is Reason.REFUSED

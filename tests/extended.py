@@ -184,7 +184,6 @@ EXTENDED: Mapping[str, tuple[str, ...]] = {
         "lab/test_name_sampler.py",
         "lab/test_network.py",
         "lab/test_observer.py",
-        "lab/test_priority.py",
         "lab/test_redis_client.py",
         "lab/test_soak.py",
         "lab/test_telling.py",

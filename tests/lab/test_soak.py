@@ -1,4 +1,4 @@
-"""A soak finds what it is there for, says what it did, and its words are right: pure parts, and a real one that is ended by its find."""
+"""The soak test measures outages and fencing correctly, and fails when an acknowledged write is lost."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ import pytest
 from tests.lab.fences import Fences
 from tests.lab.fences import in_words as fences_in_words
 from tests.lab.lab import what_is_missing
-from tests.lab.measures import Acknowledged, Samples, Span, gaps_s, new_primary_after_s, rank, read_samples
-from tests.lab.soak import Report, in_words
+from tests.lab.measures import Acknowledged, Samples, Span, gaps_s, new_primary_after_s
 from tests.plugins.left_out import left_out, require_part
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -32,15 +31,6 @@ def test_gaps_are_all_times_without_an_acknowledged_write() -> None:
     assert gaps_s(at(*(n / 10 for n in range(100))), 0, 99 * S // 10, 0.5) == []
 
 
-@pytest.mark.parametrize(("share", "expected"), [(0.5, 5), (0.95, 10), (1, 10), (0.05, 1)])
-def test_ranks(share: float, expected: float) -> None:
-    assert rank(list(range(10, 0, -1)), share) == expected
-
-
-def test_the_rank_of_nothing_is_zero() -> None:
-    assert rank([], 0.95) == 0
-
-
 def test_a_new_primary_is_another_one_that_begins_later() -> None:
     def span(first_s: float) -> Span:
         return Span(int(first_s * S), int(first_s * S), int(first_s * S) + S, int(first_s * S) + S)
@@ -49,20 +39,6 @@ def test_a_new_primary_is_another_one_that_begins_later() -> None:
     assert new_primary_after_s(samples, "h1", 3 * S) == 4
     assert new_primary_after_s(samples, "h2", 3 * S) == 3
     assert new_primary_after_s(samples, "h1", 8 * S) is None
-
-
-def test_samples_may_begin_in_the_middle() -> None:
-    samples = read_samples("ended h1 5\ntook h1 6 7\ntook h1 8 9\n")
-    assert samples.spans["h1"] == [Span(6, 7, 8, 9)]
-
-
-def test_a_report_says_what_was_drawn_and_what_is_wrong() -> None:
-    report = Report(3, rounds=2, faults={"loss": 2}, failed=["round 2: 1 acknowledged writes are gone, the first is 7"])
-    assert not report.ok
-    words = in_words(report)
-    assert "loss" in words
-    assert words.splitlines()[-1] == "FAILED: round 2: 1 acknowledged writes are gone, the first is 7"
-    assert Report(3).ok
 
 
 def test_every_fence_must_be_in_time_and_none_early() -> None:

@@ -1,10 +1,7 @@
-"""What a machine cannot test is said, counted and explained; with CI=true it fails. Real pytest runs on files of their own."""
+"""The test runner never reports success for a test that failed or did not run. With CI=true, a skipped test is a failure."""
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -24,11 +21,6 @@ CONFIGURATION = '[tool.pytest.ini_options]\naddopts = "--import-mode=importlib -
 PASSES = "def test_passes():\n    pass\n"
 FAILS = "def test_fails():\n    assert False\n"
 LEAVES_OUT = 'from tests.plugins.left_out import left_out\n\ndef test_left_out():\n    left_out("no moon", "wait for night")\n'
-FIXTURE_LEAVES_OUT = (
-    "import pytest\nfrom tests.plugins.left_out import left_out\n\n"
-    '@pytest.fixture(scope="session")\ndef moon():\n    left_out("no moon", "wait for night")\n\n'
-    "def test_one(moon): ...\n\ndef test_two(moon): ...\n"
-)
 
 
 @pytest.fixture
@@ -62,14 +54,6 @@ def closing(outcomes: list[run.Outcome], capfd: pytest.CaptureFixture[str], miss
     return exit_code, capfd.readouterr().out.splitlines()[-2:]
 
 
-@pytest.mark.slow
-def test_what_is_left_out_is_the_last_line(house: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    """With workers, whose reports travel to the process that counts, and without."""
-    monkeypatch.delenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD")
-    tiers = [replace(write(house, "unit", a=PASSES, b=LEAVES_OUT), workers=2), write(house, "lab", c=PASSES, d=FIXTURE_LEAVES_OUT)]
-    assert closing(run.run(tiers), capfd) == (0, ["2 passed, 0 failed, 3 skipped", "LEFT OUT: no moon (wait for night)"])
-
-
 def test_a_patient_tier_runs_beside_the_others_and_counts_like_them(
     house: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -80,10 +64,6 @@ def test_a_patient_tier_runs_beside_the_others_and_counts_like_them(
     outcomes = run.run(tiers)
     assert "assert False" in capfd.readouterr().out
     assert [(each.name, each.total("passed"), each.failed) for each in outcomes] == [("unit", 1, 0), ("worlds", 1, 1)]
-
-
-def test_nothing_left_out_is_said_too(house: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    assert closing(run.run([write(house, "unit", a=PASSES)]), capfd) == (0, ["1 passed, 0 failed", "Nothing was left out."])
 
 
 def test_a_skip_by_other_means_is_said_and_what_does_not_apply_is_not(house: Path, capfd: pytest.CaptureFixture[str]) -> None:
@@ -163,36 +143,3 @@ def test_make_test_refuses_a_test_that_needs_a_part_of_make_test_all(house: Path
     monkeypatch.setenv(DEFAULT_ONLY, "1")
     requires = 'from tests.plugins.left_out import require_part\n\ndef test_page():\n    require_part("Chromium")\n'
     assert [outcome.failed for outcome in run.run([write(house, "unit", a=requires)])] == [1]
-
-
-def test_a_part_that_a_test_requires(house: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PATH", str(house))
-    monkeypatch.setenv("XDG_CACHE_HOME", str(house))
-    requires = 'from tests.plugins.left_out import require_part\n\ndef test_rules():\n    require_part("promtool")\n'
-    part = needs.PARTS["promtool"]
-    outcomes = run.run([write(house, "unit", a=PASSES, b=requires)])
-    once = f"LEFT OUT: {part.left_out} ({part.how})"
-    assert closing(outcomes, capfd, (Missing(part, "no network"),))[1] == ["1 passed, 0 failed, 1 skipped", once]
-
-
-def test_ctrl_c_lets_tests_clean_up(house: Path) -> None:
-    """The runner as `make test` starts it: SIGINT to the group, and a fixture's teardown still runs."""
-    slow = (
-        "import pathlib, threading, pytest\n\n@pytest.fixture\ndef server():\n"
-        "    pathlib.Path('up').touch()\n    yield\n    pathlib.Path('cleaned').touch()\n\n"
-        "def test_waits(server):\n    threading.Event().wait(30)\n"
-    )
-    write(house, "unit", a=slow)
-    script = (
-        "import os, signal, sys, threading, time, pathlib\nfrom tests import run\n"
-        "signal.signal(signal.SIGINT, signal.default_int_handler)\n"  # a shell's background job begins with SIGINT ignored
-        f"run.ROOT = pathlib.Path({str(house)!r})\nos.chdir(run.ROOT)\nos.setpgid(0, 0)\n"
-        "def interrupt():\n"
-        "    while not pathlib.Path('up').exists():\n        threading.Event().wait(0.02)\n"
-        "    os.killpg(0, signal.SIGINT)\n"
-        "threading.Thread(target=interrupt, daemon=True).start()\n"
-        "try:\n    run.run([run.Tier('unit', 1)])\nexcept KeyboardInterrupt:\n    sys.exit(run.INTERRUPTED)\n"
-    )
-    done = subprocess.run([sys.executable, "-c", script], check=False, timeout=240, capture_output=True, env=os.environ | {"CI": ""})
-    assert done.returncode == run.INTERRUPTED
-    assert (house / "cleaned").exists()

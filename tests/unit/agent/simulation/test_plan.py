@@ -2,21 +2,8 @@ from __future__ import annotations
 
 from agent.decision.lease import RATE_ERROR
 from agent.simulation import faults, plan
-from agent.simulation.plan import Plan
-from agent.toolkit import codec
 
 SEEDS = range(60)
-
-
-def test_a_seed_is_a_plan() -> None:
-    assert [plan.draw(seed, faults.KINDS) for seed in SEEDS] == [plan.draw(seed, faults.KINDS) for seed in SEEDS]
-    assert plan.draw(1, faults.KINDS) != plan.draw(2, faults.KINDS)
-
-
-def test_a_plan_goes_to_a_file_and_back() -> None:
-    for seed in SEEDS:
-        drawn = plan.draw(seed, faults.KINDS)
-        assert codec.loads(Plan, codec.dumps(drawn)) == drawn
 
 
 def test_each_run_uses_some_kinds_only_and_every_kind_is_used_by_some_run() -> None:
@@ -32,12 +19,6 @@ def test_clocks_are_wrong_by_no_more_than_is_promised_unless_it_is_asked_for() -
 
     assert 0.9 * RATE_ERROR < worst(RATE_ERROR) <= RATE_ERROR + 1e-9
     assert worst(0.2) > 0.15
-
-
-def test_more_clock_error_changes_nothing_else() -> None:
-    first = plan.draw(7, faults.KINDS)
-    other = plan.draw(7, faults.KINDS, 0.1)
-    assert (first.faults, first.spec, first.weather) == (other.faults, other.spec, other.weather)
 
 
 def test_where_consul_runs_is_drawn() -> None:

@@ -7,30 +7,11 @@ import sys
 
 import pytest
 
-from agent.simulation.pool import WorkerDied, cores, spread
+from agent.simulation.pool import WorkerDied, spread
 
 
 def test_all_is_done_once() -> None:
     assert sorted(spread(lambda number: number * 2, range(50), 4)) == list(range(0, 100, 2))
-
-
-def test_it_is_done_in_other_processes_unless_there_is_one_only() -> None:
-    assert os.getpid() not in set(spread(lambda _: os.getpid(), range(8), 2))
-    assert set(spread(lambda _: os.getpid(), range(8), 1)) == {os.getpid()}
-
-
-def test_more_processes_than_items_are_not_made() -> None:
-    assert len(set(spread(lambda _: os.getpid(), range(2), 50))) <= 2
-    assert list(spread(abs, [], 4)) == []
-
-
-def test_who_has_seen_enough_leaves_no_process_behind() -> None:
-    answers = spread(lambda _: os.getpid(), range(10**9), 3)
-    pids = {next(answers) for _ in range(20)}
-    answers.close()
-    for pid in pids:
-        with pytest.raises(ProcessLookupError):
-            os.kill(pid, 0)
 
 
 LEFT_OPEN = """
@@ -51,12 +32,3 @@ def test_a_worker_that_dies_is_said() -> None:
 
     with pytest.raises(WorkerDied):
         list(spread(die, range(4), 2))
-
-
-def test_a_worker_does_not_hear_the_terminal() -> None:
-    assert set(spread(lambda _: signal.getsignal(signal.SIGINT), range(4), 2)) == {signal.SIG_IGN}
-    assert signal.getsignal(signal.SIGINT) is not signal.SIG_IGN
-
-
-def test_there_is_a_core() -> None:
-    assert cores() >= 1

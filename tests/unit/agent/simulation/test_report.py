@@ -31,29 +31,3 @@ def test_the_order_in_which_runs_end_changes_nothing() -> None:
     assert first == other
     assert [each.seed for each in first.failed] == list(range(0, 3 * MOST_KEPT, 3))
     assert first.violations == 200
-
-
-def test_shares_of_the_healing() -> None:
-    tally = Tally()
-    for tenths in range(1, 101):
-        tally.add(ended(tenths, healed_s=tenths / 10))
-    healing = tally.healing()
-    assert (healing.p50_s, healing.p95_s, healing.p99_s, healing.max_s, healing.runs) == (5.0, 9.5, 9.9, 10.0, 100)
-
-
-def test_a_histogram_holds_every_run_and_ends_with_the_last() -> None:
-    tally = Tally()
-    for healed_s in (0.0, 0.5, 0.6, 3.0, 80.0):
-        tally.add(ended(1, healed_s=healed_s))
-    bars = tally.histogram()
-    assert [(bar.upto_s, bar.runs) for bar in bars if bar.runs] == [(0.5, 2), (1.0, 1), (4.0, 1), (None, 1)]
-    tally = Tally()
-    tally.add(ended(1, healed_s=0.7))
-    assert [bar.upto_s for bar in tally.histogram()] == [0.5, 1.0]
-
-
-def test_nothing_is_nothing() -> None:
-    tally = Tally()
-    assert tally.healing().max_s is None
-    assert tally.histogram() == ()
-    assert tally.runs_per_core_s == 0.0

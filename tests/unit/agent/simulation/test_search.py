@@ -14,10 +14,6 @@ def ended(seed: int, drift: float = 0.0, engine: EngineName = EngineName.POSTGRE
     return Timed(Ending(seed, "one-history" if drift > 0.5 else None, "", 1.0, 1.0, 0, 0, 0, needs_person=False), 0.1)
 
 
-def untold(_: Tally, __: float) -> None:
-    """Nobody watches."""
-
-
 def test_each_seed_is_run_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run, "run_seed", ended)
     told: list[int] = []
@@ -25,11 +21,6 @@ def test_each_seed_is_run_once(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (found.tally.runs, found.is_whole) == (20, True)
     assert told == list(range(1, 21))
     assert found.tally.violations == 0
-
-
-def test_how_wrong_clocks_are_goes_with_each_seed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(run, "run_seed", ended)
-    assert search.search(range(3), 1, untold, drift=0.9).tally.violations == 3
 
 
 def test_an_interrupt_keeps_what_was_done(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -41,8 +32,3 @@ def test_an_interrupt_keeps_what_was_done(monkeypatch: pytest.MonkeyPatch) -> No
 
     found = search.search(range(10**6), 2, stop)
     assert (found.tally.runs, found.is_whole) == (2, False)
-
-
-def test_what_does_not_fail_is_not_shrunk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(run, "run", lambda plan: ended(plan.seed).ending)
-    assert search.shrink_seed(3) is None

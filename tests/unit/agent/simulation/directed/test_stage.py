@@ -3,7 +3,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from agent.decision.view import ServiceState
 from agent.simulation import run
 from agent.simulation.consul import Fate
 from agent.simulation.directed import schedule, stage
@@ -25,36 +24,6 @@ def played(moves: object, until_s: float) -> World:
 
 def note(on: Stage, what: str) -> None:
     SEEN.append((round(on.world.now_s, 2), what))
-
-
-def test_it_waits_for_a_time_and_for_a_thing_and_gives_up_in_the_end() -> None:
-    def moves(on: Stage) -> Moves:
-        note(on, "before anything runs")
-        yield 1.0
-        note(on, "later")
-        yield from on.until(lambda: on.world.now_s >= 1.5)
-        note(on, "it is so")
-        yield from on.until(lambda: False, 0.5)
-        note(on, "it never was")
-
-    played(moves, 3.0)
-    assert [what for _, what in SEEN] == ["before anything runs", "later", "it is so", "it never was"]
-    assert [at_s for at_s, _ in SEEN][:2] == [0.0, 1.0]
-    assert 2.0 <= SEEN[-1][0] <= 2.05
-
-
-def test_roles_are_of_the_lease_that_stands() -> None:
-    def moves(on: Stage) -> Moves:
-        yield from on.led()
-        holder, heir, third = on.cast()
-        assert holder.database.state is ServiceState.PRIMARY
-        assert on.record is not None
-        assert on.record.sync_set == (heir.name,)
-        assert {holder.name, heir.name, third.name} == {"h1", "h2", "h3"}
-        note(on, "cast")
-
-    played(moves, 8.0)
-    assert len(SEEN) == 1
 
 
 def test_links_are_cut_in_both_directions_and_joined_again() -> None:

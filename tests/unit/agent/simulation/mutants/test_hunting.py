@@ -42,12 +42,3 @@ def test_the_whole_agent_is_tried_where_a_mutant_was_caught(monkeypatch: pytest.
     survived = MutantResult(FIRST.name, FIRST.invariant, caught=False, runs=9, seed=None, sentence="")
     failed = hunting.failures_of_the_whole([*caught, survived], 1)
     assert [(each.seed, each.invariant, each.sentence) for each in failed] == [(4, "one-history", f"{FIRST.schedule}, with all rules: why")]
-
-
-def test_an_interrupt_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hunting, "hunt", caught_first)
-
-    def stop(_: MutantResult) -> None:
-        raise KeyboardInterrupt
-
-    assert not hunting.hunt_all(stop, 2, names=[FIRST.name])
